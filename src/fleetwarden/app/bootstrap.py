@@ -9,6 +9,7 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Collection, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from functools import partial
 
 import structlog
@@ -61,9 +62,11 @@ from fleetwarden.controllers.cluster.publisher import CADENCE as HOST_OBSERVER
 from fleetwarden.controllers.cluster.publisher import Publisher, published_elsewhere
 from fleetwarden.controllers.cluster.worker_pool import CADENCE as TOPOLOGY
 from fleetwarden.controllers.cluster.worker_pool import WorkerPoolSizer
+from fleetwarden.controllers.execution import rollouts
 from fleetwarden.controllers.execution.executor import CADENCE as EXECUTOR
 from fleetwarden.controllers.execution.executor import Executor
 from fleetwarden.controllers.execution.recovery import Recovery, take_over_from
+from fleetwarden.controllers.execution.rollout_evidence import RolloutEvidence
 from fleetwarden.controllers.maintenance.configuration import CADENCE as MONITOR
 from fleetwarden.controllers.maintenance.configuration import ConfigurationMonitor
 from fleetwarden.controllers.maintenance.expiry import CADENCE as EXPIRY
@@ -85,7 +88,7 @@ from fleetwarden.controllers.runtime.scheduler import Loop, Subscription
 from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.controllers.runtime.worker import Worker
 from fleetwarden.domain.actions import ActionRequest, Kind, LeaseFence, OutboxRecord
-from fleetwarden.domain.errors import Misconfigured
+from fleetwarden.domain.errors import FleetError, Misconfigured
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.health import FleetHealthEvidence
 from fleetwarden.ports.actuation import FleetActuator
@@ -113,6 +116,7 @@ class Plane:
     """
 
     _liveness: LivenessLock | None = None
+    _started = False
 
     def __init__(
         self,
@@ -165,6 +169,9 @@ class Plane:
         if self.neighbours is not None and built.observers:
             self.neighbours.register(self.ids.new())
         served = {**built.actuators, **put.actuators} if actuators is None else dict(actuators)
+        self._steppers = {
+            name: each for name, each in built.steppers.items() if served.get(name) is built.actuators[name]
+        }
         self._actuators = {name: self._bounded(actuator) for name, actuator in served.items()}
         kept = [observer for observer in built.observers if type(observer) not in map(type, put.observers)]
         watching = [*kept, *put.observers] if observers is None else observers
@@ -228,6 +235,7 @@ class Plane:
             claim=None if shared is None else shared.configuration.claim,
         )
         self.pool = ThreadPoolExecutor(settings.fleet_executor_threads, thread_name_prefix="action")
+        self._build_rollouts()
         self.executor = Executor(
             self.clock,
             store,
@@ -242,6 +250,7 @@ class Plane:
             holder=self.holder,
             limits=executor_limits(settings),
             accepts=self._executes,
+            rollouts=self._rollouts,
             host=host,
         )
         self.recovery = Recovery(
@@ -256,6 +265,28 @@ class Plane:
             judges=self._substrates.judges,
         )
         self._build_passes()
+
+    def _build_rollouts(self) -> None:
+        settings = self.settings
+        self._rollout_pool = ThreadPoolExecutor(rollouts.THREADS, thread_name_prefix="rollout")
+        evidence = RolloutEvidence(
+            self.configuration,
+            self.sightings,
+            lambda pairs, at: self.provider.signal_values(pairs, at),  # noqa: PLW0108 - the provider is built later
+            poll_s=settings.deploy_watch_poll,
+        )
+        self._rollouts = rollouts.RolloutController(
+            self.clock,
+            self.store,
+            self.configuration,
+            self._steppers,
+            evidence,
+            self.wakes,
+            partial(self._dispatch, pool=self._rollout_pool),
+            start_window_s=executor_limits(settings).fence_gap_max_s,
+            watch_window_s=settings.deploy_watch_window,
+            patient=self._by_hand,
+        )
 
     def _executes(self, record: OutboxRecord) -> bool:
         return self.shards is None or self.shards.executes(record)
@@ -288,6 +319,7 @@ class Plane:
             self.refusal,
             acting=self.acting,
             actions_max=settings.fleet_reconciler_max_actions,
+            watch_window_s=settings.deploy_watch_window,
             foreign_hold_s=settings.foreign_hold_s,
             condition=condition_of(settings, store),
             intents=IntentDispatcher(store, files, self.gate, limits=intent_limits(settings)),
@@ -518,11 +550,11 @@ class Plane:
         trim_heap()
         return self.loop.watch_over()
 
-    def _dispatch(self, job: Callable[[], None]) -> None:
+    def _dispatch(self, job: Callable[[], None], pool: ThreadPoolExecutor | None = None) -> None:
         if self._by_hand:
             job()
         else:
-            self.pool.submit(job)
+            (pool or self.pool).submit(job)
 
     def _facts(self) -> PlaneFacts:
         host = "" if self.neighbours is None else self.neighbours.host
@@ -630,6 +662,7 @@ class Plane:
         self._take_over()
         if self.neighbours is not None:
             self.neighbours.start(list(self.loop.states))
+        self._started = True
         self.loop.start()
 
     def _take_over(self) -> None:
@@ -653,10 +686,14 @@ class Plane:
         Returns whether everything finished in time. Recovery settles the rest on the next start.
         """
         self._ending = self.reconciler.paused = True
-        ended = self.loop.stop(timeout_s)
+        until = self.clock.monotonic() + timeout_s
+        with suppress(FleetError):
+            self._rollouts.wind_down(timeout_s * 0.8 if self._started else 0.0)
+        ended = self.loop.stop(until - self.clock.monotonic())
         if self.shards is not None:
             self.shards.leave()
         self.pool.shutdown(wait=ended, cancel_futures=True)
+        self._rollout_pool.shutdown(wait=ended, cancel_futures=True)
         for component in self.remedies.all:
             component.close(wait=ended)
         self._substrates.close()

@@ -13,6 +13,7 @@ from enum import StrEnum
 from fleetwarden.domain.identifiers import JsonValue, Micros, digest, show_id
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
 from fleetwarden.domain.records import Record
+from fleetwarden.domain.rollout_state import Rollout
 
 __all__ = [
     "ACTUATED_KINDS",
@@ -262,7 +263,11 @@ class Outcome(Record):
 
 
 class OutboxRecord(Record):
-    """The outbox row for an action's side effect. Its state alone decides whether the actuator may be called."""
+    """The outbox row for an action's side effect. Its state alone decides whether the actuator may be called.
+
+    A `rollout` stays running through all its steps. Between them it is `idle`, and another record of its target may be
+    open. Its `fence` and `horizon_at` are those of its latest step.
+    """
 
     seq: int
     key: str
@@ -284,6 +289,8 @@ class OutboxRecord(Record):
     outcome: Outcome | None = None
     settled_by: str = ""  # "", "evidence" or the person who settled it
     note: str = ""
+    rollout: Rollout | None = None
+    idle: bool = False
 
     @property
     def id(self) -> str:

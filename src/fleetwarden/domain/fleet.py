@@ -20,6 +20,7 @@ from fleetwarden.domain.contract.parser import UnitSpec
 from fleetwarden.domain.errors import Problem
 from fleetwarden.domain.identifiers import JsonValue, Micros, digest
 from fleetwarden.domain.records import Record
+from fleetwarden.domain.specs.rollout import RolloutBlock
 from fleetwarden.domain.specs.scaling import ScalingBlock
 from fleetwarden.domain.specs.watch import WatchBlock
 
@@ -43,6 +44,7 @@ __all__ = [
     "Service",
     "ServiceStatus",
     "SubstrateSpec",
+    "Upstream",
     "VersionSpec",
     "Wish",
 ]
@@ -109,6 +111,7 @@ class Capabilities(Record):
     grows_in_rollout: bool = False  # it can add replicas while it rolls out, without harm to the rollout
     external_scaling: bool = False  # another autoscaler, such as HPA or KEDA, can own the count
     replicas_max: int = 100_000
+    stepped: bool = False  # the plane replaces its replicas one by one, so a `rollout` block can set order and pace
 
 
 INJECTED = Capabilities(external_scaling=True)  # of services without a substrate block
@@ -146,6 +149,15 @@ class SubstrateSpec(Protocol):
         """A copy placed on `host`."""
 
 
+class Upstream(Record):
+    """A file that has one `line` for each ready replica, and the command that makes a proxy read it again."""
+
+    file: str
+    line: str = "server 127.0.0.1:{port};"
+    reload: tuple[str, ...] = ()
+    folder: str = "."  # where the command runs
+
+
 class ProcessSpec(Record):
     """How a service runs as local processes.  Placeholders: {port} (first port + index), {index}, {version}, {name}.
 
@@ -161,15 +173,18 @@ class ProcessSpec(Record):
     stop_grace_s: float = 10.0  # SIGTERM, then SIGKILL after this long
     versions: Mapping[str, VersionSpec] = {}
     stop_scope: str = "all"  # or "main": only the main process gets SIGTERM, and it stops its children itself
+    upstream: Upstream | None = None
 
     # The identity digest covers every field, so a new one must be left out at its default, or upgrades void approvals.
     substrate: ClassVar[str] = "process"
-    capabilities: ClassVar[Capabilities] = Capabilities(sole_writer=True, replicas_max=1_000)
+    capabilities: ClassVar[Capabilities] = Capabilities(sole_writer=True, replicas_max=1_000, stepped=True)
 
     def identity(self, version: str, observed: ObservedService | None) -> Mapping[str, JsonValue]:  # noqa: ARG002
         fields = msgspec.structs.asdict(self)
         if self.stop_scope == "all":
             del fields["stop_scope"]
+        if self.upstream is None:
+            del fields["upstream"]
         return {"host": self.host, "spec": digest([fields, version])}
 
     def scaling_advice(self) -> list[tuple[str, str]]:
@@ -238,6 +253,7 @@ class Service(Record):
     depends_on: tuple[str, ...] = ()  # must be up before it is started or repaired
     match: tuple[tuple[tuple[str, str], ...], ...] = ()  # labels of events about it, see `domain.events.matching`
     watch: WatchBlock | None = None  # overrides the default watch settings
+    rollout: RolloutBlock = RolloutBlock()
     unit: UnitSpec | None = None  # its `unit:` block; derived records are in the fleet's catalogue
     # What follows is layered on at run time, never declared: see `domain.reconciliation.overrides`.
     override: str = ""  # id of the active override
@@ -416,6 +432,8 @@ class ObservedInstance(Record, gc=False):  # 10,000 per pass, and never in a ref
     restart_due: str = ""  # why it has to restart although it may be up: a dependency that it follows has restarted
     # Where known: when the first and the last of its consecutive failed (if down) or passed probes began; 0 for none.
     probed: tuple[Micros, Micros] | None = None
+    restarts: int = 0  # by the platform, after a crash
+    outdated: bool = False  # the platform is replacing it by a replica of its current template
 
 
 class ObservedService(Record, gc=False):
@@ -450,6 +468,7 @@ class ObservedService(Record, gc=False):
     withheld: str = ""  # the declared definition that its last start left out
     ready_in_rollout: int | None = None  # the fewest replicas that stay ready while all are replaced, where known
     side_effects: Mapping[str, tuple[str, ...]] = {}  # by kind of action: what else it would lose or change
+    unconfirmed: str = ""  # what a deploy might lose that the substrate cannot check, so that it requires approval
 
     @property
     def follows_dependency(self) -> bool:

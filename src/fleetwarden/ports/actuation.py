@@ -1,4 +1,4 @@
-"""Actuator port for changing the fleet. Only `controllers.execution.executor` may import this module.
+"""Actuator port for changing the fleet. Among the controllers, only the executor and its rollouts import it.
 
 An actuator is called only after commit 1 (the outbox record is `running`), at most once per key unless it raised
 NotCalled. It never decides whether to act, retries or touches another target. When unsure, it
@@ -13,8 +13,12 @@ import msgspec
 
 from fleetwarden.domain.actions import ActionRequest, Outcome
 from fleetwarden.domain.fleet import ObservedService, Service
+from fleetwarden.domain.rollout_state import Rollout
+from fleetwarden.domain.rollouts.steps import View
 
-__all__ = ["ActuationCall", "FleetActuator"]
+__all__ = ["ActuationCall", "FleetActuator", "Stepper"]
+
+STEP_S = 20.0  # the deadline of a step
 
 
 class ActuationCall(msgspec.Struct, frozen=True, kw_only=True):
@@ -62,4 +66,20 @@ class FleetActuator(Protocol):
         Returns success, a definite refusal or failure (no further side effects), or `unknown_outcome`. Raises NotCalled
         if nothing was started, and may then be called again with the same key.
         Any other exception counts as an unknown outcome.
+        """
+
+
+class Stepper(Protocol):
+    """Executes the steps of a rollout on a built-in substrate. `call` has the rollout's key and request.
+
+    Every write names one process or container, so one that arrives late cannot hit a successor.
+    """
+
+    def view(self, call: ActuationCall, rollout: Rollout) -> View:
+        """Read the replicas. Raises Retryable."""
+
+    def perform(self, call: ActuationCall, rollout: Rollout) -> Outcome:
+        """Execute `rollout.step` on `rollout.replica`, with outcomes as for `actuate`.
+
+        It completes whatever an interrupted step of the same kind has left undone, and repeats nothing of it.
         """

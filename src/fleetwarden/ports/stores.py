@@ -43,6 +43,7 @@ from fleetwarden.ports.notices import BlockedServices, Deliveries
 from fleetwarden.ports.pages import Page as Page  # noqa: PLC0414 -- told on under the name that all know
 from fleetwarden.ports.planes import Hosts, Placements
 from fleetwarden.ports.pushed import PushedSamples
+from fleetwarden.ports.releases import ReleaseHistory
 from fleetwarden.ports.retention import Retention
 from fleetwarden.ports.shadows import Shadows
 from fleetwarden.ports.versions import VersionHistory
@@ -242,6 +243,18 @@ class BatchOutbox(Outbox, Protocol):
 
     def unfence(self, seq: int, note: str) -> OutboxRecord:
         """Move a running record whose call did not begin back to `prepared`. Raises IllegalMove."""
+
+    def rollouts(self) -> Sequence[OutboxRecord]:
+        """The running rollouts, oldest first. `open_of` leaves out those that are idle."""
+
+    def rollout_of(self, target: str) -> OutboxRecord | None:
+        """The target's running rollout. There is at most one."""
+
+    def roll(self, record: OutboxRecord) -> OutboxRecord:
+        """Store a running record's `rollout`, `idle`, `fence` and `horizon_at`. Raises IllegalMove.
+
+        To end its idleness, hold the exclusive admission lock and check that its target has no open record.
+        """
 
     def shorten_horizon(self, seq: int, to: Micros) -> None:
         """Bring a started record's horizon forward. A later time changes nothing."""
@@ -638,6 +651,7 @@ class Tx(Protocol):
     blocked: BlockedServices
     watches: Watches
     quarantines: Quarantines
+    releases: ReleaseHistory
 
     def now(self) -> Micros:
         """Return the store's time, which is constant within a transaction.

@@ -11,7 +11,7 @@ from typing import Protocol
 
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.rollouts.watch import DeployWatch, OnFail, Quarantine, WatchStatus
+from fleetwarden.domain.rollouts.watch import DeployWatch, Findings, OnFail, Quarantine, WatchStatus
 from fleetwarden.ports.pages import Page
 
 __all__ = ["Quarantines", "Tally", "WatchDraft", "Watches"]
@@ -34,6 +34,7 @@ class WatchDraft(Record):
     grace_until: Micros
     deadline: Micros
     poll: Micros = 0
+    findings: Findings = Findings()
 
 
 class Tally(Record):

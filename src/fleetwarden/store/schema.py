@@ -48,6 +48,7 @@ __all__ = [
     "pushed_samples",
     "quarantines",
     "ran_versions",
+    "releases",
     "reports",
     "seals",
     "service_overrides",
@@ -89,7 +90,7 @@ def table(name: str, *parts: sa.Column[int] | sa.Column[str] | sa.Index, keep_id
 
 REVISIONS = (
     *("0001", "0002", "0003", "0004", "0005", "0006", "0007", "0008", "0009", "0010", "0011", "0012"),
-    *("0013", "0014", "0015", "0016", "0017"),
+    *("0013", "0014", "0015", "0016", "0017", "0018"),
 )
 VERSION_TABLE = "fleetwarden_schema"
 
@@ -177,7 +178,10 @@ outbox = table(
     text("outcome", null=True),
     text("settled_by"),
     text("note"),
-    index("outbox_open_target", "target", where=_OPEN, unique=True),
+    text("rollout", null=True),
+    integer("idle", default="0"),
+    index("outbox_open_target", "target", where=f"{_OPEN} AND idle = 0", unique=True),
+    index("outbox_rolling", "target", where="state = 'running' AND rollout IS NOT NULL", unique=True),
     index("outbox_live_key", "key", where="state <> 'abandoned'", unique=True),
     index("outbox_abandoned_key", "key", "seq", where="state = 'abandoned'"),
     index("outbox_live_decision", "decision_seq", where="state <> 'abandoned'", unique=True),
@@ -392,6 +396,11 @@ foreign_changes = table(
     index("foreign_changes_of_service", "service", "seq"),
 )
 
+releases = table(
+    "releases",
+    sa.Column("service", sa.Text(), primary_key=True),
+    text("document"),
+)
 baselines = table(
     "baselines",
     sa.Column("service", sa.Text(), primary_key=True),
@@ -720,6 +729,7 @@ deploy_watches = table(
     integer("ended_at", null=True),
     integer("replaced_by", null=True),
     text("follow_up"),
+    sa.Column("findings", sa.Text(), nullable=False, server_default="{}"),
     index("deploy_watches_running", "service", where="status = 'running'", unique=True),
     index("deploy_watches_of_action", "action_seq", where="action_seq IS NOT NULL", unique=True),
     index("deploy_watches_of_service", "service", "seq"),

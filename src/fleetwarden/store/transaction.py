@@ -32,6 +32,7 @@ from fleetwarden.ports import (
     watches,
 )
 from fleetwarden.ports import ledger as ledgers
+from fleetwarden.ports.releases import ReleaseHistory
 from fleetwarden.ports.retention import Retention
 from fleetwarden.store.repositories.actions.approvals import StoredApprovals
 from fleetwarden.store.repositories.actions.captures import StoredCaptures
@@ -56,6 +57,7 @@ from fleetwarden.store.repositories.fleet.events import StoredEvents
 from fleetwarden.store.repositories.fleet.notifications import StoredBlockedServices, StoredDeliveries
 from fleetwarden.store.repositories.fleet.overrides import StoredBaselines, StoredForeignChanges, StoredServiceOverrides
 from fleetwarden.store.repositories.fleet.quarantines import StoredQuarantines
+from fleetwarden.store.repositories.fleet.releases import StoredReleases
 from fleetwarden.store.repositories.fleet.versions import StoredVersions
 from fleetwarden.store.repositories.fleet.watches import StoredWatches
 from fleetwarden.store.repositories.runtime.epochs import StoredEpochs
@@ -123,6 +125,7 @@ class Transaction:
     versions = _Concern[versions.VersionHistory](StoredVersions)
     events = _Concern[events.Events](StoredEvents)
     quarantines = _Concern[watches.Quarantines](StoredQuarantines)
+    releases = _Concern[ReleaseHistory](StoredReleases)
     watches = _Concern[watches.Watches](StoredWatches)
 
     def __init__(self, session: Session) -> None:

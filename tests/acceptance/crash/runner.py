@@ -49,6 +49,7 @@ from tests.acceptance.crash.seams import (
     ObservedSignaller,
     ObservedSlots,
     ObservedSpawner,
+    ObservedStepper,
     ObservedStore,
     Steps,
 )
@@ -129,6 +130,7 @@ class Driver(People):
         made = ProcessSubstrate(*arguments, **options, spawner=spawner, signaller=signaller)
         made.supervisor.slots = ObservedSlots(made.supervisor.slots, self.steps)  # type: ignore[assignment]
         made.actuator = ObservedActuator(made.actuator, self.steps)  # type: ignore[assignment]
+        made.stepper = ObservedStepper(made.stepper, self.steps)
         return made
 
     def run(self) -> None:

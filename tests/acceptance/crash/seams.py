@@ -26,7 +26,15 @@ if TYPE_CHECKING:
     from fleetwarden.ports.actuation import ActuationCall, FleetActuator
     from fleetwarden.ports.stores import Store, StoreHealth, Tx
 
-__all__ = ["ObservedActuator", "ObservedSignaller", "ObservedSlots", "ObservedSpawner", "ObservedStore", "Steps"]
+__all__ = [
+    "ObservedActuator",
+    "ObservedSignaller",
+    "ObservedSlots",
+    "ObservedSpawner",
+    "ObservedStepper",
+    "ObservedStore",
+    "Steps",
+]
 
 T = TypeVar("T")
 
@@ -118,6 +126,21 @@ class ObservedActuator:
         return outcome
 
 
+class ObservedStepper:
+    """The steps of a rollout, by their verb: `step_start.before` any effect, `step_start.after` all of it."""
+
+    def __init__(self, stepper, steps: Steps) -> None:
+        self._stepper = stepper
+        self._steps = steps
+        self.view = stepper.view
+
+    def perform(self, call, rollout) -> Outcome:
+        self._steps.passed(f"step_{rollout.step.verb}.before")
+        outcome = self._stepper.perform(call, rollout)
+        self._steps.passed(f"step_{rollout.step.verb}.after")
+        return outcome
+
+
 class ObservedSpawner:
     """`spawn.before` and `spawn.after`. At the latter, the process is running but its pid is not recorded."""
 
@@ -164,9 +187,16 @@ class ObservedSlots:
     def read(self, service: str) -> ServiceFiles:
         return self._slots.read(service)
 
-    def write(self, *records: SlotRecord) -> None:
+    def write(self, *records: SlotRecord, spare: bool = False) -> None:
         for record in records:
-            self._step(f"slot_{record.state.value}", partial(self._slots.write, record))
+            name = f"{'spare' if spare else 'slot'}_{record.state.value}"
+            self._step(name, partial(self._slots.write, record, spare=spare))
+
+    def promote_spare(self, service: str, index: int) -> None:
+        self._step("spare_promoted", partial(self._slots.promote_spare, service, index))
+
+    def remove_spare(self, service: str, *indices: int) -> None:
+        self._step("spare_removed", partial(self._slots.remove_spare, service, *indices))
 
     def update(self, service: str, index: int, change: Callable[[SlotRecord], SlotRecord | None]) -> None:
         self._slots.update(service, index, change)  # an exit record from another thread, which is not a kill point

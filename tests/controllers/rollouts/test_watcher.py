@@ -302,18 +302,15 @@ def falls(world: Watched, index: int, after_s: float) -> None:
     world.bench.watch()
 
 
-def test_a_version_whose_replicas_fall_in_turns_fails_its_watch_at_the_first_that_falls_again(world: Watched) -> None:
+def test_a_version_fails_its_watch_at_the_second_crash_of_any_of_its_replicas(world: Watched) -> None:
     world.verified("1.0")
     world.declare("1.1")
     world.pass_by()
     world.bench.watch()
     falls(world, 0, 20)
-    falls(world, 1, 10)
     on_trial = world.newest()
-    assert (on_trial.status, on_trial.changes_version) == (WatchStatus.RUNNING, True), (
-        "each fell once, and was repaired"
-    )
-    falls(world, 0, 10)
+    assert (on_trial.status, on_trial.changes_version) == (WatchStatus.RUNNING, True), "one crash is tolerated"
+    falls(world, 1, 10)
     failed = next(watch for watch in world.watches() if watch.status is WatchStatus.FAILED)
     assert (failed.version, failed.changes_version) == ("1.1", True)
     assert [quarantine.version for quarantine in world.quarantines()] == ["1.1"]

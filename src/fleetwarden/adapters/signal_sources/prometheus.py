@@ -227,7 +227,7 @@ def _readings(definition: Definition, pairs: Sequence[Pair], answer: _Response, 
         }
     values: dict[str, list[float]] = {}
     times: dict[str, float] = {}
-    versions: dict[str, set[str]] = {}
+    versions: dict[str, dict[str, list[float]]] = {}
     counts: dict[str, int] = {}
     for entry in series:
         key = entry.metric.get(definition.by, "") if definition.by else ""
@@ -242,7 +242,7 @@ def _readings(definition: Definition, pairs: Sequence[Pair], answer: _Response, 
         else:
             values.setdefault(key, []).append(number)
             if "version" in entry.metric:
-                versions.setdefault(key, set()).add(entry.metric["version"])
+                versions.setdefault(key, {}).setdefault(entry.metric["version"], []).append(number)
     return {
         pair: _reading(definition, pair, key, values, times, versions, counts, source)
         for pair in pairs
@@ -256,7 +256,7 @@ def _reading(
     key: str,
     values: Mapping[str, list[float]],
     times: Mapping[str, float],
-    versions: Mapping[str, set[str]],
+    versions: Mapping[str, Mapping[str, list[float]]],
     counts: Mapping[str, int],
     source: str,
 ) -> Reading:
@@ -276,7 +276,7 @@ def _reading(
     value = sum(found) / len(found) if mean else sum(found)
     if (lowest := min(found)) < 0:  # a negative value must not lower a sum unnoticed
         value = lowest
-    known = versions.get(key, set())
+    known = versions.get(key, {})
     return Sample(
         service=pair.service,
         signal=pair.signal,
@@ -288,4 +288,5 @@ def _reading(
         observed_at=int(times[key] * SECOND),
         version="+".join(sorted(known)[:4]),  # a mix matches no version, which blocks scaling down
         series=counts.get(key, len(found)),
+        by_version={version: sum(own) / (len(own) if mean else 1) for version, own in known.items()},
     )

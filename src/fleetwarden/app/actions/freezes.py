@@ -166,6 +166,7 @@ def _frozen(tx: Tx, file: str, scope: str, value: str) -> core.FreezeStatus:
         record
         for record in tx.outbox.in_state(OutboxState.RUNNING, OutboxState.RECOVERY_PENDING)
         if _in(record, scope, value)
+        and not (record.idle and record.rollout is not None and not record.rollout.replica)
         and (record.state is OutboxState.RUNNING or record.negatives_by_person or not after_horizon(record, tx.now()))
     ]
     return {

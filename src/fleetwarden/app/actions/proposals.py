@@ -30,7 +30,7 @@ from fleetwarden.domain.policy.difference import IMPLIED_KIND
 from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.reconciliation.impact import summary_of
 from fleetwarden.domain.reconciliation.planner import PlannedAction, facts, start_count
-from fleetwarden.domain.rollouts import revisions, versions
+from fleetwarden.domain.rollouts import releases, revisions, versions
 from fleetwarden.domain.rollouts.revisions import AS_BEFORE
 from fleetwarden.domain.rollouts.rollback import way_back
 from fleetwarden.ports.configuration import ConfigurationSource
@@ -156,19 +156,30 @@ class ProposalOperations:
         open.
         """
         seen = self._seen(service)
-        known, ran, open_now = self._store.read(
+        known, ran, open_now, released = self._store.read(
             lambda tx: (
                 known_versions(tx, service, facts(seen)),
                 tx.versions.of_service(service.name, 1),
-                tx.outbox.open_of(service.name),
+                tx.outbox.rollout_of(service.name) or tx.outbox.open_of(service.name),
+                releases.observed_in(tx.releases.of(service.name), seen),
             )
         )
         if open_now is not None:  # its result determines the version to roll back from
             raise Conflict(
                 f"nothing was decided: {open_now.id} of {service.name} is still open",
                 code="target_busy",
-                hint="try again later, or name the version",
+                hint=f"fleetwarden rollout abort {service.name}"
+                if open_now.rollout
+                else "try again later, or name the version",
             )
+        rolled_back = bool(ran) and ran[0].kind == Kind.ROLLBACK and not released.external
+        if (
+            service.capabilities.adopts
+            and not rolled_back
+            and (stable := releases.stable_before(released, service.quarantine_of))
+        ):
+            exact = released.external or stable.version == seen.version
+            return revisions.rollback_params(stable) if exact else {"version": stable.version}
         declared = revisions.declared(service, service.version)
         if not declared.definition and seen.revisions and not (ran and ran[0].kind == Kind.ROLLBACK):
             declared = seen.revisions[0]  # it is defined outside the registry

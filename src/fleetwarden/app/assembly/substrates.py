@@ -16,7 +16,7 @@ from fleetwarden.app.plugins.injection import injected
 from fleetwarden.app.plugins.substrates import providers
 from fleetwarden.app.settings import Settings
 from fleetwarden.domain.errors import Misconfigured
-from fleetwarden.ports.actuation import FleetActuator
+from fleetwarden.ports.actuation import FleetActuator, Stepper
 from fleetwarden.ports.evidence import EvidenceSource
 from fleetwarden.ports.substrates import Substrate, SubstrateContext, UsageSource
 from fleetwarden.ports.system import Clock
@@ -62,6 +62,9 @@ class Substrates:
         self.observers = tuple(substrate.observer for substrate in self._open.values())
         self.evidence = tuple(substrate.evidence for substrate in self._open.values())
         self.usage = {name: substrate for name, substrate in self._open.items() if isinstance(substrate, UsageSource)}
+        self.steppers: dict[str, Stepper] = {
+            name: stepper for name in self.actuators if (stepper := getattr(self._open[name], "stepper", None))
+        }
         self.judges = {name: substrate.judge for name, substrate in self._open.items()}
 
     def unmanaged(self, known: Collection[str]) -> Mapping[str, int]:

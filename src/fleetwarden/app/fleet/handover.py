@@ -97,7 +97,7 @@ class HandoverOperations:
 
 def _release(tx: Tx, name: str, person: str) -> None:
     """End everything that still sets the count: a waiting intent, an override and held drift."""
-    if (record := tx.outbox.open_of(name)) is not None:
+    if (record := tx.outbox.open_of(name) or tx.outbox.rollout_of(name)) is not None:
         raise TargetBusy(f"action {record.id} of {name} is still open", hint="try again when it has settled")
     intent = tx.intents.latest(name)
     if intent is not None and intent.state in (IntentState.PROPOSED, IntentState.INTENT_ACCEPTED):

@@ -82,6 +82,8 @@ def _has_run(tx: Tx, request: ActionRequest, revision: Revision) -> bool:
     facts = request.evidence.facts
     if any(known.revision.matches(revision) for known in revisions.known_from(facts)):
         return True
+    if any(ready.matches(revision) for ready in tx.releases.of(request.target).ready):
+        return True
     watched = [
         watch for watch in tx.watches.of_versions(request.target, HISTORY_MAX) if watch.version == revision.version
     ]

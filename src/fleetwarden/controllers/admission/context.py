@@ -44,7 +44,9 @@ from fleetwarden.domain.policy.difference import IMPLIED_KIND, IMPLIES, Exemptio
 from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.policy.rules import Rule
 from fleetwarden.domain.reconciliation.ownership import not_ours
+from fleetwarden.domain.rollouts.releases import APPROVAL
 from fleetwarden.domain.rollouts.revisions import AS_BEFORE
+from fleetwarden.domain.rollouts.versions import ROLLOUTS
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
 from fleetwarden.ports.stores import Freeze, Tx
 
@@ -165,10 +167,13 @@ class PolicyContext:
         return request, ruling if ruling.allows else msgspec.structs.replace(ruling, block=self._block(request, ruling))
 
     def _own_kind(self, change: Change, granted: frozenset[str], exclude: int | None) -> Ruling:
-        request = change.request
+        request, facts = change.request, change.request.evidence.facts if change.request.kind in ROLLOUTS else {}
         situation = msgspec.structs.replace(
             self._situation(request),
             irreversible=change.irreversible,
+            unconfirmed=str(
+                facts.get(APPROVAL) or (facts.get("unconfirmed", "") if request.kind == Kind.DEPLOY else "")
+            ),
             min_healthy=shortfall(self.tx, self.configuration.last_good_fleet, request),
             renamed=removed_twin(self.tx, request, self._removed)
             if exclude is None and is_first_start(request)

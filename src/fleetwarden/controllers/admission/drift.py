@@ -41,7 +41,15 @@ from fleetwarden.ports.configuration import Configuration
 from fleetwarden.ports.desired import ForeignDraft
 from fleetwarden.ports.stores import Store, Tx
 
-__all__ = ["REMOVED_BLOCK", "DriftDetector", "drift_reason", "expire_overrides", "record_baseline"]
+__all__ = [
+    "BATCH_MAX",
+    "REMOVED_BLOCK",
+    "DriftDetector",
+    "drift_reason",
+    "expire_overrides",
+    "is_settled",
+    "record_baseline",
+]
 
 log = structlog.get_logger(__name__)
 ACTOR = "reconciler"
@@ -190,7 +198,7 @@ class DriftDetector:
             if before is not None and _as_left(before, observed):
                 continue
             finding = _compare(service, observed, before)
-            if finding is not None and _settled(tx, name):
+            if finding is not None and is_settled(tx, name):
                 found.append(finding)
         return found
 
@@ -241,10 +249,12 @@ def _undone(tx: Tx, files: Configuration, seen: Mapping[str, ObservedService]) -
     ]
 
 
-def _settled(tx: Tx, name: str) -> bool:
+def is_settled(tx: Tx, name: str) -> bool:
     """Whether none of our actions is open or may still take effect."""
     last = tx.outbox.last_called(name)
-    return tx.outbox.open_of(name) is None and not (last is not None and may_still_land(last, tx.now()))
+    return not (tx.outbox.open_of(name) or tx.outbox.rollout_of(name)) and not (
+        last is not None and may_still_land(last, tx.now())
+    )
 
 
 def _as_left(before: Baseline, observed: ObservedService) -> bool:
@@ -385,7 +395,7 @@ def drift_reason(tx: Tx, service: Service, observed: ObservedService) -> str | N
     if before is None or service.capabilities.sole_writer or service.mode is not Mode.LIVE:
         return None
     changes = _foreign(service, before, observed)
-    if not changes:
+    if not changes or tx.outbox.rollout_of(service.name) is not None:
         return None
     description = ", ".join(f"{change.field} {change.before} → {change.after}" for change in changes)
     return f"an external client changed {service.name} a moment ago: {description}"

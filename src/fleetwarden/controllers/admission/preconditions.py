@@ -35,6 +35,7 @@ from fleetwarden.domain.reconciliation.dependencies import holds_up, repairs
 from fleetwarden.domain.reconciliation.planner import still_needed, undecidable
 from fleetwarden.domain.reconciliation.recovery import may_still_land
 from fleetwarden.domain.records import Record
+from fleetwarden.domain.rollouts.coexistence import may_proceed
 from fleetwarden.ports.intents import IntentRow
 
 __all__ = ["CHECKS", "IntentLimits", "Stage", "Subject", "busy_with", "first_block", "postponed"]
@@ -200,14 +201,25 @@ def intent_replaceable(context: PolicyContext, subject: Subject) -> Block | None
     return busy_with(record, subject.request.kind)
 
 
+def rollout_allows(context: PolicyContext, subject: Subject) -> Block | None:
+    """No step is fenced while another record is open, so this need not be checked again at commit 1."""
+    service = context.configuration.last_good_fleet.services.get(subject.request.target)
+    running = None if service is None or not service.capabilities.stepped else context.ahead.rollout(service.name)
+    if running is None or may_proceed(subject.request, running):
+        return None
+    return busy_with(running, subject.request.kind)
+
+
 def busy_with(record: OutboxRecord, kind: str) -> Block:
     """The block that an open record puts on an action of this kind on its target."""
     unknown, target = record.state is OutboxState.RECOVERY_PENDING, record.request.target
     state = {"recovery_pending": "outcome unknown", "prepared": "about to begin"}.get(record.state, record.state.value)
+    note = record.note
+    if record.rollout is not None and not unknown:
+        note = "; ".join(filter(None, (record.rollout.waiting, f"see fleetwarden rollout status {target}")))
     return Block(
         cause=Cause.UNKNOWN_OUTCOME if unknown else Cause.BUSY,
-        reason=f"{record.id} ({record.request.kind}) of {target} is {state}"
-        + (f" ({record.note})" if record.note else ""),
+        reason=f"{record.id} ({record.request.kind}) of {target} is {state}" + (f" ({note})" if note else ""),
         service=target,
         kind=kind,
         ref=record.id,
@@ -325,6 +337,7 @@ CHECKS: tuple[tuple[Check, Stage], ...] = (
     (target_observed, _DECIDED),
     (target_idle, _S.ADMIT | _S.GRANT | _S.DISPATCH | _S.CLAIM),
     (intent_replaceable, _S.PROPOSE),
+    (rollout_allows, _S.ADMIT | _S.PROPOSE | _S.GRANT | _S.DISPATCH | _S.CLAIM),
     (last_call_settled, _S.ADMIT | _DECIDED | _S.CLAIM),
     (evidence_fresh, _ADMIT | _DECIDED),
     (dependencies_ready, _START),

@@ -45,6 +45,9 @@ class ReadAhead:
         self.targets = sorted(targets)
         self.decision = _Lookup(keys, tx.decisions.by_keys, tx.decisions.by_key)
         self.open_record = _Lookup(targets, tx.outbox.open_of_each, tx.outbox.open_of)
+        self.rollout = _Lookup(
+            targets, lambda _: {each.request.target: each for each in tx.outbox.rollouts()}, tx.outbox.rollout_of
+        )
         self.open_approvals = _Lookup(targets, tx.approvals.open_of_each, tx.approvals.open_of)
         self.last_called = _Lookup(targets, tx.outbox.last_called_of_each, tx.outbox.last_called)
         self.last_execution = _Lookup(targets, tx.executions.latest_by_target, tx.executions.latest_of_target)

@@ -5,7 +5,7 @@ For each `prepared` record it observes the target, fences (commit 1), calls the 
 failure. A record whose call certainly did not begin is fenced again. Recovery handles interruptions after commit 1.
 
 Each record has its own thread from observation to commit 2. Commits that are due at the same time share a transaction,
-so a slow observation or call delays only its own record.
+so a slow observation or call delays only its own record. After commit 1, a rollout is left to the rollout controller.
 """
 
 from __future__ import annotations
@@ -31,6 +31,7 @@ from fleetwarden.controllers.execution.preflight import (
     commit_one,
     needs_exclusive,
 )
+from fleetwarden.controllers.execution.rollouts import RolloutController
 from fleetwarden.controllers.execution.settlement import end_record, outbox_end, unfence
 from fleetwarden.controllers.observation.capture import CaptureCollector
 from fleetwarden.controllers.observation.collector import ObservationCollector
@@ -42,6 +43,7 @@ from fleetwarden.domain.fleet import Fleet, ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.lifecycles import OutboxState
 from fleetwarden.domain.reconciliation.dependencies import dependencies_of
+from fleetwarden.domain.rollouts.steps import is_rolling
 from fleetwarden.domain.rollouts.versions import ROLLOUTS
 from fleetwarden.ports.actuation import ActuationCall, FleetActuator
 from fleetwarden.ports.configuration import ConfigurationSource
@@ -102,7 +104,9 @@ class Executor:
         capturing: CaptureCollector | None = None,
         accepts: Callable[[OutboxRecord], bool] = lambda _: True,
         wait: Wait = Event.wait,
+        rollouts: RolloutController | None = None,
     ) -> None:
+        self._rollouts = rollouts
         self._clock = clock
         self._store = store
         self._configuration = configuration
@@ -131,7 +135,8 @@ class Executor:
     def executing(self) -> frozenset[int]:
         """Return the records that this plane is executing now."""
         with self._lock:
-            return frozenset(self._busy)
+            busy = frozenset(self._busy)
+        return busy if self._rollouts is None else busy | self._rollouts.executing()
 
     def refusal(self, request: ActionRequest, service: Service) -> str | None:
         """Return why no actuator here could ever execute the request, or None. Checked before proposing."""
@@ -142,7 +147,15 @@ class Executor:
             return None
         if request.kind not in actuator.kinds:
             return f"{request.kind} is not served on {service.substrate or 'this substrate'}"
+        if service.rollout.pause_s and is_rolling(request) and not self._is_stepped(request, service):
+            return (
+                "unsupported: an injected actuator gets one call, so it cannot pause; remove rollout steps and pause_s"
+            )
         return actuator.refusal(request, service)
+
+    def _is_stepped(self, request: ActionRequest, service: Service) -> bool:
+        served = self._rollouts is not None and self._rollouts.serves(service)
+        return served and is_rolling(request) and not request.dry_run
 
     def run_prepared(self, fence: LeaseFence) -> int:
         """Dispatch prepared records to the runner, oldest first, and return the count.
@@ -156,7 +169,7 @@ class Executor:
         with self._lock:
             self._not_before = {seq: at for seq, at in self._not_before.items() if at > now}
             taken = self._busy | self._not_before.keys()
-        ready = self._store.read(lambda tx: self._next(tx, taken))
+        ready, rolling = self._store.read(lambda tx: (self._next(tx, taken), self._rolling(tx)))
         chosen = []
         with self._lock:
             for record in ready:
@@ -172,7 +185,13 @@ class Executor:
                 fleet = self._effective_fleet(chosen)
         for record in chosen:
             self._runner(partial(self._guarded, record, fence, fleet))
+        if self._rollouts is not None:
+            self._rollouts.run(rolling, fence)
         return len(chosen)
+
+    def _rolling(self, tx: Tx) -> list[OutboxRecord]:
+        records = () if self._rollouts is None else tx.outbox.rollouts()
+        return [each for each in records if (not self._host or each.host in ("", self._host)) and self._accepts(each)]
 
     def _next(self, tx: Tx, taken: set[int]) -> list[OutboxRecord]:
         """Return the oldest records not in `taken`, up to one more than the number of slots."""
@@ -255,6 +274,9 @@ class Executor:
             return checked
         assert checked.record is not None
         assert service is not None
+        if self._rollouts is not None and candidate.plan.stepped:
+            self._rollouts.dispatch(record.seq, fence)
+            return checked
         outcome = self._call(checked.record, service, candidate.observed, actuator, candidate.sent, candidate.plan)
         self._commit_two(checked.record, fence, outcome)
         if isinstance(outcome, NotCalled):
@@ -299,9 +321,11 @@ class Executor:
             refusal = f"{request.kind} is not served on {service.substrate or 'this substrate'}"
         if actuator.simulates and not request.dry_run:
             refusal = f"no actuator is enabled for {service.substrate or 'this substrate'} in this plane"
+        stepped = self._is_stepped(request, service)
         return CallPlan(
             gap_us=int(self._limits.fence_gap_max_s * SECOND),
-            deadline_us=int(actuator.deadline_s(request, service) * SECOND),
+            deadline_us=0 if stepped else int(actuator.deadline_s(request, service) * SECOND),
+            stepped=stepped,
             lateness_us=None if actuator.lateness_s is None else int(actuator.lateness_s * SECOND),
             final_if_acknowledged=actuator.acknowledged_is_final,
             lease_us=int(self._limits.lease_ttl_s * SECOND),

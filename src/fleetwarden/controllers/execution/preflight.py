@@ -25,6 +25,7 @@ from fleetwarden.controllers.admission.preconditions import (
     first_block,
 )
 from fleetwarden.controllers.execution.batching import ROW_WAIT_S
+from fleetwarden.controllers.execution.settlement import end_rollout
 from fleetwarden.controllers.observation.capture import keep
 from fleetwarden.controllers.state.capacity import competes
 from fleetwarden.controllers.state.intent_chain import report_inconsistency
@@ -44,9 +45,21 @@ from fleetwarden.domain.identifiers import JsonValue, Micros, show_id
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
 from fleetwarden.domain.reconciliation.planner import with_evidence
 from fleetwarden.domain.records import Record
+from fleetwarden.domain.rollouts import steps
+from fleetwarden.domain.rollouts.coexistence import supersedes
+from fleetwarden.domain.rollouts.versions import SUPERSEDED
 from fleetwarden.ports.stores import Tx
 
-__all__ = ["CallPlan", "Candidate", "Preflight", "PreflightResult", "commit_one", "end_approval", "needs_exclusive"]
+__all__ = [
+    "CallPlan",
+    "Candidate",
+    "Preflight",
+    "PreflightResult",
+    "commit_one",
+    "end_approval",
+    "needs_exclusive",
+    "outlives_the_calls",
+]
 
 
 class PreflightResult(StrEnum):
@@ -68,6 +81,7 @@ class CallPlan(Record):
     lease_us: Micros = 0  # minimum extension of the executor's lease
     refusal: str | None = None  # why the actuator can never execute it
     unready: str | None = None  # why its substrate is blocked now
+    stepped: bool = False  # the rollout controller makes its calls
 
 
 class Preflight(Record):
@@ -110,7 +124,7 @@ def commit_one(
     inputs = max(candidates, key=lambda candidate: candidate.sent).inputs
     targets = [candidate.record.request.target for candidate in candidates]
     context = inputs.open(tx, targets, lock=Lock.EXCLUSIVE if exclusive else Lock.SHARED)
-    if not _outlives_the_calls(tx, fence, [candidate.plan for candidate in candidates]):
+    if not outlives_the_calls(tx, fence, [candidate.plan for candidate in candidates]):
         # Not raised: the new token has to be committed, or a late heartbeat could revive the one that was given up.
         return [Preflight(result=PreflightResult.WAITS, reason=f"the {fence.cadence} lease had expired")] * len(targets)
     if len(candidates) > 1:
@@ -168,6 +182,8 @@ def _fence(
     assert candidate.service is not None
     if ruling.implied and not exclusive:
         return Preflight(result=PreflightResult.EXCLUSIVE, record=record)
+    if candidate.service.capabilities.stepped and supersedes(request):
+        _end_running_rollout(tx, record, candidate.service)
     started = tx.outbox.start(
         record.seq,
         fence=fence,
@@ -176,6 +192,8 @@ def _fence(
         negatives_by_person=plan.lateness_us is None,
         request=request,
     )
+    if plan.stepped:
+        started = tx.outbox.roll(msgspec.structs.replace(started, rollout=steps.begun(request), idle=True))
     for implied, basis in ruling.implied:
         charge(tx, implied, basis, f"{record.id} ({request.kind}) has that effect", action=record.seq)
     if not record.note:  # otherwise it was fenced before, and its call did not begin
@@ -185,7 +203,13 @@ def _fence(
     return Preflight(result=PreflightResult.RUNNING, record=started)
 
 
-def _outlives_the_calls(tx: Tx, fence: LeaseFence, plans: Sequence[CallPlan]) -> bool:
+def _end_running_rollout(tx: Tx, by: OutboxRecord, service: Service) -> None:
+    if (running := tx.outbox.rollout_of(service.name)) is not None and running.rollout is not None:
+        rollout = steps.halted(running.rollout, SUPERSEDED, f"superseded by {by.id} ({by.request.kind})")
+        end_rollout(tx, running, rollout, service, watch_window_s=0.0)
+
+
+def outlives_the_calls(tx: Tx, fence: LeaseFence, plans: Sequence[CallPlan]) -> bool:
     """Check the lease and extend it to cover the calls. Return False if it had expired. Raises Fenced."""
     needed = max(2 * plan.gap_us + plan.deadline_us for plan in plans)  # one gap before the call, one for commit 2
     tx.leases.lock_if_expiring(fence, tx.now() + needed)

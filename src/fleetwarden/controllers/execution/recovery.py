@@ -23,6 +23,7 @@ from fleetwarden.domain.identifiers import SECOND, Micros, rfc3339
 from fleetwarden.domain.lifecycles import OutboxState
 from fleetwarden.domain.policy.external import executed_externally
 from fleetwarden.domain.reconciliation.recovery import Judgement, after_horizon, judge
+from fleetwarden.domain.rollouts.steps import STEP_LATENESS_S
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
 
@@ -94,8 +95,9 @@ class Recovery:
     def run(self, fence: LeaseFence) -> int:
         """Mark, then settle what can be settled; returns how many records it settled."""
         found, now = self._store.read(lambda tx: (self._open(tx), tx.now()))
-        # claimants report external results
-        pending = [candidate for candidate in found if not executed_externally(candidate.request)]
+        # Claimants report external results, and the rollout controller settles its own steps.
+        rolling = {each.seq for each in found if each.rollout is not None and each.state is OutboxState.RUNNING}
+        pending = [each for each in found if not (executed_externally(each.request) or each.seq in rolling)]
         self._backoff.forget_others([candidate.seq for candidate in pending])
         settled = 0
         for record in pending:
@@ -262,7 +264,7 @@ def take_over_from(tx: Tx, dead: Collection[str], in_process: Mapping[str, float
         if lease.fence.holder in dead:
             tx.leases.release(lease.fence)
     for record in tx.outbox.in_state(OutboxState.RUNNING, OutboxState.RECOVERY_PENDING):
-        lateness_s = in_process.get(record.request.substrate)
+        lateness_s = in_process.get(record.request.substrate) if record.rollout is None else STEP_LATENESS_S
         if lateness_s is not None and record.fence is not None and record.fence.holder in dead:
             tx.outbox.shorten_horizon(record.seq, tx.now() + int(lateness_s * SECOND))
 

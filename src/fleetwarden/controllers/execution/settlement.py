@@ -8,22 +8,28 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from msgspec.structs import replace
+
 from fleetwarden.controllers.admission.drift import record_baseline
+from fleetwarden.controllers.admission.releases import expect_release
 from fleetwarden.controllers.observation.capture import CAPTURED
 from fleetwarden.controllers.state.capacity import note_allocation
 from fleetwarden.controllers.state.failure_streaks import escalate
 from fleetwarden.controllers.state.intents import DEADLINE_S, record_ended
 from fleetwarden.controllers.state.versions import note_version
 from fleetwarden.controllers.state.watch_start import begin_watch, fail_rollout, is_watched, on_trial, retry_follow_up
-from fleetwarden.domain.actions import ExecutionState, OutboxRecord, Outcome
+from fleetwarden.domain.actions import ExecutionState, Kind, OutboxRecord, Outcome
 from fleetwarden.domain.errors import NotCalled
+from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
+from fleetwarden.domain.rollout_state import Rollout
 from fleetwarden.domain.rollouts.revisions import releases_edit
-from fleetwarden.domain.rollouts.versions import ROLLOUTS, not_up
+from fleetwarden.domain.rollouts.steps import outcome_of
+from fleetwarden.domain.rollouts.versions import ABORTED, CHECK_FAILED, NOT_UP, ROLLOUTS, failed_by, not_up
 from fleetwarden.ports.stores import ExecutionDraft, Tx
 
-__all__ = ["end_record", "outbox_end", "unfence"]
+__all__ = ["end_record", "end_rollout", "outbox_end", "unfence"]
 
 _EXECUTION = {
     OutboxState.SUCCEEDED: ExecutionState.EXECUTED,
@@ -83,7 +89,9 @@ def end_record(
         if approval.status is ApprovalState.GRANTED:
             done = f"{'settled as ' if settled_by else ''}{to.value}: {record.id}"
             tx.approvals.move(approval.seq, came_from=ApprovalState.GRANTED, to=ApprovalState.CLOSED, note=done)
-    if to is OutboxState.FAILED and not_up(outcome) and (request.kind in ROLLOUTS or releases_edit(request)):
+    release = request.kind == Kind.DEPLOY or releases_edit(request)
+    condemned = failed_by(outcome, NOT_UP, CHECK_FAILED, ABORTED) if release else not_up(outcome)
+    if to is OutboxState.FAILED and condemned and (release or request.kind in ROLLOUTS):
         fail_rollout(tx, record, outcome, watch_window_s)
     elif on_trial(request, to, outcome) or (
         to is OutboxState.SUCCEEDED and is_watched(request, down_too=watch_scale_down)
@@ -91,6 +99,7 @@ def end_record(
         begin_watch(tx, record, outcome, watch_window_s)
     if not sole_writer:  # nothing can drift there, so no baseline is needed
         record_baseline(tx, record, to, outcome, settled_by=settled_by)
+        expect_release(tx, record, outcome)
     note_version(tx, record, to, outcome)
     note_allocation(tx, record, to)
     record_ended(tx, record, to, deadline_s=converge_s)
@@ -99,6 +108,16 @@ def end_record(
         escalate(tx, record, outcome)
         retry_follow_up(tx, ended)
     return ended
+
+
+def end_rollout(
+    tx: Tx, record: OutboxRecord, rollout: Rollout, service: Service | None, watch_window_s: float, caveat: str = ""
+) -> None:
+    """End an idle rollout in this final state."""
+    outcome = outcome_of(record.request, rollout, caveat)
+    record = tx.outbox.roll(replace(record, rollout=replace(rollout, waiting="", until=None, needs_person=False)))
+    sole_writer = service is not None and service.capabilities.sole_writer
+    end_record(tx, record, outbox_end(outcome), outcome, watch_window_s=watch_window_s, sole_writer=sole_writer)
 
 
 def unfence(tx: Tx, record: OutboxRecord, reason: str) -> None:

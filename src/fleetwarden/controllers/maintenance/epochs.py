@@ -112,6 +112,9 @@ def _mark_actions_unknown(tx: Tx, taken: str) -> None:
         code="restored",
         detail=f"the store was restored from the backup of {taken}; the later state of this action is unknown",
     )
+    for rollout in tx.outbox.rollouts():
+        if rollout.idle and tx.outbox.open_of(rollout.request.target) is None:
+            tx.outbox.roll(msgspec.structs.replace(rollout, idle=False))
     for record in tx.outbox.in_state(OutboxState.RUNNING):
         end_record(tx, record, OutboxState.RECOVERY_PENDING, outcome, watch_window_s=0.0)
 

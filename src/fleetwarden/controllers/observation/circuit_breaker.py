@@ -118,7 +118,7 @@ def _found(
     in_flight = {
         record.request.target: record.request.kind
         for record in tx.outbox.in_state(*OPEN_RECORDS)
-        if not record.request.dry_run and record.request.target in services
+        if not (record.request.dry_run or record.idle) and record.request.target in services
     }
     return count_unhealthy(services, fell, in_flight, storms, tx.now(), sizes)
 

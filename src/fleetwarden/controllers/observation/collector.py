@@ -16,11 +16,13 @@ from typing import Final
 import msgspec
 import structlog
 
+from fleetwarden.domain.actions import OutboxRecord
 from fleetwarden.domain.errors import FleetError
 from fleetwarden.domain.events.model import AlertState
 from fleetwarden.domain.fleet import ObservedService, Service, ServiceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.playbooks.model import FLAP_WINDOW
+from fleetwarden.domain.rollouts.coexistence import in_rollout
 from fleetwarden.ports.observation import FleetObserver
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.ports.system import Clock
@@ -74,6 +76,13 @@ def _observed(service: Service, alerts: Sequence[AlertState], flaps: int) -> Obs
 
 log = structlog.get_logger(__name__)
 SLOW_MIN_S = 10.0  # minimum threshold for a slow observer, however short the interval
+
+
+def _rollouts(tx: Tx, services: Sequence[Service]) -> Sequence[OutboxRecord]:
+    stepped = [service.name for service in services if service.capabilities.stepped]
+    if len(stepped) == 1:
+        return list(filter(None, [tx.outbox.rollout_of(stepped[0])]))
+    return tx.outbox.rollouts() if stepped else ()
 
 
 class Observation:
@@ -136,7 +145,9 @@ class ObservationCollector:
 
         Raises StoreUnavailable if the store's time cannot be read.
         """
-        at, elsewhere = self._store.read(lambda tx: (tx.now(), self._of_others(tx, services)))
+        at, elsewhere, rollouts = self._store.read(
+            lambda tx: (tx.now(), self._of_others(tx, services), _rollouts(tx, services))
+        )
         seen = {
             name: observed for name, observed in elsewhere.items() if at - self._max_age <= observed.observed_at <= at
         }
@@ -164,6 +175,8 @@ class ObservationCollector:
                 known = seen.get(name)
                 if known is None or observed.observed_at > known.observed_at:
                     seen[name] = observed
+        rolling = {record.request.target: record for record in rollouts}
+        seen |= {name: in_rollout(seen[name], record) for name, record in rolling.items() if name in seen}
         served = {substrate for observer in self.observers for substrate in observer.substrates}
         from_alerts = self._from_alerts(
             [service for service in services if service.name not in seen and service.substrate not in served], at

@@ -22,6 +22,7 @@ import structlog
 from fleetwarden.controllers.admission.context import PolicyInputs
 from fleetwarden.controllers.admission.drift import DriftDetector
 from fleetwarden.controllers.admission.gate import Admission, AdmissionResult, Gate, precheck
+from fleetwarden.controllers.admission.releases import ReleaseDetector
 from fleetwarden.controllers.approvals import ApprovalService
 from fleetwarden.controllers.observation.collector import Observation, ObservationCollector
 from fleetwarden.controllers.observation.conditions import Condition
@@ -169,6 +170,7 @@ class Reconciler:
         foreign_hold_s: float = 1800.0,
         intents: IntentDispatcher | None = None,
         condition: Condition | None = None,
+        watch_window_s: float = 300.0,
     ) -> None:
         self._ids = ids
         self._store = store
@@ -182,6 +184,7 @@ class Reconciler:
         self._acting = acting
         self._actions_max = actions_max
         self._drift = DriftDetector(store, hold_s=foreign_hold_s)
+        self._releases = ReleaseDetector(store, window_s=watch_window_s)
         self._intents = intents or IntentDispatcher(store, configuration, gate)
         self._verifier = IntentVerifier(store)
         self._condition = condition or Condition(store)
@@ -304,7 +307,9 @@ class Reconciler:
         unready = _unready(services, envelopes)
         if whole and (self.paused or _none_ready(services, unready, envelopes)):
             return self._not_ready(observation.at, envelopes, configuration)
-        if self._drift.run(files, _covered(observation.seen, fence), fence):
+        covered = _covered(observation.seen, fence)
+        self._releases.run(configuration.fleet, covered, fence)
+        if self._drift.run(files, covered, fence):
             configuration, scope = self._store.read(lambda tx: _desired_state(tx, files, targets))
         own = {name: scope[name] for name in targets or filter(covered_by(fence), scope)}
         only = None if whole else own

@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from msgspec.structs import replace
+
 from fleetwarden.controllers.admission.context import PolicyInputs
 from fleetwarden.controllers.admission.gate import Admission, AdmissionResult, Gate
 from fleetwarden.controllers.admission.preconditions import (
@@ -30,6 +32,7 @@ from fleetwarden.domain.fleet import InstanceStatus, Mode, ObservedService, Pres
 from fleetwarden.domain.identifiers import SECOND, Micros, digest, seconds
 from fleetwarden.domain.reconciliation.planner import PlannedAction
 from fleetwarden.domain.rollouts import versions
+from fleetwarden.domain.rollouts.releases import APPROVAL, EXTERNAL, LEAVES
 from fleetwarden.domain.rollouts.rollback import Target
 from fleetwarden.domain.rollouts.watch import DeployWatch, OnFail
 from fleetwarden.ports.configuration import ConfigurationSource
@@ -124,6 +127,8 @@ class WatchFollowUp:
             by=Source.DEPLOY_WATCH,
             acting=self._acting,
         )
+        if watch.source == EXTERNAL:
+            request = self._of_external(request, watch, service)
         if (refusal := self._refusal(request, service)) is not None:
             return self._escalated(watch, refusal)
         if (blocker := self._postponed(request)) is not None:
@@ -135,6 +140,15 @@ class WatchFollowUp:
             )
         [admission] = self._gate.admit([request], fence=fence)
         return self._answered(watch, target, admission)
+
+    def _of_external(self, request: ActionRequest, watch: DeployWatch, service: Service) -> ActionRequest:
+        """The tool that made the release may own the revision, and would only apply it again."""
+        facts = {**request.evidence.facts, LEAVES: watch.definition}
+        if self._store.read(lambda tx: tx.releases.of(service.name)).fails_again:
+            facts[APPROVAL] = "another tool has applied this failed revision again"
+        elif not service.rollout.roll_back_external:
+            facts[APPROVAL] = "another tool made the release, and may own it (see rollout.roll_back_external)"
+        return replace(request, evidence=replace(request.evidence, facts=facts))
 
     def _postponed(self, request: ActionRequest) -> Block | None:
         inputs = PolicyInputs(self._configuration)

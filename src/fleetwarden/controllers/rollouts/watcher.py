@@ -24,10 +24,12 @@ from fleetwarden.domain.errors import FleetError, StoreUnavailable
 from fleetwarden.domain.fleet import Fleet, InstanceStatus, ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.lifecycles import OutboxState
+from fleetwarden.domain.reconciliation.dependencies import RECONNECT, dependencies_of, outage_among
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts import versions
 from fleetwarden.domain.rollouts.watch import (
     DeployWatch,
+    Findings,
     Probe,
     Sight,
     WatchStatus,
@@ -35,6 +37,7 @@ from fleetwarden.domain.rollouts.watch import (
     checked,
     probe_observation,
     verdict,
+    with_crashes,
     with_probe,
 )
 from fleetwarden.domain.signals.model import Pair, Reading
@@ -153,7 +156,10 @@ class DeployWatches:
         services = [
             fleet.services[name] for name in sorted({watch.service for watch in running} & fleet.services.keys())
         ]
-        taken = self._observations.look(services) if services else None
+        needed = {
+            each.name: each for service in services for each in (service, *dependencies_of(service, fleet.services))
+        }
+        taken = self._observations.look(list(needed.values())) if services else None
         seen: Mapping[str, ObservedService] = {} if taken is None else taken.seen
         values = self._values(services, None if taken is None else taken.at)
 
@@ -271,8 +277,9 @@ class _Batch:
         adopted = watch if watch.poll else self._adopted(watch, service)
         first = adopted is not watch
         checks = service.watch.checks if service is not None and service.watch is not None else ()
-        if first and checks and watch.kind in versions.ROLLOUTS and watch.action_seq is not None:
-            self._baselines.pin(watch, self._tx.outbox.get(watch.action_seq).request.evidence.observed_at or 0)
+        if first and checks and watch.kind in versions.ROLLOUTS:
+            request = None if watch.action_seq is None else self._tx.outbox.get(watch.action_seq).request
+            self._baselines.pin(watch, watch.started if request is None else request.evidence.observed_at or 0)
         if first and now < adopted.deadline:
             self._tx.watches.change(adopted)
             self._later(item, adopted)
@@ -280,13 +287,21 @@ class _Batch:
         probe = probe_observation(adopted, self._seen.get(watch.service), now)
         if not adopted.version and probe.version and SEVERAL not in probe.version:
             adopted = _of_version(adopted, service, probe.version)
+        outage = "" if service is None else outage_among(service, self._seen)
+        if outage:  # it also gets time to reconnect
+            adopted = msgspec.structs.replace(adopted, grace_until=max(adopted.grace_until, now + RECONNECT))
+        probe, findings = with_crashes(adopted, probe, self._seen.get(watch.service))
         values = self._values.get(watch.service, {})
-        probe, judged = checked(adopted, probe, checks, values, self._baselines.of(adopted))
+        probe, states = checked(adopted, probe, checks, values, self._baselines.of(adopted))
+        findings = msgspec.structs.replace(findings, checks=states)
+        if outage and probe.sight.usable and probe.sight is not Sight.HEALTHY:
+            probe = msgspec.structs.replace(probe, sight=Sight.AWAY, detail=outage)
         if self._caused_by_next_action(adopted, probe):
+            findings = adopted.findings
             probe = Probe(at=now, sight=Sight.AWAY, detail="the next action is stopping its replicas")
         last = adopted.probes[-1] if adopted.probes else None
-        new = last is None or not _same(last, probe) or judged != adopted.judged
-        after = _counted(adopted, probe, judged, changed=last is None or not _same(last, probe))
+        new = last is None or not _same(last, probe) or findings != adopted.findings or bool(outage)
+        after = _counted(adopted, probe, findings, changed=last is None or not _same(last, probe))
         earliest_end = now + PROBES_AFTER_ROLLOUT * after.poll
         undecided = now >= after.deadline and not after.healthy
         if after.deadline < earliest_end and _progressing(service, self._seen.get(watch.service), undecided=undecided):
@@ -309,7 +324,8 @@ class _Batch:
         """Whether a probe that could fail the watch was made while a later action takes its replicas down."""
         down = probe.sight is Sight.DOWN
         never_healthy = probe.sight in (Sight.DEGRADED, Sight.EARLY) and not watch.healthy
-        record = self._tx.outbox.open_of(watch.service) if down or never_healthy else None
+        outbox = self._tx.outbox
+        record = outbox.rollout_of(watch.service) or outbox.open_of(watch.service) if down or never_healthy else None
         if record is None or record.request.dry_run or (never_healthy and record.request.kind == Kind.SCALE):
             return False
         repair = record.request.kind == Kind.RESTART and not record.request.is_manual
@@ -376,7 +392,7 @@ def _same(probe: Probe, other: Probe) -> bool:
     )
 
 
-def _counted(watch: DeployWatch, probe: Probe, judged: tuple[str, ...], *, changed: bool) -> DeployWatch:
+def _counted(watch: DeployWatch, probe: Probe, findings: Findings, *, changed: bool) -> DeployWatch:
     return msgspec.structs.replace(
         watch,
         made=watch.made + 1,
@@ -384,5 +400,6 @@ def _counted(watch: DeployWatch, probe: Probe, judged: tuple[str, ...], *, chang
         healthy=watch.healthy + (probe.sight is Sight.HEALTHY),
         last_at=probe.at,
         probes=with_probe(watch.probes, probe) if changed else watch.probes,
-        judged=judged,
+        judged=tuple(signal for signal, state in findings.checks.items() if state.judged),
+        findings=findings,
     )

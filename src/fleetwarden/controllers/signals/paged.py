@@ -178,11 +178,15 @@ def _answer(
     *,
     cut: bool,
 ) -> Reading:
-    """Each sender is a series: totals are summed and per-replica values averaged."""
+    """Each sender is a series: totals are summed and per-replica values averaged. Its name may end in `/VERSION`."""
     if samples:
         sample = max(samples, key=_at)
         fresh = [other for other in samples if seconds(now - _at(other)) <= definition.max_age_s] or [sample]
         total, averaged = sum(other.value for other in fresh), definition.aggregation is Aggregation.PER_REPLICA
+        versions: dict[str, list[float]] = {}
+        for other in fresh:
+            if "/" in other.source:
+                versions.setdefault(other.source.rpartition("/")[2], []).append(other.value)
         return Sample(
             service=pair.service,
             signal=pair.signal,
@@ -194,6 +198,7 @@ def _answer(
             observed_at=min(map(_at, fresh)) if averaged else _at(sample),  # a mean may predate the last scaling
             series=0 if averaged and len(fresh) == 1 and name != PUSHED else len(fresh),  # a lone backend has the mean
             confidence=min(other.confidence for other in fresh),
+            by_version={version: sum(own) / (len(own) if averaged else 1) for version, own in versions.items()},
         )
     if refused is not None:
         return rejected(pair, refused, now)

@@ -14,6 +14,7 @@ from fleetwarden.domain.identifiers import JsonValue, Micros, show_id
 from fleetwarden.domain.lifecycles import OutboxState, WorkState
 from fleetwarden.domain.reconciliation.planner import facts as facts_of
 from fleetwarden.domain.rollouts import revisions
+from fleetwarden.domain.rollouts.releases import EXTERNAL, stable_before
 from fleetwarden.domain.rollouts.rollback import KnownVersions, Target, rollback_target
 from fleetwarden.domain.rollouts.versions import ROLLOUTS, running
 from fleetwarden.domain.rollouts.watch import DeployWatch, WatchStatus
@@ -151,6 +152,10 @@ def rollback_after(
 ) -> tuple[Target, dict[str, JsonValue]]:
     """The target and parameters of a failed watch's rollback. The target has no version if there is none."""
     evidence, failed = facts_of(seen), Revision(version=watch.version, definition=watch.definition)
+    if watch.source == EXTERNAL:
+        if (last := stable_before(tx.releases.of(service.name), service.quarantine_of)) is None:
+            return Target(version="", reason=f"no earlier revision of {service.name} was seen fully ready"), {}
+        return Target(version=last.version, reason="it was fully ready before"), revisions.rollback_params(last)
     edit = watch.kind in (Kind.RESTART, Kind.DEPLOY) and watch.from_version == watch.version
     if edit and (stable := revisions.before_edit(service, evidence, failed)) is not None:
         target = Target(version=stable.version or "its last definition", reason="it was healthy before the edit")
@@ -170,7 +175,11 @@ def failed_revisions(tx: Tx, service: str) -> set[Revision]:
 
 
 def stable_template(tx: Tx, service: str, version: str) -> str:
-    """The digest of the platform's template when a deploy last found this version fully ready, or ""."""
+    """The digest of the platform's template when this version was last fully ready and did not fail, or ""."""
+    known = tx.releases.of(service)
+    for revision in known.ready:
+        if revision.version == version and revision != known.current and revision not in known.failed:
+            return revision.definition
     for ran in tx.versions.of_service(service, HISTORY_MAX):
         if (ran.kind, ran.before) == (Kind.DEPLOY, version):
             before = tx.outbox.get(ran.action_seq).request.evidence.facts

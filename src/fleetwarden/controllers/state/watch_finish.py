@@ -12,8 +12,10 @@ from fleetwarden.controllers.observation.outages import end_outages, page_severi
 from fleetwarden.controllers.runtime.worker import Step
 from fleetwarden.controllers.state.failure_streaks import escalate
 from fleetwarden.controllers.state.quarantine import quarantine
-from fleetwarden.domain.actions import Kind, Outcome
+from fleetwarden.domain.actions import Kind, Outcome, Revision
 from fleetwarden.domain.identifiers import show_id
+from fleetwarden.domain.rollouts import releases
+from fleetwarden.domain.rollouts.releases import EXTERNAL
 from fleetwarden.domain.rollouts.watch import DeployWatch, OnFail, WatchStatus, WatchVerdict, proves
 from fleetwarden.ports.stores import Tx
 
@@ -47,10 +49,17 @@ def end_watch(tx: Tx, watch: DeployWatch, verdict: WatchVerdict) -> DeployWatch:
     )
     tx.watches.change(ended)
     if failed:
-        quarantined = quarantine(tx, ended, verdict.reason)
+        external = ended.source == EXTERNAL
+        if external:  # its owner decides what runs, so it is no longer a rollback target, and nothing more
+            revision = Revision(version=ended.version, definition=ended.definition)
+            tx.releases.put(releases.failed(tx.releases.of(ended.service), revision))
+        quarantined = None if external else quarantine(tx, ended, verdict.reason)
         aside = "" if quarantined is None else f"; version {quarantined.version} is in quarantine ({quarantined.id})"
         notify_watch(
-            tx, ended, "error" if follows else "critical", f"{describe_watch(ended)} failed: {verdict.reason}{aside}"
+            tx,
+            ended,
+            "error" if follows and not external else "critical",
+            f"{describe_watch(ended)} failed: {verdict.reason}{aside}",
         )
         if ended.kind == Kind.RESTART and ended.action_seq is not None:
             escalate(tx, tx.outbox.get(ended.action_seq), Outcome(ok=False, detail="down again within its watch"))
@@ -65,6 +74,7 @@ def describe_watch(watch: DeployWatch) -> str:
     """The watch as the beginning of a sentence."""
     action = f" after {show_id('X', watch.action_seq)} ({watch.kind})" if watch.action_seq is not None else ""
     version = f" of version {watch.version}" if watch.changes_version and watch.version else ""
+    action = " after a release outside fleetwarden" if watch.source == EXTERNAL else action
     return f"watch {watch.id} of {watch.service}{version}{action}"
 
 

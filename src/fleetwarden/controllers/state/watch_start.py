@@ -15,9 +15,21 @@ from fleetwarden.controllers.state.watch_finish import end_watch
 from fleetwarden.domain.actions import ActionRequest, Kind, OutboxRecord, Outcome, Source, stands_for_intent
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, digest
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
+from fleetwarden.domain.rollout_state import CheckState, Rollout
+from fleetwarden.domain.rollouts.releases import EXTERNAL
 from fleetwarden.domain.rollouts.revisions import DEFINITION, releases_edit
-from fleetwarden.domain.rollouts.versions import ROLLOUTS
-from fleetwarden.domain.rollouts.watch import DeployWatch, OnFail, Probe, Sight, WatchStatus, WatchVerdict, with_probe
+from fleetwarden.domain.rollouts.versions import ROLLOUTS, SHARED_OUTAGE, SUPERSEDED, failed_by, not_up
+from fleetwarden.domain.rollouts.watch import (
+    CRASHES_MAX,
+    DeployWatch,
+    Findings,
+    OnFail,
+    Probe,
+    Sight,
+    WatchStatus,
+    WatchVerdict,
+    with_probe,
+)
 from fleetwarden.ports.stores import Page, Tx, WorkDraft
 from fleetwarden.ports.watches import WatchDraft
 
@@ -54,7 +66,10 @@ def is_watched(request: ActionRequest, *, down_too: bool) -> bool:
 def on_trial(request: ActionRequest, to: OutboxState, outcome: Outcome) -> bool:
     """Whether a failed deploy was partly applied. It is then watched like a complete one instead of retried."""
     dry = request.dry_run or outcome.dry_run
-    return request.kind == Kind.DEPLOY and to is OutboxState.FAILED and outcome.code == "partial" and not dry
+    partial = (
+        to is OutboxState.FAILED and outcome.code == "partial" and not failed_by(outcome, SUPERSEDED, SHARED_OUTAGE)
+    )
+    return request.kind == Kind.DEPLOY and partial and not dry
 
 
 def begin_watch(tx: Tx, record: OutboxRecord, outcome: Outcome, window_s: float) -> DeployWatch:
@@ -74,7 +89,8 @@ def fail_rollout(tx: Tx, record: OutboxRecord, outcome: Outcome, window_s: float
     """
     before = tx.watches.running(record.request.target)
     watch = open_watch(tx, _draft(tx.now(), record, outcome, before, window_s), before)
-    return end_watch(tx, watch, WatchVerdict(status=WatchStatus.FAILED, reason=f"not up: {outcome.detail[:300]}"))
+    reason = f"{'not up: ' * not_up(outcome)}{outcome.detail[:300]}"
+    return end_watch(tx, watch, WatchVerdict(status=WatchStatus.FAILED, reason=reason))
 
 
 def open_watch(tx: Tx, draft: WatchDraft, before: DeployWatch | None) -> DeployWatch:
@@ -139,6 +155,7 @@ def _draft(
         on_fail=_on_fail(request, from_replicas),
         grace_until=now + int(grace * SECOND),
         deadline=now + int(window_s * SECOND),
+        findings=_carried_over(record.rollout),
     )
     if before is None or not before.changes_version or rollout:
         return draft
@@ -152,7 +169,24 @@ def _draft(
         on_fail=before.on_fail,
         grace_until=max(now, before.grace_until),
         deadline=max(draft.deadline, before.deadline),
+        source=before.source if before.source == EXTERNAL else draft.source,
+        findings=msgspec.structs.replace(before.findings, crashes=before.findings.crashes + _crashed(before, request)),
     )
+
+
+def _carried_over(rollout: Rollout | None) -> Findings:
+    """A check that passed beside stable replicas in a pause has shown that the release is not its cause."""
+    states = {} if rollout is None or not rollout.paused else rollout.checks
+    return Findings(checks={name: CheckState(compared=True) for name, state in states.items() if state.compared})
+
+
+def _crashed(watch: DeployWatch, request: ActionRequest) -> bool:
+    """Whether the request repairs a replica of the watched version that failed after the grace period."""
+    facts, replica = request.evidence.facts, str(request.params.get("replica"))
+    late = (request.evidence.observed_at or 0) >= watch.grace_until and not facts.get("follows_dependency")
+    named = [each for each in facts.get("instances", ()) if str(each.get("id")) == replica]
+    down = any(each.get("status") == "down" and each.get("version") == watch.version for each in named)
+    return request.kind == Kind.RESTART and watch.changes_version and late and down
 
 
 def _on_fail(request: ActionRequest, from_replicas: int | None) -> OnFail:
@@ -190,6 +224,7 @@ def _shown_down(tx: Tx, watch: DeployWatch, request: ActionRequest) -> Probe | N
         found = bool(ours) and all(instance.get("status") == "down" for instance in ours)
     else:
         found = facts.get("status") == "down"
+    found = found or (_crashed(watch, request) and watch.findings.crashes + 1 >= CRASHES_MAX)
     if not found and not _fell_again(tx, watch, request, down):
         return None
     detail = "; ".join(f"#{instance.get('id')} {instance.get('detail')}" for instance in down if instance.get("detail"))

@@ -46,8 +46,8 @@ DEFAULTS = "defaults"  # rule name recorded when no rule matched
 class Situation(Record, gc=False):
     """Runtime conditions outside the policy and ledger, as messages. Empty means that the condition is absent.
 
-    `freeze_file` is the path of an existing FREEZE file. `storm` denies, while `min_healthy`, `irreversible` and
-    `renamed` require approval.
+    `freeze_file` is the path of an existing FREEZE file. `storm` denies, while `min_healthy`, `irreversible`,
+    `renamed` and `unconfirmed` require approval.
     """
 
     freezes: tuple[str, ...] = ()
@@ -56,6 +56,7 @@ class Situation(Record, gc=False):
     min_healthy: str = ""
     irreversible: str = ""
     renamed: str = ""
+    unconfirmed: str = ""
 
 
 class Ruling(Record, gc=False):
@@ -254,6 +255,10 @@ class _Walk:
             self.tier = APPROVAL_REQUIRED
             reason = f"{self.situation.renamed}, so this start requires approval: both might run"
             return _Answer(False, reason, "a renamed service requires approval", BUILT_IN, Cause.APPROVAL)
+        if self.situation.unconfirmed:
+            self.tier = APPROVAL_REQUIRED
+            reason = f"it requires approval, whatever {where} says: {self.situation.unconfirmed}"
+            return _Answer(False, reason, "an unconfirmed change requires approval", BUILT_IN, Cause.APPROVAL)
         return None
 
     def _describe_request(self) -> str:

@@ -30,6 +30,7 @@ __all__ = [
     "dependencies_of",
     "holds_up",
     "may_be_collateral",
+    "outage_among",
     "read_depends_on",
     "refuse_cycles",
     "refuse_unknown",
@@ -166,13 +167,24 @@ def repairs(records: Iterable[OutboxRecord]) -> dict[str, OutboxRecord]:
     return {
         record.request.target: record
         for record in records
-        if record.request.kind in _REPAIRS and not record.request.dry_run
+        if record.request.kind in _REPAIRS and not (record.request.dry_run or record.idle)
     }
 
 
 def dependencies_of(service: Service, fleet: Mapping[str, Service]) -> list[Service]:
     """The service's declared direct dependencies."""
     return [fleet[name] for name in service.depends_on if name in fleet]
+
+
+def outage_among(service: Service, seen: Mapping[str, ObservedService]) -> str:
+    """Names a dependency that has replicas and none ready, which would explain a failure of the service, or ""."""
+    for observed in (seen[name] for name in service.depends_on if name in seen):
+        doubtful = observed.status in (ServiceStatus.UP, ServiceStatus.UNKNOWN)
+        if observed.total and not (
+            observed.ready or doubtful or any(each.check_unproven for each in observed.instances)
+        ):
+            return f"its dependency {observed.name} is down"
+    return ""
 
 
 def holds_up(

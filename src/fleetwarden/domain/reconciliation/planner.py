@@ -29,7 +29,7 @@ from fleetwarden.domain.policy.validation import replica_param
 from fleetwarden.domain.reconciliation import impact
 from fleetwarden.domain.reconciliation.ownership import not_ours
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.rollouts import revisions, versions
+from fleetwarden.domain.rollouts import releases, revisions, versions
 from fleetwarden.domain.rollouts.revisions import AS_BEFORE, DEFINITION
 
 __all__ = [
@@ -50,6 +50,7 @@ __all__ = [
 ]
 
 LISTED_MAX = 20
+_KEPT = ("scaling", impact.FACT, releases.APPROVAL, releases.LEAVES)  # the evidence that no observation replaces
 DETAIL_MAX = 300  # limit on observer detail in evidence
 
 
@@ -396,10 +397,13 @@ def _rollback_still_needed(request: ActionRequest, service: Service, observed: O
     wanted = request.params.get("version")
     if observed.presence is not Presence.STARTED:
         return f"{observed.name} is no longer running"
-    if DEFINITION in request.params:
+    leaves = request.evidence.facts.get(releases.LEAVES)
+    if leaves and all(revision.definition != leaves for revision in releases.running_revisions(observed)):
+        return f"the failed revision of {observed.name} no longer runs"
+    if DEFINITION in request.params and not observed.template:
         restored = all(replica.definition == request.params[DEFINITION] for replica in observed.instances)
         return f"{observed.name} runs that definition now" if restored else None
-    if list(versions.deployed(service, observed)) == [wanted]:
+    if DEFINITION not in request.params and list(versions.deployed(service, observed)) == [wanted]:
         return f"{observed.name} runs version {wanted} now"
     return None
 
@@ -441,6 +445,7 @@ def facts(observed: ObservedService) -> Mapping[str, JsonValue]:
         **({revisions.FACT: [each.fact() for each in known]} if known else {}),
         **({revisions.DEPLOYABLE: deployable} if deployable else {}),
         **({"follows_dependency": True} if observed.follows_dependency else {}),
+        **({"unconfirmed": observed.unconfirmed} if observed.unconfirmed else {}),
         **({"template": observed.template} if observed.template else {}),
         **({"generation": observed.generation, "precondition": observed.precondition} if observed.precondition else {}),
         "instances": [
@@ -463,7 +468,7 @@ def with_evidence(request: ActionRequest, observed: ObservedService | None) -> A
     """The request with this observation, if any, as its evidence. It keeps its signal data and impact."""
     if observed is None:
         return request
-    kept = {name: value for name, value in request.evidence.facts.items() if name in ("scaling", impact.FACT)}
+    kept = {name: value for name, value in request.evidence.facts.items() if name in _KEPT}
     evidence = Evidence(
         observed_at=observed.observed_at, reason=request.evidence.reason, facts={**facts(observed), **kept}
     )

@@ -37,7 +37,7 @@ def may_still_land(record: OutboxRecord, at: Micros) -> bool:
     """Whether the call is within its horizon and has no final acknowledgement."""
     acknowledged = record.outcome is not None and not record.outcome.unknown_outcome and not record.settled_by
     within = record.horizon_at is not None and at <= record.horizon_at
-    return within and not (acknowledged and record.final_if_acknowledged)
+    return within and not record.idle and not (acknowledged and record.final_if_acknowledged)
 
 
 def judge(record: OutboxRecord, observed: ObservedService | None, capabilities: Capabilities = INJECTED) -> Judgement:

@@ -29,12 +29,13 @@ from fleetwarden.domain.parsing.values import close, quoted, text, whole, word
 from fleetwarden.domain.reconciliation.dependencies import read_depends_on
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.registry.substrates import ParseContext, SubstrateParser
+from fleetwarden.domain.specs.rollout import RolloutBlock, read_rollout
 from fleetwarden.domain.specs.watch import read_watch
 
 __all__ = ["OVERRIDABLE", "Entry", "Group", "build_service", "read_entry", "version_of"]
 
 OVERRIDABLE = ("replicas", "desired", "version", "scaling")
-DECLARED = ("name", "group", "owner", "mode", "depends_on", *OVERRIDABLE, "unit", "match", "watch")
+DECLARED = ("name", "group", "owner", "mode", "depends_on", *OVERRIDABLE, "unit", "match", "watch", "rollout")
 REGISTRY_ONLY = frozenset(DECLARED) - {"name", *OVERRIDABLE}
 VERSION_CHARACTERS_MAX = 512  # an image reference with its digest
 _MEANT = {
@@ -160,7 +161,11 @@ def build_service(
     unit = read_unit(findings, keys["unit"]) if "unit" in keys else None
     match = read_match(findings, keys["match"]) if "match" in keys else ()
     watch = read_watch(findings, keys["watch"]) if "watch" in keys else None
-    if findings.problems or replicas is None:
+    rollout: RolloutBlock | None = RolloutBlock()
+    if "rollout" in keys and not findings.problems:
+        own = capabilities if spec is None else spec.capabilities
+        rollout = read_rollout(findings, keys["rollout"], stepped=own.stepped, adopts=own.adopts)
+    if findings.problems or replicas is None or rollout is None:
         return None, ()
     scaling, scaling_error, warnings = _scaling(keys.get("scaling"), held, capabilities)
     if scaling is not None and "replicas" not in keys:
@@ -178,6 +183,7 @@ def build_service(
         unit=unit,
         match=match,
         watch=watch,
+        rollout=rollout,
         scaling=scaling,
         scaling_error=scaling_error,
         removed_scaling=None if "scaling" in keys else held,

@@ -12,11 +12,16 @@ from fleetwarden.domain.actions import Kind, Outcome
 from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService, Service
 
 __all__ = [
+    "ABORTED",
+    "CHECK_FAILED",
     "NOT_UP",
     "ROLLOUTS",
+    "SHARED_OUTAGE",
+    "SUPERSEDED",
     "definition",
     "deployed",
     "differing",
+    "failed_by",
     "listed",
     "not_up",
     "older_definition",
@@ -27,7 +32,9 @@ __all__ = [
 ]
 
 ROLLOUTS = frozenset({Kind.DEPLOY, Kind.ROLLBACK})
-NOT_UP = "not_up"  # among the codes in `evidence["failures"]` of a roll-out's outcome
+# Among the codes in `evidence["failures"]` of a rollout's outcome. The first three count against its revision.
+NOT_UP, CHECK_FAILED, ABORTED = "not_up", "check_failed", "aborted"
+SUPERSEDED, SHARED_OUTAGE = "superseded", "shared_outage"
 
 
 def runnable(service: Service, version: str) -> bool:
@@ -74,8 +81,12 @@ def unclear(observed: ObservedService) -> bool:
 
 def not_up(outcome: Outcome) -> bool:
     """Whether an action failed because its replicas did not come up, which counts against a new revision."""
+    return failed_by(outcome, NOT_UP)
+
+
+def failed_by(outcome: Outcome, *causes: str) -> bool:
     codes = outcome.evidence.get("failures")
-    return not outcome.ok and isinstance(codes, Sequence) and NOT_UP in codes
+    return not outcome.ok and isinstance(codes, Sequence) and any(cause in codes for cause in causes)
 
 
 def differing(service: Service, observed: ObservedService) -> str | None:

@@ -9,16 +9,23 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from enum import StrEnum
 
+from msgspec.structs import replace
+
+from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService, Presence, ServiceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros, show_id
 from fleetwarden.domain.records import Record
+from fleetwarden.domain.rollout_state import CheckState
+from fleetwarden.domain.rollouts.checks import Poll, polled, violation
 from fleetwarden.domain.rollouts.versions import running
-from fleetwarden.domain.signals.model import Reading, Sample
+from fleetwarden.domain.signals.model import Reading
 from fleetwarden.domain.specs.watch import SignalCheck
 
 __all__ = [
+    "CRASHES_MAX",
     "PROBES_MAX",
     "DeployWatch",
+    "Findings",
     "OnFail",
     "Probe",
     "Quarantine",
@@ -29,13 +36,14 @@ __all__ = [
     "probe_observation",
     "proves",
     "verdict",
+    "with_crashes",
     "with_probe",
 ]
 
 PROBES_MAX = 40  # changes that are kept: the first few and the newest
 FIRST_KEPT = 8
 REPLACED_WITHIN: Micros = 5 * SECOND  # a replacement may start just before its watch does
-WORSE_FACTOR = 1.5  # allows for noise, and for errors between the last sample and the deploy
+CRASHES_MAX = 2  # of a new revision's replicas; with only one, its first crash fails the watch
 
 
 class WatchStatus(StrEnum):
@@ -63,7 +71,7 @@ class Sight(StrEnum):
     DEGRADED = "degraded"  # neither healthy nor down
     EARLY = "early"  # down within the grace period
     DOWN = "down"
-    AWAY = "away"  # stopped, or running another version
+    AWAY = "away"  # stopped, running another version, or failing for a cause outside it
     BLIND = "blind"  # no usable observation
 
     @property
@@ -80,6 +88,14 @@ class Probe(Record):
     total: int = 0
     version: str = ""
     detail: str = ""
+
+
+class Findings(Record, omit_defaults=True):
+    """What a watch has counted. `restarts` has the platform's count for each replica that has been ready."""
+
+    checks: Mapping[str, CheckState] = {}
+    restarts: Mapping[str, int] = {}
+    crashes: int = 0
 
 
 class DeployWatch(Record):
@@ -124,6 +140,7 @@ class DeployWatch(Record):
     ended_at: Micros | None = None
     replaced_by: int | None = None
     follow_up: str = ""
+    findings: Findings = Findings()
 
     @property
     def id(self) -> str:
@@ -249,10 +266,33 @@ def _of_replica(watch: DeployWatch, instance: ObservedInstance | None) -> tuple[
 
 
 def _of_version(watch: DeployWatch, observed: ObservedService) -> Sequence[ObservedInstance]:
-    """Return the replicas that run the watched version, if there is one."""
+    """Return the replicas that run the watched revision, if there is one."""
     if not watch.changes_version or not watch.version:
         return ()
-    return [instance for instance in observed.instances if instance.version == watch.version]
+    same = [each for each in observed.instances if each.version == watch.version and not each.outdated]
+    watched = Revision(version=watch.version, definition=watch.definition)
+    return [
+        each for each in same if watched.matches(Revision(version=each.version, definition=each.definition))
+    ] or same
+
+
+def with_crashes(watch: DeployWatch, probe: Probe, observed: ObservedService | None) -> tuple[Probe, Findings]:
+    """Count the crashes that the platform has hidden by restarting new replicas. Too many count as down."""
+    before = watch.findings
+    ours = () if observed is None or not probe.sight.usable else _of_version(watch, observed)
+    restarts = {
+        each.id: each.restarts for each in ours if each.id in before.restarts or each.status is InstanceStatus.UP
+    }
+    if not restarts:
+        return probe, before
+    risen = {name: more for name, count in restarts.items() if (more := count - before.restarts.get(name, count)) > 0}
+    crashes = before.crashes + (sum(risen.values()) if probe.at >= watch.grace_until else 0)
+    if crashes > before.crashes and crashes >= min(CRASHES_MAX, len(ours)):
+        detail = f"{', '.join(risen)} crashed and was restarted" + (
+            f", {crashes} crashes in all" if crashes > 1 else ""
+        )
+        probe = replace(probe, sight=Sight.DOWN, detail=detail[:DETAIL_MAX])
+    return probe, replace(before, restarts=restarts, crashes=crashes)
 
 
 def _because(instances: Sequence[ObservedInstance]) -> str:
@@ -269,31 +309,33 @@ def checked(
     checks: Sequence[SignalCheck],
     readings: Mapping[str, Reading],
     before: Mapping[str, Sequence[float]] = {},
-) -> tuple[Probe, tuple[str, ...]]:
-    """Apply signal checks to the probe. Also return the signals that have had a value so far.
+) -> tuple[Probe, Mapping[str, CheckState]]:
+    """Apply signal checks to the probe, and return their states too. `before` has the values before the deploy.
 
-    A violated bound counts as down. A signal with no sample since the action is skipped. An averaged signal still
-    includes the previous version's errors. So after a rollback it is checked only once it has been within bounds, and
-    after a deploy once it has been within bounds or is clearly worse than `before`, the values before the deploy.
+    A check that has failed too often counts as down. One that the stable replicas fail too proves nothing.
     """
-    judged, violation = list(watch.judged), ""
-    rolled_back = watch.changes_version and watch.on_fail is OnFail.ESCALATE and watch.action_seq is not None
+    states = {}
     for check in checks:
-        reading = readings.get(check.signal)
-        if not isinstance(reading, Sample) or reading.observed_at <= watch.settled:
-            continue
-        if check.signal not in judged:
-            inherited = min(map(check.excess, before.get(check.signal, ())), default=0.0)
-            if (excess := check.excess(reading.value)) and (rolled_back or excess <= WORSE_FACTOR * inherited):
-                continue
-            judged.append(check.signal)
-        violation = violation or check.problem(reading.value)
-    if not violation or not probe.sight.usable or probe.sight in (Sight.DOWN, Sight.EARLY):
-        return probe, tuple(judged)
-    result = Sight.EARLY if probe.at < watch.grace_until else Sight.DOWN
-    return Probe(
-        at=probe.at, sight=result, ready=probe.ready, total=probe.total, version=probe.version, detail=violation
-    ), tuple(judged)
+        state = watch.findings.checks.get(check.signal, CheckState(judged=check.signal in watch.judged))
+        states[check.signal] = replace(state, before=min(before.get(check.signal, ()), key=check.excess, default=None))
+    poll = Poll(
+        since=watch.settled,
+        version=watch.version,
+        stable=probe.version.split(", ") if watch.changes_version else (),
+        excused=probe.at < watch.grace_until or not probe.sight.usable,
+        inherits_all=watch.changes_version and watch.on_fail is OnFail.ESCALATE and watch.action_seq is not None,
+    )
+    after = {  # only a rollout's pause is long enough for a comparison to count later
+        name: replace(state, passed_at=0, compared=states[name].compared)
+        for name, state in polled(states, checks, readings, poll).items()
+    }
+    failing = min((state for state in after.values() if state.problem), key=lambda state: state.shared, default=None)
+    if failing is None or not probe.sight.usable or probe.sight in (Sight.DOWN, Sight.EARLY):
+        return probe, after
+    if problem := violation(after, checks):
+        return replace(probe, sight=Sight.DOWN, detail=problem), after
+    result = Sight.AWAY if failing.shared else Sight.EARLY if probe.at < watch.grace_until else Sight.DEGRADED
+    return replace(probe, sight=result, detail=failing.problem), after
 
 
 def verdict(watch: DeployWatch, now: Micros, checks: Sequence[SignalCheck] = ()) -> WatchVerdict | None:

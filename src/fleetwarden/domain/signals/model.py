@@ -6,6 +6,7 @@ fault with a reason, never zero.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from enum import StrEnum
 
 from fleetwarden.domain.identifiers import Micros
@@ -84,6 +85,7 @@ class Sample(Record):
     version: str = ""  # of the instances that it comes from, where the source knows
     series: int = 0  # number of underlying series; 0 if unknown
     confidence: float = 1.0  # reported by the source, 0 to 1
+    by_version: Mapping[str, float] = {}  # the value of each version's instances, where the source tells them apart
 
 
 class SampleFault(StrEnum):

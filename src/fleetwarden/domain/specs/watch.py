@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 
 from fleetwarden.domain.parsing.nodes import Findings, Node
-from fleetwarden.domain.parsing.values import described, number, quoted, text
+from fleetwarden.domain.parsing.values import described, number, quoted, text, whole
 from fleetwarden.domain.records import Record
 
 __all__ = ["CHECKS_MAX", "GRACE_MAX_S", "POLL_MAX_S", "WINDOW_MAX_S", "SignalCheck", "WatchBlock", "read_watch"]
@@ -19,16 +19,21 @@ GRACE_MAX_S = 3_600.0
 CHECKS_MAX = 8
 BOUND_MAX = 1e12
 _KEYS = ("window_s", "poll_s", "grace_s", "checks")
-_CHECK_KEYS = ("signal", "max", "min")
+_CHECK_KEYS = ("signal", "max", "min", "failure_limit", "compare")
 _SIGNAL = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.:-]{0,127}")
 
 
 class SignalCheck(Record):
-    """Inclusive bounds on one of the service's signals. At least one bound is set."""
+    """Inclusive bounds on one of the service's signals. At least one bound is set.
+
+    `failure_limit` failed polls are tolerated. With `compare`, new replicas are judged apart from the stable ones.
+    """
 
     signal: str
     max: float | None = None
     min: float | None = None
+    failure_limit: int = 0
+    compare: bool = False
 
     def problem(self, value: float) -> str:
         """Why this value breaks the bound, or ""."""
@@ -110,10 +115,20 @@ def _check(findings: Findings, node: Node) -> SignalCheck | None:
     }
     if not bounds:
         findings.problem(node, "watch checks: a check needs max or min")
-    if signal is None or not bounds or None in bounds.values():
+    tolerated = keys.get("failure_limit")
+    limit = 0 if tolerated is None else whole(findings, "watch checks failure_limit", tolerated, 0, 1_000)
+    if "compare" in keys and not isinstance(keys["compare"].value, bool):
+        findings.problem(keys["compare"], f"watch checks compare: {quoted(keys['compare'])} is neither true nor false")
+    if signal is None or limit is None or not bounds or None in bounds.values():
         return None
     maximum, least = bounds.get("max"), bounds.get("min")
     if maximum is not None and least is not None and least > maximum:
         findings.problem(keys["min"], f"watch checks min: {least:g} is above max {maximum:g}")
         return None
-    return SignalCheck(signal=signal, max=maximum, min=least)
+    return SignalCheck(
+        signal=signal,
+        max=maximum,
+        min=least,
+        failure_limit=limit,
+        compare="compare" in keys and keys["compare"].value is True,
+    )

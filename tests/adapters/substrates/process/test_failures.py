@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 import os
 import signal
 import subprocess
@@ -11,20 +10,15 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
 
 from fleetwarden.adapters.substrates.process.proc import stat_of
 from fleetwarden.adapters.substrates.process.spawning import PosixSpawner, SpawnOrder
-from fleetwarden.adapters.substrates.process.termination import KILL_WAIT_S
-from fleetwarden.adapters.substrates.process.timing import restart_batch
 from fleetwarden.adapters.system import SystemClock
 from fleetwarden.domain.actions import Kind, Outcome
 from fleetwarden.domain.errors import NotCalled, Refused
-from fleetwarden.domain.fleet import Presence, ProcessSpec, ServiceStatus
+from fleetwarden.domain.fleet import Presence, ServiceStatus
 from tests.adapters.substrates.process.yard import (
     HOST,
-    SLEEPER,
     STUBBORN,
     Yard,
     eventually,
@@ -268,16 +262,6 @@ def test_deadlines_grow_with_grace_and_count_and_are_bounded(yard: Yard) -> None
         for replicas in (0, 1, 7, 1000):
             for grace in (0.0, 10.0, 300.0):
                 assert 5 <= bound(kind, grace=grace, replicas=replicas) <= 600
-
-
-@given(st.floats(0, 300), st.integers(1, 1000))
-def test_a_restart_ends_one_at_a_time_unless_that_could_outlast_any_deadline(grace_s: float, count: int) -> None:
-    spec = ProcessSpec(command=SLEEPER, stop_grace_s=grace_s)
-    size = restart_batch(spec, count)
-    one_round_s = grace_s + KILL_WAIT_S
-    assert math.ceil(count / size) * one_round_s + count * 0.1 <= 600
-    assert 1 <= size <= count
-    assert size == 1 or count * one_round_s + count * 0.1 > 580
 
 
 @pytest.mark.parametrize(

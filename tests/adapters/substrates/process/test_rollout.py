@@ -109,7 +109,7 @@ http.server.HTTPServer(("127.0.0.1", int(sys.argv[1])), Handler).serve_forever()
 @pytest.mark.parametrize(
     ("command", "health", "said"),
     [
-        (("sh", "-c", "exit 7"), HealthCheck(), "its process ended at once"),
+        (("sh", "-c", "exit 7"), HealthCheck(), "its process ended (exited with code 7)"),
         (SLEEPER, HealthCheck(kind=HealthKind.COMMAND, command=("false",), start_grace_s=0.3), "not healthy after"),
     ],
 )
@@ -125,7 +125,7 @@ def test_a_rollout_stops_at_the_first_replica_that_does_not_come_up(
     outcome = yard.act(DEPLOY, new, version="1.1")
     assert (outcome.ok, outcome.code) == (False, "partial")
     assert said in outcome.detail
-    assert "web#0 did not come up" in outcome.detail
+    assert "#0 did not come up" in outcome.detail
     assert outcome.evidence["version"] == "1.1"
     after = yard.see(service)
     assert [one.identity for one in after.instances[1:]] == [one.identity for one in before.instances[1:]]

@@ -5,16 +5,19 @@ from __future__ import annotations
 from fleetwarden.adapters.substrates.docker import guards
 from fleetwarden.adapters.substrates.docker.container_actions import ContainerActions
 from fleetwarden.adapters.substrates.docker.engine import EngineError
+from fleetwarden.adapters.substrates.docker.hooks import HOOK_S
 from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver
 from fleetwarden.adapters.substrates.docker.operation import NoResponse, Operation
 from fleetwarden.adapters.substrates.docker.self_target import check_not_self
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec, reference_problem, spec_of
+from fleetwarden.adapters.substrates.docker.stepper import DockerStepper
 from fleetwarden.adapters.substrates.docker.swarm import read_services
 from fleetwarden.adapters.substrates.docker.swarm_actions import act_on_swarm
+from fleetwarden.adapters.substrates.stepping import run_to_end
 from fleetwarden.domain.actions import ACTUATED_KINDS, ActionRequest, Kind, Outcome
 from fleetwarden.domain.errors import NotCalled, Refused
 from fleetwarden.domain.fleet import Service
-from fleetwarden.domain.rollouts.revisions import DEFINITION
+from fleetwarden.domain.rollouts.steps import is_rolling
 from fleetwarden.domain.rollouts.versions import ROLLOUTS
 from fleetwarden.ports.actuation import ActuationCall
 
@@ -44,6 +47,7 @@ class DockerActuator:
     def __init__(self, observer: DockerFleetObserver, *, store_url: str = "") -> None:
         self._observer = observer
         self._store_url = store_url
+        self._stepper = DockerStepper(observer, store_url=store_url)
 
     def deadline_s(self, request: ActionRequest, service: Service) -> float:
         """As short as the workload allows: an interrupted action blocks its service until the deadline."""
@@ -54,6 +58,9 @@ class DockerActuator:
         if not containers:
             return DEADLINE_MAX_S
         stop_s = PER_REPLICA_S + max(container.stop_timeout_s for container in containers)
+        declared = self._observer.endpoint(spec).compose.known(containers[0])
+        hooks_s = HOOK_S * bool(declared and (declared.post_start or declared.pre_stop))
+        stop_s += hooks_s + (service.rollout.drain_s or 0)
         count = len(containers)
         if "replica" in request.params:
             seconds = stop_s
@@ -61,7 +68,7 @@ class DockerActuator:
             seconds = count * (stop_s + max(container.startup_s for container in containers)) + stop_s
         else:
             wanted = int(request.params.get("replicas", 0))
-            seconds = wanted * PER_REPLICA_S + max(0, count - wanted) * stop_s
+            seconds = wanted * (PER_REPLICA_S + hooks_s) + max(0, count - wanted) * stop_s
         return min(DEADLINE_MAX_S, BASE_S + seconds + (PULL_S if request.kind == Kind.DEPLOY else 0))
 
     def refusal(self, request: ActionRequest, service: Service) -> str | None:
@@ -69,7 +76,7 @@ class DockerActuator:
             self._check_request(request, service)
             spec = spec_of(service)
             if not spec.swarm:
-                guards.check_containers(request, spec, self._observer.endpoint(spec))
+                guards.check_containers(request, service, self._observer.endpoint(spec))
             elif (swarm := self._observer.swarm_services.get(service.name)) is not None:
                 guards.check_swarm(request, service, swarm)
         except Refused as error:
@@ -83,6 +90,8 @@ class DockerActuator:
             return Outcome(ok=False, code=error.code, detail=str(error))
         operation = Operation(self._observer.endpoint(spec_of(call.service)), call)
         operation.check_deadline()
+        if is_rolling(call.request) and not operation.spec.swarm:
+            return self._roll_out(operation)
         try:
             self._run(operation)
         except (NoResponse, EngineError, Refused) as error:
@@ -95,8 +104,22 @@ class DockerActuator:
                 return Outcome(ok=False, unknown_outcome=True, code="no_response", detail=detail)
             cause = "timed_out" if isinstance(error, NotCalled) else error.code
             code = "partial" if operation.completed else cause
-            return Outcome(ok=False, code=code, detail=detail, evidence={"failures": [cause], **_ran(operation)})
-        return Outcome(ok=True, detail=_summary(operation) or "already as requested", evidence=_ran(operation))
+            return Outcome(ok=False, code=code, detail=detail, evidence={"failures": [cause]})
+        return Outcome(ok=True, detail=_summary(operation) or "already as requested")
+
+    def _roll_out(self, operation: Operation) -> Outcome:
+        endpoint = operation.endpoint
+        replicas = endpoint.last.get(operation.spec.selector, ())
+        reserve_s = PER_REPLICA_S + max((each.container.stop_timeout_s for each in replicas), default=0)
+        try:
+            with endpoint.acting_on(operation.spec, replicas):
+                return run_to_end(self._stepper, operation.call, endpoint.clock, reserve_s=reserve_s)
+        except NotCalled:
+            raise
+        except Refused as error:
+            return Outcome(ok=False, code=error.code, detail=str(error))
+        finally:
+            endpoint.in_rollout(operation.spec, active=False)
 
     def _check_request(self, request: ActionRequest, service: Service) -> None:
         if request.kind not in self.kinds or not isinstance(service.spec, DockerSpec):
@@ -125,16 +148,11 @@ class DockerActuator:
             guards.check_swarm(request, operation.call.service, swarm)
             act_on_swarm(operation, swarm)
         else:
-            guards.check_containers(request, spec, endpoint)
+            guards.check_containers(request, operation.call.service, endpoint)
             with endpoint.acting_on(spec, replicas):
                 ContainerActions(operation, replicas).run()
 
 
-def _ran(operation: Operation) -> dict[str, str]:
-    """The whole definition is known only once the engine has merged the image's defaults into a container."""
-    return {} if operation.created is None else {DEFINITION: operation.created.revision.definition}
-
-
 def _summary(operation: Operation) -> str:
     more = len(operation.completed) - STEPS_SHOWN
-    return ", ".join(operation.completed[:STEPS_SHOWN]) + (f" and {more} more" if more > 0 else "") + operation.caveat
+    return ", ".join(operation.completed[:STEPS_SHOWN]) + (f" and {more} more" if more > 0 else "")

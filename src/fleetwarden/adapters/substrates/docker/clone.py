@@ -3,24 +3,28 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from copy import deepcopy
 
 from fleetwarden.adapters.substrates.docker import labels
+from fleetwarden.adapters.substrates.docker.compose_files import Declared
 from fleetwarden.adapters.substrates.docker.configuration import ANONYMOUS_VOLUME
 from fleetwarden.adapters.substrates.docker.engine import Json
 from fleetwarden.adapters.substrates.docker.inventory import Listed
 
-__all__ = ["replacement", "sibling", "with_image", "with_successors"]
+__all__ = ["changed", "replacement", "sibling", "with_image", "with_successors"]
 
 _FORMER_IDS_MAX = 100
+_INHERITED = ("User", "WorkingDir", "StopSignal", "Shell")
 _NO_ENTRYPOINT = [""]  # an inspection shows this as null, which in a request selects the image's entrypoint
 
 
-def replacement(source: Json, defaults: Json) -> Json:
-    """The same container with its volumes and addresses, less the `defaults` of its image."""
-    body = _copy(source, same_replica=True)
-    _subtract(body, defaults)
+def replacement(source: Json, defaults: Json | None, declared: Declared, *, hold_aliases: bool = False) -> Json:
+    """The same container with its volumes and addresses, less what it inherited from the `defaults` of its image."""
+    body = _copy(source, same_replica=True, macs=declared.macs, hold_aliases=hold_aliases)
+    if defaults is None and not declared.problem:  # the engine has dropped the image's record
+        defaults = source["Config"] | {"Labels": {}}
+    _subtract(body, defaults or {}, declared)
     host = body["HostConfig"]
     volumes = {mount["Destination"]: mount for mount in source["Mounts"] if mount["Type"] == "volume"}
     for bind in host["Binds"]:
@@ -53,6 +57,15 @@ def sibling(source: Json, number: int) -> Json:
     return body
 
 
+def changed(old: Json, new: Json) -> list[str]:
+    """The settings that differ between two inspections, of those that an image can supply."""
+    return [
+        name
+        for name in (*_INHERITED, "Entrypoint", "Cmd")
+        if (old["Config"].get(name) or None) != (new["Config"].get(name) or None)
+    ]
+
+
 def with_image(body: Json, *, version: str, image_id: str, tag_moved: bool, key: str) -> Json:
     own = {labels.ACTION: key, labels.VERSIONS: json.dumps({image_id: version})}
     if labels.REPLACES in body["Labels"] and f"{labels.COMPOSE}image" in body["Labels"]:
@@ -72,7 +85,7 @@ def with_successors(body: Json, listed: Iterable[Listed]) -> Json:
     return {**body, "HostConfig": body["HostConfig"] | {"VolumesFrom": current}}
 
 
-def _copy(source: Json, *, same_replica: bool) -> Json:
+def _copy(source: Json, *, same_replica: bool, macs: Collection[str] = (), hold_aliases: bool = False) -> Json:
     body: Json = deepcopy({**source["Config"], "HostConfig": source["HostConfig"]})
     host = body["HostConfig"]
     mode = host["NetworkMode"]
@@ -89,12 +102,19 @@ def _copy(source: Json, *, same_replica: bool) -> Json:
     mac = body.pop("MacAddress", "")
     if mac and networks and same_replica and mac not in _generated_macs(source):
         body["MacAddress"] = next(iter(networks.values()))["MacAddress"] = mac
+    for name, network in networks.items():
+        if (address := source["NetworkSettings"]["Networks"][name].get("MacAddress", "")) in macs:
+            network["MacAddress"] = address
+    held = {name: deepcopy(network) for name, network in networks.items() if hold_aliases and network["Aliases"]}
+    for name in held:
+        networks[name]["Aliases"] = []
     # Before API 1.44, a container is created with one network.
     body["NetworkingConfig"] = {"EndpointsConfig": dict(list(networks.items())[:1])}
     body["Labels"] = {**(body.get("Labels") or {}), labels.NETWORKS: json.dumps(dict(list(networks.items())[1:]))}
     body["Labels"][labels.SOURCE] = source["Id"]
-    for label in (labels.REPLACES, labels.FORMER_IDS, f"{labels.COMPOSE}replace"):
+    for label in (labels.REPLACES, labels.FORMER_IDS, labels.ALIASES, f"{labels.COMPOSE}replace"):
         body["Labels"].pop(label, None)
+    body["Labels"] |= {labels.ALIASES: json.dumps(held)} if held else {}
     return body
 
 
@@ -103,7 +123,8 @@ def _networks(source: Json, *, same_replica: bool) -> dict[str, Json]:
     mode = source["HostConfig"]["NetworkMode"]
     primary = "bridge" if mode == "default" else mode
     attached = source["NetworkSettings"]["Networks"] or {}
-    dropped = {source["Id"][:12], "" if same_replica else source["Name"][1:]}
+    name = labels.replica_name(source["Name"])
+    dropped = {source["Id"][:12], name + labels.NEW, name + labels.OLD, "" if same_replica else name}
     return {
         name: {
             **{key: network[key] for key in ("IPAMConfig", "Links", "DriverOpts", "GwPriority") if network.get(key)},
@@ -118,21 +139,35 @@ def _generated_macs(source: Json) -> set[str]:
     return {"02:42:" + bytes(map(int, address.split("."))).hex(":") for address in addresses if address}
 
 
-def _subtract(body: Json, defaults: Mapping[str, Json]) -> None:
+def _inherited(env: list[str], defaults: list[str]) -> list[str]:
+    """The engine appends an image's variables, in their order, to those that were given."""
+    inherited, remaining = [], list(defaults)
+    for entry in reversed(env):
+        if entry not in remaining:
+            break
+        inherited.append(entry)
+        remaining = remaining[: remaining.index(entry)]
+    return inherited
+
+
+def _subtract(body: Json, defaults: Mapping[str, Json], declared: Declared) -> None:
     """The engine merges an image's defaults into Config, where they would override those of the next image."""
-    inherited = ["User", "WorkingDir", "StopSignal", "Shell"]
-    if body["Entrypoint"] == (defaults.get("Entrypoint") or _NO_ENTRYPOINT):
+    inherited = list(_INHERITED)
+    if "Entrypoint" not in declared.settings and body["Entrypoint"] == (defaults.get("Entrypoint") or _NO_ENTRYPOINT):
         del body["Entrypoint"]
         inherited.append("Cmd")  # a custom entrypoint inherits no command
     for key in inherited:
-        if body.get(key) == defaults.get(key):
+        if key not in declared.settings and body.get(key) == defaults.get(key):
             body.pop(key, None)
-    body["Env"] = [entry for entry in body.get("Env") or () if entry not in (defaults.get("Env") or ())]
+    env, of_image = body.get("Env") or [], list(defaults.get("Env") or ())
+    dropped = _inherited(env, of_image) if declared.problem else of_image
+    body["Env"] = [entry for entry in env if entry not in dropped or entry.partition("=")[0] in declared.environment]
     published = body["HostConfig"].get("PortBindings") or {}
     for key in ("Labels", "Volumes", "ExposedPorts", "Healthcheck"):
-        default = defaults.get(key) or {}
+        default = {} if key in declared.settings else defaults.get(key) or {}
+        kept = declared.labels if key == "Labels" else published
         body[key] = {
             name: value
             for name, value in (body.get(key) or {}).items()
-            if default.get(name) != value or name in published or name.startswith((labels.COMPOSE, "fleetwarden."))
+            if default.get(name) != value or name in kept or name.startswith((labels.COMPOSE, "fleetwarden."))
         } or None

@@ -1,36 +1,217 @@
-"""Reads a container's Compose files for settings that the engine does not know, and that a clone would lose."""
+"""What a container's Compose files declare, as the Compose CLI resolves them. No Compose file is parsed here.
+
+The files count only if Compose computes the hash from them that the container carries.
+"""
 
 from __future__ import annotations
 
+import json
+import shutil
+import subprocess
+import time
 from collections.abc import Mapping
-from contextlib import suppress
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 from typing import Any
 
-import yaml
+from fleetwarden.adapters.substrates.docker.container import Container
+from fleetwarden.adapters.substrates.docker.labels import COMPOSE, CONFIG_HASH, NUMBER
+from fleetwarden.domain.records import Record
 
-from fleetwarden.adapters.substrates.docker.labels import COMPOSE
+__all__ = ["ComposeFiles", "Declared", "Hook", "files_of"]
 
-__all__ = ["lost_setting"]
+RUN_S = 4.0
+RETRY_S = 10.0
+KNOWN_MAX = 2_000
+_INHERITED = ("PATH", "HOME", "DOCKER_CONFIG")  # the plane's other variables may be secrets
+_KEYS = {"user": "User", "working_dir": "WorkingDir", "stop_signal": "StopSignal", "entrypoint": "Entrypoint"}
+_KEYS |= {"command": "Cmd", "healthcheck": "Healthcheck"}
 
-BYTES_MAX = 1 << 20
+
+class Hook(Record):
+    command: tuple[str, ...]
+    user: str = ""
+    privileged: bool = False
+    working_dir: str = ""
+    environment: tuple[str, ...] = ()
 
 
-def lost_setting(labels: Mapping[str, str]) -> str:
-    """Name such a setting of the container's service. Files that this host cannot read are skipped."""
-    service: dict[str, Any] = {}
-    configs: dict[str, Any] = {}
-    for file in map(Path, labels.get(f"{COMPOSE}project.config_files", "").split(",")):
-        with suppress(OSError, ValueError, TypeError, AttributeError, RecursionError, yaml.YAMLError):
-            if file.is_absolute() and file.is_file() and file.stat().st_size <= BYTES_MAX:
-                document = yaml.safe_load(file.read_bytes())
-                configs |= document.get("configs") or {}
-                service |= document.get("services", {}).get(labels.get(f"{COMPOSE}service")) or {}
-    if service.get("post_start"):
-        return "its post_start hook"
-    with suppress(TypeError, KeyError):
-        for use in service.get("configs") or ():
-            name = use if isinstance(use, str) else use["source"]
-            if "content" in configs[name] or "environment" in configs[name]:
-                return f"the inline config {name!r}"
-    return ""
+class Declared(Record):
+    """`problem` says why the files do not count. What they declare is then still kept in a clone, but no hook runs."""
+
+    problem: str = ""
+    settings: frozenset[str] = frozenset()  # by the engine's names
+    environment: frozenset[str] = frozenset()
+    labels: frozenset[str] = frozenset()
+    macs: frozenset[str] = frozenset()
+    copied: tuple[str, ...] = ()  # the secrets and configs that Compose copies in, instead of mounting them
+    post_start: tuple[Hook, ...] = ()
+    pre_stop: tuple[Hook, ...] = ()
+    start_first: bool = False
+    overlay: Mapping[str, Any] = {}  # what Compose replaces in the service before it computes the hash
+
+
+_PLAIN = Declared(problem="Compose did not create it")
+
+
+def files_of(container: Container) -> list[str]:
+    return [file for file in container.labels.get(f"{COMPOSE}project.config_files", "").split(",") if file]
+
+
+class _Unresolved(Exception):
+    pass
+
+
+class ComposeFiles:
+    """Remembers each result by the container's hash, so that a later edit of the files does not void it."""
+
+    def __init__(self, environment: Mapping[str, str]) -> None:
+        self._environment = {name: environment[name] for name in _INHERITED if name in environment}
+        self._known: dict[tuple[str, ...], tuple[float, Declared]] = {}
+
+    def known(self, container: Container) -> Declared | None:
+        """The latest result, without I/O."""
+        return self._known.get(_key(container), (0, None))[1] if NUMBER in container.labels else _PLAIN
+
+    def declared(self, container: Container) -> Declared:
+        if NUMBER not in container.labels:
+            return _PLAIN
+        at, found = self._known.get(_key(container), (0.0, None))
+        if found is None or (found.problem and time.monotonic() - at > RETRY_S):
+            found = self._resolve(container)
+            self._remember(_key(container), found)
+        return found
+
+    def hash_with(self, container: Container, version: str) -> str:
+        """The hash of the service with this image, so that `compose up` keeps it once the files name that image."""
+        declared = self.declared(container)
+        try:
+            found = "" if declared.problem else self._hash(container, {**declared.overlay, "image": version})
+        except _Unresolved:
+            found = ""
+        if found:
+            self._remember((*_key(container)[:-1], found), declared)
+        return found or container.labels.get(CONFIG_HASH, "")
+
+    def _remember(self, key: tuple[str, ...], declared: Declared) -> None:
+        if len(self._known) >= KNOWN_MAX:
+            self._known.clear()
+        self._known[key] = time.monotonic(), declared
+
+    def _resolve(self, container: Container) -> Declared:
+        name = container.labels.get(f"{COMPOSE}service", "")
+        try:
+            project = json.loads(self._config(container, None, "--format", "json", name))
+            service = project["services"][name]
+            overlay = _overlay(container, service)
+            candidates = (overlay, {**overlay, "image": container.version})
+            same = any(self._hash(container, each) == container.labels.get(CONFIG_HASH) for each in candidates)
+            problem = "" if same else "its Compose files or their variables have changed since it was created"
+            if service.get("pre_start"):
+                problem = "it has a pre_start hook, which only Compose runs"
+            return _declared(project, service, overlay, problem)
+        except _Unresolved as error:
+            return Declared(problem=str(error))
+        except (ValueError, KeyError, TypeError, AttributeError):
+            return Declared(problem="the output of docker compose config cannot be read; update Compose")
+
+    def _hash(self, container: Container, overlay: Mapping[str, Any]) -> str:
+        words = self._config(container, overlay, "--hash", container.labels.get(f"{COMPOSE}service", "")).split()
+        return words[-1] if words else ""
+
+    def _config(self, container: Container, overlay: Mapping[str, Any] | None, *words: str) -> str:
+        labels, files = container.labels, files_of(container)
+        if missing := next(
+            (file for file in files or ["-"] if not Path(file).is_absolute() or not _exists(file)), None
+        ):
+            where = "its Compose file was piped in" if missing == "-" else f"{missing} is not on the plane's host"
+            raise _Unresolved(where)
+        if (docker := shutil.which("docker", path=self._environment.get("PATH"))) is None:
+            raise _Unresolved("the plane has no docker compose command")
+        folder = labels.get(f"{COMPOSE}project.working_dir") or str(Path(files[0]).parent)
+        options = [
+            f"--project-name={labels.get(f'{COMPOSE}project', '')}",
+            f"--project-directory={folder}",
+            "--profile=*",
+        ]
+        options += [
+            f"--env-file={file}" for file in labels.get(f"{COMPOSE}project.environment_file", "").split(",") if file
+        ]
+        options += [f"--file={file}" for file in (*files, *(["-"] if overlay else []))]
+        try:
+            done = subprocess.run(  # noqa: S603 - no shell, and each label is the value of one option
+                [
+                    docker,
+                    "compose",
+                    *options,
+                    "config",
+                    *words[:-1],
+                    *(["--"] if "--hash" not in words else []),
+                    words[-1],
+                ],
+                input=json.dumps({"services": {words[-1]: overlay}}) if overlay else "",
+                capture_output=True,
+                text=True,
+                env=self._environment,
+                timeout=RUN_S,
+                check=False,
+            )
+        except (OSError, ValueError, subprocess.TimeoutExpired) as error:
+            raise _Unresolved(f"docker compose config could not run ({type(error).__name__})") from error
+        if done.returncode:  # its message may quote a secret
+            raise _Unresolved(f"docker compose config fails in {folder}")
+        return done.stdout
+
+
+def _exists(file: str) -> bool:
+    try:
+        return Path(file).is_file()
+    except (OSError, ValueError):
+        return False
+
+
+def _key(container: Container) -> tuple[str, ...]:
+    return tuple(container.labels.get(f"{COMPOSE}{name}", "") for name in ("project", "service", "config-hash"))
+
+
+def _overlay(container: Container, service: Mapping[str, Any]) -> dict[str, Any]:
+    """Compose hashes a shared namespace by the id of its owner."""
+    keys = {"network": "network_mode", "pid": "pid", "ipc": "ipc"}
+    shared = {keys[name]: f"container:{owner}" for name, owner in container.namespaces.items()}
+    return {key: value for key, value in shared.items() if str(service.get(key, "")).startswith("service:")}
+
+
+def _declared(
+    project: Mapping[str, Any], service: Mapping[str, Any], overlay: dict[str, Any], problem: str
+) -> Declared:
+    copied = [
+        str(PurePosixPath(folder, use.get("target") or use["source"]))
+        for kind, folder in (("secrets", "/run/secrets"), ("configs", "/"))
+        for use in service.get(kind) or ()
+        if project[kind][use["source"]].keys() & {"content", "environment"}
+    ]
+    networks = [service, *filter(None, (service.get("networks") or {}).values())]
+    order = ((service.get("deploy") or {}).get("update_config") or {}).get("order")
+    return Declared(
+        problem=problem,
+        settings=frozenset(name for key, name in _KEYS.items() if service.get(key) is not None),
+        environment=frozenset(service.get("environment") or ()),
+        labels=frozenset(service.get("labels") or ()),
+        macs=frozenset(each["mac_address"].lower() for each in networks if each.get("mac_address")),
+        copied=tuple(copied),
+        post_start=() if problem else tuple(map(_hook, service.get("post_start") or ())),
+        pre_stop=() if problem else tuple(map(_hook, service.get("pre_stop") or ())),
+        start_first=order == "start-first",
+        overlay=overlay,
+    )
+
+
+def _hook(hook: Mapping[str, Any]) -> Hook:
+    """The CLI prints each literal `$` twice."""
+    variables = (f"{name}={value}" for name, value in (hook.get("environment") or {}).items() if value is not None)
+    return Hook(
+        command=tuple(word.replace("$$", "$") for word in hook["command"]),
+        user=hook.get("user", ""),
+        privileged=hook.get("privileged", False),
+        working_dir=hook.get("working_dir", ""),
+        environment=tuple(variable.replace("$$", "$") for variable in variables),
+    )

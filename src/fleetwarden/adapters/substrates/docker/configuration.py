@@ -65,9 +65,10 @@ def setting_digests(body: Mapping[str, Any]) -> dict[str, str]:
 
 
 def _networks(body: Mapping[str, Any], pending: dict[str, Any]) -> list[object]:
-    """A clone is connected to its `pending` networks just before its first start."""
-    own = {body["Id"][:12], labels.replica_name(body["Name"])}
+    """A clone is connected to its `pending` networks just before its first start, and may get its aliases later."""
+    own = {body["Id"][:12], labels.replica_name(body["Name"]), body["Name"].removeprefix("/")}
     attached = (pending if body["State"]["Status"] == "created" else {}) | (body["NetworkSettings"]["Networks"] or {})
+    attached |= json.loads((body["Config"].get("Labels") or {}).get(labels.ALIASES, "{}"))
     return [
         [name, sorted(set(network.get("Aliases") or ()) - own), _pruned(network.get("IPAMConfig") or {})]
         for name, network in attached.items()

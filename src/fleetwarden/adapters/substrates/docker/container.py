@@ -78,6 +78,8 @@ class Container(Record):
     auto_remove: bool
     exclusive: str  # a resource that a second replica could not have, or ""
     address: str = ""  # its first IP address; "" if it shares another container's network, or has none
+    shares_ports: bool = False  # with the host or another container
+    writable: str = ""  # the first volume or bind mount that it may write to
     probed_by_plane: bool = False  # its health is that of a declared check
     check_unproven: bool = False  # that check cannot run, or has never passed for this workload
 
@@ -126,6 +128,11 @@ class Container(Record):
             auto_remove=body["HostConfig"]["AutoRemove"],
             exclusive=_exclusive(body),
             address=_address(body),
+            shares_ports=body["HostConfig"].get("NetworkMode", "").partition(":")[0] in ("host", "container"),
+            writable=min(
+                (each["Destination"] for each in body.get("Mounts") or () if each["RW"] and each["Type"] != "tmpfs"),
+                default="",
+            ),
         )
 
     @property

@@ -8,6 +8,7 @@ from contextlib import closing
 from fleetwarden.adapters.substrates.docker import guards
 from fleetwarden.adapters.substrates.docker.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver
+from fleetwarden.adapters.substrates.docker.side_effects import unconfirmed
 from fleetwarden.adapters.substrates.docker.spec import spec_of
 from fleetwarden.adapters.substrates.docker.swarm import read_services
 from fleetwarden.domain.errors import FleetError, Refused
@@ -48,6 +49,12 @@ def _containers(endpoint: Endpoint, services: Sequence[Service]) -> Iterator[str
                 yield f"{service.name}: {endpoint.not_found(spec)}"
             elif (service.scaling.max if service.scaling else service.replicas) > len(replicas):
                 guards.check_scalable(spec, replicas[0].container)
+            if (
+                replicas
+                and service.version
+                and (risk := unconfirmed(service, replicas, endpoint.compose.declared(replicas[0].container)))
+            ):
+                yield f"{service.name}: every deploy requires approval: {risk}"
             if service.mode is Mode.LIVE:
                 guards.check_other_healer(endpoint, replicas)
         except Refused as error:

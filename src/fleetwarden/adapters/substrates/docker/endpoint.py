@@ -9,6 +9,7 @@ from threading import Lock
 
 from fleetwarden.adapters.substrates.docker import followers, labels
 from fleetwarden.adapters.substrates.docker.checks import ExternalChecks
+from fleetwarden.adapters.substrates.docker.compose_files import ComposeFiles
 from fleetwarden.adapters.substrates.docker.container import UNFINISHED, Container, ExitCause
 from fleetwarden.adapters.substrates.docker.engine import Engine
 from fleetwarden.adapters.substrates.docker.events import EventWatcher
@@ -22,6 +23,8 @@ from fleetwarden.domain.identifiers import Micros
 from fleetwarden.ports.system import Clock
 
 __all__ = ["Endpoint"]
+
+ROLLING_S = 5.0
 
 
 class Endpoint:
@@ -39,6 +42,9 @@ class Endpoint:
         self.clock = clock
         self.state = EndpointState(state_file)
         self.checks = ExternalChecks(self.state, clock, environment)
+        self.compose = ComposeFiles(environment)
+        self.sharers: dict[str, str] = {}  # by selector: a container that shares a namespace with it
+        self._rolling: dict[str, float] = {}  # by selector: until when a replacement counts as in progress
         self.inventory = Inventory(engine, self.checks.applied_to)
         self.events = EventWatcher(engine, self.inventory, self.state, on_change)
         self.listed: Sequence[Listed] = ()
@@ -132,9 +138,26 @@ class Endpoint:
             with self._lock:
                 self._acting.remove(selectors)
 
+    def in_rollout(self, spec: DockerSpec, *, active: bool) -> None:
+        """Like `acting_on`, for a rollout, which repeats this call for as long as it is replacing a replica."""
+        with self._lock:
+            self._rolling.pop(spec.selector, None)
+            if active:
+                self._rolling[spec.selector] = self.clock.monotonic() + ROLLING_S
+
+    def examine(self, spec: DockerSpec, replicas: Sequence[Replica]) -> None:
+        """Find out what the checks of a deploy need, which is too slow for every pass."""
+        self.compose.declared(replicas[0].container)
+        own = {name for each in replicas for name in (each.container.id, each.container.name)}
+        project = replicas[0].container.labels.get(f"{labels.COMPOSE}project")
+        near = (each for each in self.listed if (each.labels or {}).get(f"{labels.COMPOSE}project") in (None, project))
+        others = filter(None, (self.inventory.details(each) for each in near if each.id not in own))
+        self.sharers[spec.selector] = next((each.name for each in others if own & {*each.namespaces.values()}), "")
+
     def _in_action(self) -> set[str]:
         with self._lock:
-            return set().union(*self._acting)
+            now = self.clock.monotonic()
+            return {selector for selector, until in self._rolling.items() if until > now}.union(*self._acting)
 
     def not_found(self, spec: DockerSpec) -> str:
         command = "docker service ls" if spec.swarm else "docker ps --all"
@@ -146,7 +169,7 @@ class Endpoint:
         self.engine.close()
 
     def _pair(self, containers: Sequence[Container], *, acting: bool) -> list[Replica]:
-        """A container and its replacement are one replica: the replacement counts once it has started."""
+        """A container and its replacement are one replica: the replacement counts once it has taken over."""
         # While Compose recreates a replica, the second container's name is prefixed with a short id.
         names = {container.name for container in containers}
         single = {each.id: each for each in containers if not (each.name[12:13] == "_" and each.name[13:] in names)}
@@ -154,7 +177,8 @@ class Endpoint:
         for new in containers:
             if (old := single.pop(new.labels.get(labels.REPLACES, ""), None)) is not None:
                 single.pop(new.id, None)
-                replicas.append(self.replica(*((new, old) if new.started_at else (old, new)), acting=acting))
+                took_over = new.started_at and (new.serving or not old.serving)
+                replicas.append(self.replica(*((new, old) if took_over else (old, new)), acting=acting))
         replicas += [self.replica(container, acting=acting) for container in single.values()]
         return sorted(replicas, key=lambda replica: (replica.container.number, replica.container.name))
 

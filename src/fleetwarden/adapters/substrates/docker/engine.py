@@ -99,13 +99,14 @@ class Engine:
             found = _request(client, "GET", path, headers=headers, timeout=READ_TIMEOUT_S).json()
             return str(found["Descriptor"]["digest"])
 
-    def pull(self, image: str) -> Iterator[Json]:
+    def pull(self, image: str, platform: str = "") -> Iterator[Json]:
         """Yield progress messages.  A failure may arrive as a message with the key `error`."""
         with self._client() as client:
             from docker.utils import parse_repository_tag
 
             repository, tag = parse_repository_tag(image)
-            options = {"params": {"fromImage": repository, "tag": tag or "latest"}, "headers": self.credentials(image)}
+            query = {"fromImage": repository, "tag": tag or "latest", "platform": platform or None}
+            options = {"params": query, "headers": self.credentials(image)}
             timeout = (READ_TIMEOUT_S, STREAM_IDLE_S)
             with _request(client, "POST", "/images/create", stream=True, timeout=timeout, **options) as response:
                 yield from (json.loads(line) for line in response.iter_lines() if line)

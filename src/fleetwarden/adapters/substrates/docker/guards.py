@@ -5,9 +5,10 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 
-from fleetwarden.adapters.substrates.docker.compose_files import lost_setting
+from fleetwarden.adapters.substrates.docker import configuration, order
 from fleetwarden.adapters.substrates.docker.container import Container
 from fleetwarden.adapters.substrates.docker.endpoint import Endpoint
+from fleetwarden.adapters.substrates.docker.labels import replica_name
 from fleetwarden.adapters.substrates.docker.replicas import Replica
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec, spec_of
 from fleetwarden.adapters.substrates.docker.swarm import SwarmService, image_of
@@ -15,9 +16,11 @@ from fleetwarden.domain.actions import ActionRequest, Kind, Revision
 from fleetwarden.domain.blocks import ON_REQUEST_ONLY
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.fleet import Service
+from fleetwarden.domain.rollouts.revisions import DEFINITION
+from fleetwarden.domain.rollouts.steps import is_rolling
 from fleetwarden.domain.rollouts.versions import ROLLOUTS
 
-__all__ = ["check_containers", "check_other_healer", "check_scalable", "check_swarm"]
+__all__ = ["check_containers", "check_other_healer", "check_scalable", "check_swarm", "configuration_difference"]
 
 
 def check_scalable(spec: DockerSpec, template: Container) -> None:
@@ -25,15 +28,16 @@ def check_scalable(spec: DockerSpec, template: Container) -> None:
         reason = "a named container is one replica; select a Compose service"
     elif template.exclusive:
         reason = f"replicas cannot share its {template.exclusive}; remove that from the Compose file"
-    elif not re.search(rf"[-_]{re.escape(spec.service)}[-_]{template.number}$", template.name):
+    elif not re.search(rf"[-_]{re.escape(spec.service)}[-_]{template.number}$", replica_name(template.name)):
         reason = "it has a fixed container_name; remove that from the Compose file"
     else:
         return
     raise Refused(f"cannot scale {spec.selector}: {reason}", code="not_scalable")
 
 
-def check_containers(request: ActionRequest, spec: DockerSpec, endpoint: Endpoint) -> None:
+def check_containers(request: ActionRequest, service: Service, endpoint: Endpoint) -> None:
     """Uses the endpoint's latest read."""
+    spec = spec_of(service)
     replicas, kind = endpoint.last.get(spec.selector, ()), request.kind
     for replica in replicas:
         container = replica.container
@@ -41,16 +45,9 @@ def check_containers(request: ActionRequest, spec: DockerSpec, endpoint: Endpoin
             check_scalable(spec, container)
         if container.auto_remove and kind not in (Kind.RESTART, Kind.START):
             raise Refused(f"{replica.name} was run with --rm, so stopping it would delete it", code="unsupported")
-        if kind in ROLLOUTS and (
-            users := [entry.name for entry in endpoint.listed if entry.uses_network_of(container)]
-        ):
-            reason = f"{users[0]} uses the network of {replica.name}; recreate them together with docker compose up"
-            raise Refused(reason, code="unsupported")
     clones = kind in ROLLOUTS or int(request.params.get("replicas", 0)) > len(replicas)
-    settled = replicas and all(replica.leftover is None for replica in replicas)
-    if clones and settled and (setting := lost_setting(replicas[0].container.labels)):
-        reason = f"a new container of {spec.selector} would lack {setting}, which only Compose applies"
-        raise Refused(f"{reason}; use a config file or the entrypoint, or docker compose up", code="unsupported")
+    if replicas and is_rolling(request):
+        _check_replaceable(request, service, endpoint, replicas)
     targets = [replica for replica in replicas if str(request.params.get("replica", replica.name)) == replica.name]
     starts = kind in (Kind.RESTART, Kind.START, *ROLLOUTS) or clones
     if starts and (stuck := next((replica for replica in targets if replica.cannot_start), None)):
@@ -60,6 +57,43 @@ def check_containers(request: ActionRequest, spec: DockerSpec, endpoint: Endpoin
             raise _on_request_only(request, f"{targets[0].name} ({targets[0].detail})", targets[0].on_request_only)
         unhealthy = (replica for replica in replicas if replica.container.health == "unhealthy")
         check_other_healer(endpoint, [replica for replica in unhealthy if not replica.container.probed_by_plane])
+
+
+def _check_replaceable(
+    request: ActionRequest, service: Service, endpoint: Endpoint, replicas: Sequence[Replica]
+) -> None:
+    spec, first = spec_of(service), replicas[0].container
+    declared, revision = endpoint.compose.known(first), request.revision
+    # A rollback or a repair falls back to stop-first, and so does an order that only the Compose file gives.
+    optional = request.kind == Kind.ROLLBACK or (request.kind == Kind.RESTART and not request.is_manual)
+    if service.rollout.spare and not optional and (reason := order.why_no_second_copy(service, first, declared)):
+        raise Refused(f"cannot start a new container of {spec.selector} first: {reason}", code="start_first_unsafe")
+    users = (entry.name for entry in endpoint.listed for each in replicas if entry.uses_network_of(each.container))
+    sharer = next(users, endpoint.sharers.get(spec.selector, ""))
+    if sharer and (request.kind in ROLLOUTS or order.starts_first(service, first, declared)):
+        reason = f"{sharer} shares a namespace of {replicas[0].name}; recreate them together with docker compose up"
+        raise Refused(reason, code="unsupported")
+    if request.kind == Kind.ROLLBACK and (wanted := revision or _named(request)).definition:
+        same = all(configuration.image_in(wanted.definition) in each.container.image_id for each in replicas)
+        settled = all(each.container.version == wanted.version and each.leftover is None for each in replicas)
+        other = next((each.container for each in replicas if not each.container.revision.matches(wanted)), None)
+        if same and settled and other is not None:
+            reason = configuration_difference(endpoint, spec, wanted, other)
+            raise Refused(f"only the image can be rolled back, and {reason}", code="configuration_changed")
+
+
+def _named(request: ActionRequest) -> Revision:
+    return Revision(version=str(request.params.get("version", "")), definition=str(request.params.get(DEFINITION, "")))
+
+
+def configuration_difference(endpoint: Endpoint, spec: DockerSpec, revision: Revision, container: Container) -> str:
+    """A replacement keeps its predecessor's configuration: no other is stored, since it holds secrets."""
+    recorded = endpoint.state.settings(spec.selector, revision)
+    names = (
+        "its configuration" if recorded is None else ", ".join(configuration.differences(recorded, container.settings))
+    )
+    remedy = "run the container again" if spec.container else "run docker compose up"
+    return f"{replica_name(container.name)} differs from that revision in {names}; {remedy} with the earlier settings"
 
 
 def _on_request_only(request: ActionRequest, what: str, reason: str) -> Refused:

@@ -2,19 +2,24 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from contextlib import suppress
 
 from fleetwarden.adapters.substrates.docker import configuration
+from fleetwarden.adapters.substrates.docker.container import Container
 from fleetwarden.adapters.substrates.docker.endpoint import Endpoint
-from fleetwarden.adapters.substrates.docker.engine import Engine, EngineError
+from fleetwarden.adapters.substrates.docker.engine import Engine, EngineError, Json
 from fleetwarden.adapters.substrates.docker.operation import Operation
 from fleetwarden.adapters.substrates.docker.replicas import Replica
 from fleetwarden.domain.actions import Kind, Revision
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.fleet import Service
+from fleetwarden.domain.identifiers import digest
 
-__all__ = ["container_image", "deployable", "local_id", "swarm_image"]
+__all__ = ["container_image", "deployable", "keep", "local_id", "missing", "platform_of", "pull", "swarm_image"]
+
+KEPT = "localhost/fleetwarden-rollback"
 
 
 def local_id(engine: Engine, reference: str) -> str:
@@ -36,25 +41,36 @@ def deployable(endpoint: Endpoint, service: Service, replicas: Sequence[Replica]
     return found
 
 
-def container_image(operation: Operation) -> str:
-    """The id of the image that the request's revision names, or else its version.  A missing tag is pulled."""
-    version, named = operation.version, operation.revision.definition
-    if named:
+def container_image(operation: Operation, pinned: str = "") -> str:
+    """The id of the image that a definition names, or else the request's version. "" if that has to be pulled."""
+    if named := pinned or operation.revision.definition:
         return _present(operation, configuration.image_in(named))
     if operation.call.request.kind == Kind.ROLLBACK:
         return _recorded(operation)
-    if image := local_id(operation.engine, version):
-        return image
-    reason = ""
+    return local_id(operation.engine, operation.version)
+
+
+def platform_of(image: Json) -> str:
+    """From an image's inspection."""
+    return "/".join(filter(None, (image.get(part) for part in ("Os", "Architecture", "Variant"))))
+
+
+def pull(operation: Operation, like: Container) -> str:
+    """Pull the request's version for the platform of this container. Returns why that failed, or ""."""
+    engine, reason = operation.engine, "the registry sent no image"
     try:
-        for progress in operation.engine.pull(version):
-            operation.check_deadline()
+        platform = platform_of(engine.find(f"/images/{like.image_id}/json") or {})
+        for progress in engine.pull(operation.version, platform):
             reason = progress.get("error", reason)
+        return "" if local_id(engine, operation.version) else reason
     except EngineError as error:
-        reason = str(error)
-    if image := local_id(operation.engine, version):
-        return image
-    raise _missing(version, reason)
+        return str(error)
+
+
+def keep(operation: Operation, image_id: str) -> None:
+    """Tag a workload's rollback image, so that it is not dangling. The next deploy moves the tag."""
+    name = re.sub(r"[^\w.-]", "-", operation.call.service.name, flags=re.ASCII)[:100]
+    operation.write(f"/images/{image_id}/tag", repo=KEPT, tag=f"{name}-{digest(operation.spec.selector)[-6:]}")
 
 
 def swarm_image(operation: Operation) -> str:
@@ -67,7 +83,7 @@ def swarm_image(operation: Operation) -> str:
         return f"{version.partition('@')[0]}@{operation.engine.registry_digest(version)}"
     except EngineError as error:
         if not local_id(operation.engine, version):
-            raise _missing(version, str(error)) from error
+            raise missing(version, str(error)) from error
     return version
 
 
@@ -88,6 +104,6 @@ def _present(operation: Operation, image: str) -> str:
     raise Refused(f"image {image[:19]} of {operation.version} was removed; {remedy}", code="image_missing")
 
 
-def _missing(version: str, reason: str) -> Refused:
+def missing(version: str, reason: str) -> Refused:
     message = f"image {version} is not on the engine and cannot be pulled; check its name and docker login ({reason})"
     return Refused(message, code="image_missing")

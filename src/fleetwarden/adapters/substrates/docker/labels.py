@@ -8,6 +8,7 @@ from fleetwarden.adapters.substrates.docker.spec import DockerSpec
 
 COMPOSE = "com.docker.compose."
 NUMBER = f"{COMPOSE}container-number"
+CONFIG_HASH = f"{COMPOSE}config-hash"
 SWARM_SERVICE = "com.docker.swarm.service.name"
 AUTOHEAL_TIMEOUT = "autoheal.stop.timeout"
 
@@ -16,6 +17,7 @@ JOB = "fleetwarden.job"  # set by users
 ACTION = "fleetwarden.action"  # the key of the action that created a container or last wrote a Swarm service
 VERSIONS = "fleetwarden.versions"  # JSON: for an image id or digest, the reference that it was deployed as
 NETWORKS = "fleetwarden.networks"  # JSON: the networks to connect before a container's first start
+ALIASES = "fleetwarden.aliases"  # JSON: the networks to connect again, with their aliases, once it is healthy
 REPLACES = "fleetwarden.replaces"  # the id of the container that this one replaces
 FORMER_IDS = "fleetwarden.former-ids"  # the short ids of the containers that this one has replaced, newest first
 SOURCE = "fleetwarden.source"  # the id of the container that this one was cloned from

@@ -10,13 +10,15 @@ from threading import Lock
 
 from msgspec.structs import replace
 
+from fleetwarden.adapters.substrates.docker.compose_files import Declared
 from fleetwarden.adapters.substrates.docker.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.engine import Engine, EngineError
 from fleetwarden.adapters.substrates.docker.evidence import Capture
 from fleetwarden.adapters.substrates.docker.followers import followers_by_workload
 from fleetwarden.adapters.substrates.docker.images import deployable
+from fleetwarden.adapters.substrates.docker.order import starts_first
 from fleetwarden.adapters.substrates.docker.replicas import Replica, observe_containers, record_stable
-from fleetwarden.adapters.substrates.docker.side_effects import side_effects
+from fleetwarden.adapters.substrates.docker.side_effects import side_effects, unconfirmed
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec, spec_of
 from fleetwarden.adapters.substrates.docker.swarm import SwarmService, container_of, image_of, read_services
 from fleetwarden.adapters.system import SystemClock
@@ -130,10 +132,15 @@ class DockerFleetObserver:
                 yield self._unknown(service, endpoint.not_found(spec), at)
                 continue
             record_stable(endpoint.state, spec.selector, replicas)
-            effects = side_effects(spec, replicas, followers.get(spec.selector, ()))
+            declared = _declared(endpoint, service, replicas, alone=len(services) == 1)
+            effects = side_effects(service, replicas, followers.get(spec.selector, ()), declared)
             observed = observe_containers(
                 service, replicas, endpoint.state, deployable(endpoint, service, replicas), effects, at
             )
+            if risk := unconfirmed(service, replicas, declared):
+                observed = replace(observed, unconfirmed=risk)
+            if starts_first(service, replicas[0].container, declared):
+                observed = replace(observed, ready_in_rollout=observed.ready)
             yield _with_probes(endpoint, observed, replicas) if service.name in suspects else observed
 
     def _swarm(self, endpoint: Endpoint, services: Sequence[Service], at: Micros) -> Iterator[ObservedService]:
@@ -164,6 +171,17 @@ class DockerFleetObserver:
         return ObservedService(
             name=service.name, observed_at=at, source=self.name, status=ServiceStatus.UNKNOWN, detail=detail
         )
+
+
+def _declared(endpoint: Endpoint, service: Service, replicas: Sequence[Replica], *, alone: bool) -> Declared | None:
+    """The Compose files are resolved only where an action may follow. A repair waits for no more than that."""
+    first = replicas[0].container
+    deploys = any(service.version not in ("", each.container.version) for each in replicas)
+    if (deploys and endpoint.compose.known(first) is None) or (
+        alone and all(each.container.serving for each in replicas)
+    ):
+        endpoint.examine(spec_of(service), replicas)
+    return endpoint.compose.declared(first) if alone else endpoint.compose.known(first)
 
 
 def _with_probes(endpoint: Endpoint, observed: ObservedService, replicas: Sequence[Replica]) -> ObservedService:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from threading import Event
 
 from fleetwarden.adapters.substrates.docker.container import Container, ExitCause
 from fleetwarden.adapters.substrates.docker.endpoint import Endpoint
@@ -11,13 +10,10 @@ from fleetwarden.adapters.substrates.docker.engine import EngineError, Json
 from fleetwarden.adapters.substrates.docker.spec import spec_of
 from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.errors import NotCalled, Refused
-from fleetwarden.domain.fleet import InstanceStatus
-from fleetwarden.domain.rollouts.versions import NOT_UP
 from fleetwarden.ports.actuation import ActuationCall
 
 __all__ = ["NoResponse", "Operation"]
 
-POLL_S = 0.2
 LAST_WRITE_S = 5.0  # the time that a write may take beyond the deadline
 
 
@@ -36,7 +32,6 @@ class Operation:
         self.completed: list[str] = []
         self.revision = call.request.revision or Revision(version=str(self.params.get("version", "")))
         self.created: Container | None = None  # the latest replacement
-        self.caveat = ""  # ends the outcome's detail
 
     @property
     def left_s(self) -> float:
@@ -92,23 +87,6 @@ class Operation:
                 state.update(container.id, own_run=-1)
             raise
 
-    def await_ready(self, container_id: str, name: str, *, stable_s: float = 0, reserve_s: float = 0) -> None:
-        """Wait for the health check or, without one, for `stable_s`.  Gives up `reserve_s` before the deadline."""
-        stable = self.left_s - stable_s
-        while True:
-            container = self.endpoint.inventory.inspect(container_id)
-            if container is None:
-                raise Refused(f"{name} was removed", code="target_changed")
-            if self.endpoint.probe([[container]], self.endpoint.clock.now()):
-                container = self.endpoint.checks.applied_to(container)
-            replica = self.endpoint.replica(container)
-            if replica.stopped_by_other:
-                raise Refused(f"{name} was stopped or paused outside fleetwarden", code="target_changed")
-            if container.state != "running" or container.restart_count or replica.status is InstanceStatus.DOWN:
-                reason = replica.detail if container.state == "running" else container.exit_description
-                raise Refused(f"{name} did not become healthy: {reason or 'it crashed'}", code=NOT_UP)
-            if container.serving and (container.health or self.left_s <= stable):
-                return
-            if self.left_s <= reserve_s:
-                raise Refused(f"{name} did not become healthy before the deadline", code="timed_out")
-            self.endpoint.clock.wait(Event(), POLL_S)
+    def note(self, text: str) -> None:
+        """Add to the outcome's detail, unless it is empty."""
+        self.completed += filter(None, [text])

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from fleetwarden.adapters.substrates.docker.container import Container, ExitCause
-from fleetwarden.adapters.substrates.docker.labels import replica_name
+from fleetwarden.adapters.substrates.docker.labels import REPLACES, replica_name
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec, spec_of
 from fleetwarden.adapters.substrates.docker.state import EndpointState
 from fleetwarden.adapters.substrates.status import roll_up
@@ -31,6 +31,16 @@ class Replica(Record):
     @property
     def name(self) -> str:
         return replica_name(self.container.name)
+
+    @property
+    def settled(self) -> Container:
+        """Its container, or during a replacement the old one."""
+        replaces = self.leftover is not None and self.container.labels.get(REPLACES) == self.leftover.id
+        return self.leftover if self.leftover is not None and replaces else self.container
+
+    @property
+    def newest(self) -> Container:
+        return self.leftover if self.leftover is not None and self.settled is self.container else self.container
 
     @property
     def parked(self) -> bool:
@@ -96,6 +106,7 @@ def observe_containers(
             identity=replica.container.identity,
             check_unproven=replica.container.fails_unproven_check,
             restart_due=replica.restart_due,
+            restarts=replica.container.restart_count,
             incurable=replica.status is InstanceStatus.DOWN and replica.crash_looping,
         )
         for replica in replicas

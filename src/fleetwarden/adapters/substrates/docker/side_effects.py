@@ -4,29 +4,55 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 
+from fleetwarden.adapters.substrates.docker.compose_files import Declared, files_of
+from fleetwarden.adapters.substrates.docker.labels import NUMBER
+from fleetwarden.adapters.substrates.docker.order import wants_start_first, why_no_second_copy
 from fleetwarden.adapters.substrates.docker.replicas import Replica
-from fleetwarden.adapters.substrates.docker.spec import DockerSpec
+from fleetwarden.adapters.substrates.docker.spec import spec_of
 from fleetwarden.domain.actions import Kind
+from fleetwarden.domain.fleet import Service
 
-__all__ = ["side_effects"]
+__all__ = ["side_effects", "unconfirmed"]
 
 _LOST = "files outside volumes are lost"
-_ROLLBACK = (_LOST, "only the image is restored")
-_CONTAINER: Mapping[str, tuple[str, ...]] = {Kind.DEPLOY: (_LOST,), Kind.ROLLBACK: _ROLLBACK}
-_COMPOSE: Mapping[str, tuple[str, ...]] = {
-    Kind.DEPLOY: (_LOST, "docker compose up returns to the image in its file"),
-    Kind.ROLLBACK: _ROLLBACK,
-    Kind.SCALE: ("the removed containers' files outside volumes are lost",),
-}
+_FOLLOWS = "a command, entrypoint, user or working directory that equals the old image's follows the new image"
 
 
 def side_effects(
-    spec: DockerSpec, replicas: Sequence[Replica], followers: Collection[str]
+    service: Service, replicas: Sequence[Replica], followers: Collection[str], declared: Declared | None
 ) -> Mapping[str, tuple[str, ...]]:
-    effects = _CONTAINER if spec.container else _COMPOSE
+    spec, first = spec_of(service), replicas[0].container
+    deploy = [_LOST]
+    if not spec.override_file and NUMBER in first.labels:
+        files = ", ".join(file for file in files_of(first) if file != "-") or "its file"
+        deploy.append(f"docker compose up returns to the image in {files}: edit that, or use docker.override_file")
+    if NUMBER not in first.labels:
+        deploy.append(_FOLLOWS)
+    effects: dict[str, tuple[str, ...]] = {
+        Kind.DEPLOY: tuple(deploy),
+        Kind.ROLLBACK: (_LOST, "only the image is restored"),
+    }
+    if not spec.container:
+        effects[Kind.SCALE] = ("the removed containers' files outside volumes are lost",)
     notes = ["the job runs again"] if any(replica.job for replica in replicas) else []
     if followers:
         more = f" and {len(followers) - 5} more" if len(followers) > 5 else ""
         notes.append(f"{', '.join(sorted(followers)[:5])}{more} must restart afterwards")
+    if wants_start_first(service, declared):
+        reason = why_no_second_copy(service, first, declared)
+        effects |= {Kind.DEPLOY: (*deploy, f"it stops first, since {reason}")} if reason else {Kind.RESTART: (_LOST,)}
     kinds = (Kind.RESTART, Kind.START, Kind.DEPLOY, Kind.ROLLBACK) if notes else ()
-    return {**effects, **{kind: (*effects.get(kind, ()), *notes) for kind in kinds}} if notes else effects
+    return effects | {kind: (*effects.get(kind, ()), *notes) for kind in kinds}
+
+
+def unconfirmed(service: Service, replicas: Sequence[Replica], declared: Declared | None) -> str:
+    """What a clone of a Compose container might lose, if its files cannot confirm it. Otherwise ""."""
+    if (
+        declared is None
+        or not declared.problem
+        or NUMBER not in replicas[0].container.labels
+        or spec_of(service).trust_clone
+    ):
+        return ""
+    lost = "hooks, inline configs and secrets outside /run/secrets would be lost"
+    return f"{declared.problem}, so any {lost}, and {_FOLLOWS} (to accept that, set docker.trust_clone: true)"

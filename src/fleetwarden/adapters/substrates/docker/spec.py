@@ -22,7 +22,7 @@ __all__ = ["CONTAINERS", "LOCAL", "DockerSpec", "endpoint_problem", "read_docker
 
 LOCAL = "local"
 # Not self-healing: a restart policy ignores health checks.  A container that the engine is restarting is "starting".
-CONTAINERS = Capabilities(adopts=True, replica_restart=True, replicas_max=1_000)
+CONTAINERS = Capabilities(adopts=True, replica_restart=True, replicas_max=1_000, stepped=True)
 SWARM_HEALING_S = 120.0
 _NAME = re.compile(r"[A-Za-z0-9_.-]+")
 _HOST = r"(\w[\w.-]*|\[[0-9a-fA-F:]+\])"
@@ -30,6 +30,7 @@ _ENDPOINT = re.compile(rf"{LOCAL}|unix:///.+|tcp://{_HOST}:\d{{1,5}}|ssh://(\w[\
 _REFERENCE = re.compile(r"\w[\w.:-]*(/\w[\w.:-]*)*(@sha256:[0-9a-f]{64})?", re.ASCII)
 _WORKLOADS = ("container", "compose", "swarm")
 _SWARM_ONLY = ("self_healing_s", "registry_auth")
+_COMPOSE_ONLY = ("override_file", "trust_clone")
 _EXPECTED = "expected either {container: NAME} or {compose: {project: NAME, service: NAME}} or {swarm: NAME}"
 
 
@@ -47,6 +48,8 @@ class DockerSpec(Record):
     capabilities: Capabilities = CONTAINERS
     health: HealthCheck = HealthCheck()  # run by the plane, in place of the image's HEALTHCHECK
     folder: str = ""  # where a health command runs
+    override_file: str = ""  # a Compose file that the plane keeps current with the image that it deploys
+    trust_clone: bool = False  # a deploy needs no approval where the Compose files cannot be resolved
 
     substrate: ClassVar[str] = "docker"
     versions: ClassVar[Mapping[str, VersionSpec]] = {}
@@ -93,7 +96,11 @@ def reference_problem(version: str) -> str | None:
 def read_docker(findings: Findings, node: Node, folder: str) -> DockerSpec | None:
     """Parse the block, or record at least one problem and return None."""
     before = len(findings.problems)
-    keys = findings.keys(node, (*_WORKLOADS, "endpoint", "tls", "host", "health", *_SWARM_ONLY)) if node.mapping else {}
+    keys = (
+        findings.keys(node, (*_WORKLOADS, "endpoint", "tls", "host", "health", *_SWARM_ONLY, *_COMPOSE_ONLY))
+        if node.mapping
+        else {}
+    )
     names = {key: keys[key] for key in _WORKLOADS if key in keys}
     if len(findings.problems) == before and len(names) != 1:
         findings.problem(node, f"docker: {_EXPECTED}")
@@ -109,9 +116,18 @@ def read_docker(findings: Findings, node: Node, folder: str) -> DockerSpec | Non
         capabilities=_capabilities(findings, keys),
         health=(health := _health(findings, keys)),
         folder=folder if health.command else "",
+        override_file=str(Path(folder, text(findings, "docker override_file", file) or ""))
+        if (file := keys.get("override_file")) is not None
+        else "",
+        trust_clone="trust_clone" in keys and keys["trust_clone"].value is True,
     )
-    if "registry_auth" in keys and not isinstance(keys["registry_auth"].value, bool):
-        findings.problem(keys["registry_auth"], "invalid docker registry_auth; expected true or false")
+    for flag in ("registry_auth", "trust_clone"):
+        if flag in keys and not isinstance(keys[flag].value, bool):
+            findings.problem(keys[flag], f"invalid docker {flag}; expected true or false")
+    if "override_file" in keys and compose is None:
+        findings.problem(keys["override_file"], "override_file applies to Compose services only: remove it")
+    if "trust_clone" in keys and "swarm" in keys:
+        findings.problem(keys["trust_clone"], "trust_clone does not apply to Swarm services: remove it")
     return spec if len(findings.problems) == before else None
 
 
@@ -146,6 +162,7 @@ def _capabilities(findings: Findings, keys: Mapping[str, Node]) -> Capabilities:
         CONTAINERS,
         replica_restart=False,
         async_rollout=True,
+        stepped=False,
         progress_deadline_s=600,
         self_healing_s=seconds or SWARM_HEALING_S,
     )

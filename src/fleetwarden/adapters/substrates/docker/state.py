@@ -38,6 +38,7 @@ class History(msgspec.Struct, frozen=True, omit_defaults=True):
     own_cause: ExitCause = ExitCause.UNKNOWN
     own_key: str = ""
     own_at: Micros = 0
+    hooked_key: str = ""  # of the rollout that has run its post_start hook
 
 
 class _Served(msgspec.Struct, frozen=True):

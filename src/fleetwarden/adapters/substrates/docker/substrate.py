@@ -10,6 +10,7 @@ from fleetwarden.adapters.substrates.docker.container import UNFINISHED, restart
 from fleetwarden.adapters.substrates.docker.engine import require_sdk
 from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver
 from fleetwarden.adapters.substrates.docker.spec import CONTAINERS
+from fleetwarden.adapters.substrates.docker.stepper import DockerStepper
 from fleetwarden.adapters.substrates.docker.usage import UsageMeter
 from fleetwarden.domain.actions import Kind, OutboxRecord
 from fleetwarden.domain.fleet import ObservedService, Service
@@ -34,6 +35,7 @@ class DockerSubstrate:
             on_change=context.on_change,
         )
         self.actuator = DockerActuator(self.observer, store_url=context.store_url)
+        self.stepper = DockerStepper(self.observer, store_url=context.store_url)
         self._meter = UsageMeter(self.observer)
 
     def usage(self, services: Sequence[Service]) -> Mapping[str, Usage]:

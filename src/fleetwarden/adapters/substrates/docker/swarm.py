@@ -47,6 +47,7 @@ class SwarmService:
         self.spec: Json = body["Spec"]
         self.labels: dict[str, str] = self.spec.get("Labels") or {}
         self.image = image_of(self.spec["TaskTemplate"])
+        self.template = template_digest(self.spec["TaskTemplate"])
         self.replicas: int | None = self.spec["Mode"].get("Replicated", {}).get("Replicas")  # None: global, or a job
         self.update_state: str = (body.get("UpdateStatus") or {}).get("State", "")
         self.slots = self._slots(tasks)
@@ -100,6 +101,8 @@ class SwarmService:
             version=self.version(image),
             started_at=micros(task["CreatedAt"]),
             identity=task["ID"],
+            restarts=sum(past["Status"]["State"] in FAILED and past["Spec"] == task["Spec"] for past in tasks),
+            outdated=self.update_state in ("updating", "paused") and template_digest(task["Spec"]) != self.template,
             incurable=status is InstanceStatus.DOWN and state == "starting",  # its successor is in its start period
         )
 
@@ -139,7 +142,7 @@ class SwarmService:
             reverted="Swarm rolled the update back" if reverted else "",
             uid=self.body["ID"],
             precondition=self.precondition,
-            template=template_digest(self.spec["TaskTemplate"]),
+            template=self.template,
             ready_in_rollout=self._ready_in_update(ready),
             side_effects=_JOB_EFFECTS if self.on_request_only else _EFFECTS,
         )

@@ -11,6 +11,8 @@ from concurrent.futures import Future, wait
 from threading import Lock
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from fleetwarden.adapters.substrates.health.history import ProbeHistory, ProbeResult
 from fleetwarden.adapters.substrates.health.probes import ProbePool
 from fleetwarden.domain.fleet import HealthCheck
@@ -54,6 +56,11 @@ class ProbeMonitor:
 
     def history(self, instance: Hashable) -> ProbeHistory:
         return self._histories.get(instance, _NEW)
+
+    def note_pass(self, instance: Hashable) -> None:
+        """Record that a probe outside an observation has passed."""
+        with self._lock:
+            self._histories[instance] = replace(self.history(instance), was_well=True, failures=0)
 
     def probe(self, by_service: Sequence[Sequence[Probe]], at: Micros) -> None:
         """Run the probes and record their results.

@@ -148,6 +148,9 @@ class KubernetesActuator:
             except OutcomeUnknown as error:  # of a dry run
                 raise NotCalled(str(error)) from error
             except Refused as error:
+                if workload.spec.template.images.get(workload.container(spec.container)) == _image(request):
+                    message = f"only other fields than the image differ, and they cannot be restored: {error}"
+                    raise Refused(message, code="configuration_changed", hint="use helm or kubectl") from error
                 detail += f"; other fields of the pod template differ from that revision and were not restored: {error}"
             else:
                 patch["spec"]["template"] = template
@@ -280,6 +283,14 @@ def _check_workload(request: ActionRequest, service: Service, workload: Workload
     elif request.kind in ROLLOUTS and _image(request) and not workload.container(spec.container):
         hint = f"set kubernetes.container to one of {', '.join(workload.spec.template.images)}"
         raise Refused(f"{spec} has several containers", code="unknown_container", hint=hint)
+    elif request.kind == Kind.DEPLOY and not set("/:@").intersection(word := _image(request)):
+        running = workload.spec.template.images[workload.container(spec.container)].partition("@")[0]
+        repository = running.rpartition(":")[0] if ":" in running.rpartition("/")[2] else running
+        if word != repository:
+            message = f"invalid version {word!r}: on Kubernetes it is a whole image reference"
+            raise Refused(
+                message, code="unknown_version", hint=f"use {repository}:{word}, or {word}:latest for that image"
+            )
 
 
 def _patch(call: ActuationCall, workload: Workload) -> tuple[dict[str, Any], str]:

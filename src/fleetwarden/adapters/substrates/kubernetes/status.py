@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from textwrap import shorten
 
@@ -39,6 +40,11 @@ def observation(
         _with_prognosis(replica(pod, workload, container, stalled), spec, workload, pod, pods, at, cordoned)
         for pod in pods
     )
+    if workload.rolling_out:
+        latest = _latest_revision(workload, pods)
+        replicas = tuple(
+            replace(each, outdated=pod.revision != latest) for each, pod in zip(replicas, pods, strict=True)
+        )
     blocked = spec.workload_kind == STATEFUL_SET and not all(pod.ready for pod in pods)
     presence, stop_key, stopped_from = _presence(service, workload)
     if total:
@@ -71,6 +77,16 @@ def observation(
         template=workload.spec.template.digest,
         action_key=workload.metadata.annotations.action,
         rolling_out=workload.rolling_out and not stalled,
+    )
+
+
+def _latest_revision(workload: Workload, pods: Sequence[Pod]) -> str:
+    """That of the pods which have the current template, or "". A Deployment reports only how many they are."""
+    status, counts = workload.status, Counter(pod.revision for pod in reversed(pods))
+    if status.observed_generation < workload.metadata.generation:
+        return ""
+    return status.update_revision or next(
+        (name for name, count in counts.items() if count == status.updated_replicas), ""
     )
 
 
@@ -153,6 +169,7 @@ def replica(pod: Pod, workload: Workload, container: str, stalled: str = "") -> 
         started_at=micros(pod.status.start_time) or None,
         identity=pod.metadata.uid,
         unready=pod.lost_readiness,
+        restarts=sum(found.restart_count for found in pod.status.container_statuses),
     )
 
 

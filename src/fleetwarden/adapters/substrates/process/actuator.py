@@ -1,4 +1,4 @@
-"""Actuator for local processes: start, stop, restart, scale and rolling update.
+"""Actuator for local processes: start, stop, scale and the restart of one replica. Rollouts go by steps.
 
 Nothing starts at or after the call's deadline. An error before any change is a refusal, and a later one is `partial`
 and lists what was done. The outcome is unknown only if signals were sent and their effect was not observed in time. It
@@ -8,38 +8,34 @@ never decides, retries or touches another service.
 from __future__ import annotations
 
 import contextlib
-import math
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
-from threading import Lock
+from threading import Event, Lock
 
 import msgspec
 
 from fleetwarden.adapters.substrates.process.inventory import Inventory, SlotView
 from fleetwarden.adapters.substrates.process.launcher import Launcher
-from fleetwarden.adapters.substrates.process.logs import Logs
+from fleetwarden.adapters.substrates.process.observer import ProcessObserver
 from fleetwarden.adapters.substrates.process.outcome import OutcomeBuilder
+from fleetwarden.adapters.substrates.process.ports import port_for
 from fleetwarden.adapters.substrates.process.proc import ProcessId, own_line, own_markers
-from fleetwarden.adapters.substrates.process.readiness import Prober, ReadinessWaiter, arrival_s
-from fleetwarden.adapters.substrates.process.revisions import remember, resolved, revision_of, stored_in
-from fleetwarden.adapters.substrates.process.signalling import Signaller
+from fleetwarden.adapters.substrates.process.revisions import for_slot, named_by, remember, revision_of
 from fleetwarden.adapters.substrates.process.slots import Emptied, EmptiedBy, SlotRecord, SlotState
-from fleetwarden.adapters.substrates.process.spawning import Spawner
+from fleetwarden.adapters.substrates.process.stepper import ProcessStepper
 from fleetwarden.adapters.substrates.process.supervisor import Supervisor
 from fleetwarden.adapters.substrates.process.termination import Termination, Terminator
-from fleetwarden.adapters.substrates.process.timing import DEADLINE_MAX_S, LAUNCH_S, SLACK_S, restart_batch, stop_s
+from fleetwarden.adapters.substrates.process.timing import DEADLINE_MAX_S, LAUNCH_S, SLACK_S, arrival_s, stop_s
+from fleetwarden.adapters.substrates.process.upstream import drain_s
+from fleetwarden.adapters.substrates.stepping import run_to_end
 from fleetwarden.domain.actions import ActionRequest, Kind, Outcome, Revision
 from fleetwarden.domain.errors import FleetError, NotCalled, Refused
 from fleetwarden.domain.fleet import (
-    InstanceStatus,
-    ObservedInstance,
-    ObservedService,
     ProcessSpec,
     Service,
-    ServiceStatus,
 )
-from fleetwarden.domain.reconciliation.planner import with_evidence
 from fleetwarden.domain.rollouts import revisions, versions
+from fleetwarden.domain.rollouts.steps import is_rolling
 from fleetwarden.ports.actuation import ActuationCall
 
 __all__ = ["REPLICAS_MAX", "ProcessActuator"]
@@ -64,14 +60,6 @@ class _Job(msgspec.Struct, frozen=True):
         assert isinstance(value, int)
         return value
 
-    def serving(self) -> set[int]:
-        """The slots with a live process that was not observed as down."""
-        observed = () if self.call.observed is None else self.call.observed.instances
-        down = {replica.id for replica in observed if replica.status is InstanceStatus.DOWN}
-        return {
-            slot.index for slot in self.inventory.counted if slot.leader is not None and str(slot.index) not in down
-        }
-
 
 class ProcessActuator:
     """Actuator for the `process` substrate on one host.
@@ -87,18 +75,14 @@ class ProcessActuator:
     in_process = True
 
     def __init__(
-        self,
-        supervisor: Supervisor,
-        spawner: Spawner,
-        signaller: Signaller,
-        logs: Logs,
-        environment: Mapping[str, str],
+        self, supervisor: Supervisor, launcher: Launcher, terminator: Terminator, observer: ProcessObserver
     ) -> None:
         self._supervisor = supervisor
         self._clock = supervisor.clock
-        self._launcher = Launcher(supervisor, spawner, logs, environment)
-        self._arrivals = ReadinessWaiter(supervisor.clock, Prober(environment))
-        self._endings = Terminator(supervisor, signaller)
+        self._launcher = launcher
+        self._endings = terminator
+        self._observer = observer
+        self.stepper = ProcessStepper(supervisor, launcher, terminator, observer)
         self._inside_of = frozenset(service for service, _ in own_markers(supervisor.fleet))
         self._lock = Lock()
         self._busy: set[str] = set()
@@ -109,14 +93,9 @@ class ProcessActuator:
         count = self._count(request, service)
         if spec is None or request.kind == Kind.START:
             ending_s = 0.0
-        elif request.kind == Kind.RESTART:
-            rounds = math.ceil(count / restart_batch(spec, count))
-            waits = rounds - 1 if request.evidence.facts.get("status") != "down" else 0
-            ending_s = rounds * stop_s(spec) + waits * arrival_s(spec.health)
-        elif request.kind in versions.ROLLOUTS:
-            ending_s = count * (stop_s(spec) + arrival_s(spec.health))
         else:
-            ending_s = stop_s(spec)
+            ending_s = stop_s(spec) + (drain_s(service) if spec.upstream or service.rollout.drain_s else 0)
+            ending_s = count * (ending_s + arrival_s(spec.health)) if is_rolling(request) else ending_s
         return min(DEADLINE_MAX_S, SLACK_S + ending_s + count * LAUNCH_S)
 
     def refusal(self, request: ActionRequest, service: Service) -> str | None:
@@ -142,8 +121,12 @@ class ProcessActuator:
         assert spec is not None
         self._in_time(call)
         with self._alone(call.service.name):
+            if is_rolling(call.request):
+                return run_to_end(self.stepper, call, self._clock)
             inventory = self._supervisor.inventory(call.service.name)
-            job = _Job(call, call.service, spec, inventory, OutcomeBuilder(call.service.name), _named(call, inventory))
+            job = _Job(
+                call, call.service, spec, inventory, OutcomeBuilder(call.service.name), named_by(call, inventory)
+            )
             try:
                 done = self._carry_out(job)
             except FleetError as error:
@@ -216,10 +199,8 @@ class ProcessActuator:
                 return self._stop(job)
             case Kind.RESTART:
                 return self._restart(job)
-            case Kind.SCALE:
-                return self._scale(job)
             case _:
-                return self._roll_out(job)
+                return self._scale(job)
 
     def _start(self, job: _Job) -> str:
         """Start the slots that have no live instance, terminating their leftovers first."""
@@ -234,90 +215,36 @@ class ProcessActuator:
         return f"started {job.service.name}" + (f", {running} of {wanted} were running already" if running else "")
 
     def _restart(self, job: _Job) -> str:
-        """One replica, or a rolling restart: failed replicas first, a serving one only once the previous is ready."""
-        name = job.service.name
-        slots = list(job.inventory.counted)
-        if "replica" in job.call.request.params:
-            replica = job.param("replica", 0)
-            slots = [slot for slot in slots if slot.index == replica]
-            name = f"{name}#{replica}"
-            if not slots:
-                raise Refused(
-                    f"{name} is not an existing replica", code="no_such_replica", hint="scale_service makes slots"
-                )
-        if not slots:
+        index = job.param("replica", 0)
+        name, slot = f"{job.service.name}#{index}", job.inventory.slot(index)
+        if slot is None or not slot.counts:
             raise Refused(
-                f"{name} is not started, so there is nothing to restart", code="not_started", hint="start_service"
+                f"{name} is not an existing replica", code="no_such_replica", hint="scale_service makes slots"
             )
-        done = [slot for slot in slots if slot.leader is not None and slot.leader_key == job.call.key]
-        slots = [slot for slot in slots if slot not in done]
-        for slot in slots:  # check first, so as not to stop an instance that cannot be replaced
-            self._check(self._to_launch(job, slot.index), slot.index)
-        serving = job.serving()
-        slots = self._in_order(job, slots)
-        size = restart_batch(job.spec, len(slots))
-        for first in range(0, len(slots), size):
-            batch = slots[first : first + size]
-            if not self._end(job, batch).complete:
-                break
-            for slot in batch:
-                service = self._to_launch(job, slot.index)
-                pid = self._launch(job, service, slot.index, fresh=False)
-                following = slots[first + size : first + 2 * size]
-                if pid is not None and slot is batch[-1] and any(other.index in serving for other in following):
-                    self._came_up(job, service, slot.index, pid)
-            if job.account.failed:
-                break
-        return f"restarted {name}" + (f", {len(done)} by this action before" if done else "")
+        if slot.leader is not None and slot.leader_key == job.call.key:
+            return f"restarted {name} by this action before"
+        service = self._to_launch(job, index)
+        self._launcher.check(service, index)  # first, so as not to stop an instance that cannot be replaced
+        others = any(each.leader is not None and each is not slot for each in job.inventory.counted)
+        if job.spec.upstream is not None and others and slot.leader is not None and slot.record is not None:
+            self._noting(
+                job, partial(self._supervisor.slots.write, msgspec.structs.replace(slot.record, draining=True))
+            )
+            self._drain(job, [slot])
+        if self._end(job, [slot]).complete:
+            self._launch(job, service, index, fresh=False)
+        return f"restarted {name}"
 
-    def _roll_out(self, job: _Job) -> str:
-        """Rolling update: replace each replica in its slot, waiting for readiness before the next."""
-        version = str(job.call.request.params.get("version", "unversioned"))
-        service, name = self._to_launch(job, 0), job.service.name
-        slots = job.inventory.counted
-        if not slots:
-            reason = f"{name} is not started, so there is nothing to replace"
-            raise Refused(reason, code="not_started", hint="start_service")
-        old = [
-            slot for slot in slots if slot.leader is None or slot.record is None or not _runs(slot.record, job.revision)
-        ]
-        old = self._in_order(job, old)
-        for slot in old:
-            self._check(service, slot.index)
-        for slot in old:
-            if not self._end(job, [slot]).complete:
-                break
-            pid = self._launch(job, service, slot.index, fresh=False)
-            if pid is None or not self._came_up(job, service, slot.index, pid):
-                break
-        word = "deployed" if job.call.request.kind == Kind.DEPLOY else "rolled back to"
-        there = len(slots) - len(old)
-        return f"{word} version {version} of {name}" + (f", {there} of {len(slots)} ran it already" if there else "")
-
-    def _in_order(self, job: _Job, slots: Sequence[SlotView]) -> list[SlotView]:
-        """Failed replicas first. But if the ports shift onto those of other replicas, the free end of the range is."""
-        held = {slot.record.port: slot.index for slot in slots if slot.record is not None and slot.leader is not None}
-        for slot in slots:
-            spec = self._to_launch(job, slot.index).process
-            assert spec is not None
-            if spec.port is not None and (holder := held.get(spec.port + slot.index, slot.index)) != slot.index:
-                return sorted(slots, key=lambda each: each.index, reverse=holder > slot.index)
-        serving = job.serving()
-        return sorted(slots, key=lambda slot: slot.index in serving)
-
-    def _came_up(self, job: _Job, service: Service, index: int, pid: int) -> bool:
-        """Wait until a new replica is ready; if it never is, the job fails."""
-        reason = self._arrivals.await_up(service, index, pid, job.call.deadline)
-        if reason is not None:
-            job.account.fail(Refused(f"{service.name}#{index} did not come up: {reason}", code=versions.NOT_UP))
-        return reason is None
+    def _drain(self, job: _Job, slots: Sequence[SlotView]) -> None:
+        """Let the proxy stop using these slots, which are marked as leaving."""
+        self._noting(job, partial(self._observer.sync_upstream, job.service))
+        if any(
+            slot.leader and self._observer.readiness(job.service, job.inventory, slot)[0] is not False for slot in slots
+        ):
+            self._clock.wait(Event(), drain_s(job.service))
 
     def _to_launch(self, job: _Job, index: int) -> Service:
-        """The service in the revision that the request names, or else in that of the slot."""
-        slot, revision = job.inventory.slot(index), job.revision
-        if revision is None and slot is not None and slot.record is not None:
-            revision = revision_of(slot.record)
-        return resolved(job.service, job.inventory, revision or revisions.declared(job.service, job.service.version))
+        return for_slot(job.service, job.inventory, job.revision, index)
 
     def _remember(self, job: _Job) -> None:
         """Store the job's revision, with those that the slots had when the job began."""
@@ -336,10 +263,6 @@ class ProcessActuator:
             remember(self._supervisor.slots, job.inventory, service, first=first, withheld=withheld)
 
         self._noting(job, write)
-
-    def _check(self, service: Service, index: int) -> None:
-        assert service.process is not None
-        self._launcher.check(service, service.process, index)
 
     def _scale(self, job: _Job) -> str:
         wanted, counted = job.param("replicas", 0), job.inventory.counted
@@ -363,7 +286,7 @@ class ProcessActuator:
         for index in indices:
             service = self._to_launch(job, index)
             try:
-                self._check(service, index)
+                self._launcher.check(service, index)
             except FleetError as error:
                 job.account.fail(error)
                 continue
@@ -377,9 +300,11 @@ class ProcessActuator:
         if self._clock.monotonic() >= job.call.deadline:
             job.account.late(f"{name} was not started")
             return None
-        assert service.process is not None
         try:
-            launched = self._launcher.launch(service, service.process, index, job.call.key, fresh=fresh)
+            moved = any(_has_moved(slot) for slot in job.inventory.counted) or service.rollout.spare
+            inventory = self._supervisor.inventory(service.name) if moved else job.inventory
+            port = port_for(service, inventory, index)
+            launched = self._launcher.launch(service, index, job.call.key, port=port, fresh=fresh)
         except FleetError as error:
             job.account.fail(error)
             return None
@@ -392,15 +317,16 @@ class ProcessActuator:
 
     def _end(self, job: _Job, slots: Sequence[SlotView]) -> Termination:
         """Terminate all processes in these slots."""
-        recorded = {slot.index: self._recorded(slot) for slot in slots}
         ending = self._endings.end(
             job.service.name,
-            recorded,
+            slots,
             grace_s=job.spec.stop_grace_s,
             deadline=job.call.deadline,
             main_first=job.spec.stop_scope == "main",
         )
         job.account.end(ending)
+        if ending.complete and (spares := [slot.index for slot in slots if slot.spare is not None]):
+            self._noting(job, partial(self._supervisor.slots.remove_spare, job.service.name, *spares))
         for slot in slots:
             for other in slot.others:
                 job.account.note(f"pid {other.stat.pid} was a second live process of {job.service.name}#{slot.index}")
@@ -418,6 +344,8 @@ class ProcessActuator:
         self._noting(job, partial(files.write, *(self._marked(name, slot, state, key) for slot in occupied)))
         started = False
         try:
+            if job.spec.upstream is not None and emptied is None:
+                self._drain(job, occupied)
             ending = self._end(job, slots)
             started = ending.complete or bool(ending.signalled)
         finally:
@@ -452,9 +380,6 @@ class ProcessActuator:
             write()
         except FleetError as error:
             job.account.note(error.message)
-
-    def _recorded(self, slot: SlotView) -> ProcessId | None:
-        return slot.record.process if slot.record is not None and slot.record.boot == self._supervisor.boot else None
 
     def _marked(self, service: str, slot: SlotView, state: SlotState, key: str) -> SlotRecord:
         """Return the slot's record, marked as being removed."""
@@ -492,30 +417,7 @@ def _unknown_version(request: ActionRequest, service: Service) -> Refused | None
     return None if unknown is None else Refused(unknown, code="unknown_version")
 
 
-def _named(call: ActuationCall, inventory: Inventory) -> Revision | None:
-    """The request's revision. For a caller that bypasses the executor, it is named here by the same rule."""
-    if call.request.revision is not None:
-        return call.request.revision
-    slots = [(slot, slot.record) for slot in inventory.counted if slot.record is not None]
-    observed = ObservedService(
-        name=call.service.name,
-        observed_at=0,
-        source="",
-        status=ServiceStatus.UNKNOWN,
-        version=inventory.ran,
-        revisions=tuple(stored_in(inventory)),
-        instances=tuple(
-            ObservedInstance(
-                id=str(slot.index),
-                status=InstanceStatus.UP if slot.leader else InstanceStatus.DOWN,
-                version=record.version,
-                definition=record.definition,
-            )
-            for slot, record in slots
-        ),
-    )
-    return revisions.to_run(with_evidence(call.request, observed), call.service)
-
-
-def _runs(record: SlotRecord, revision: Revision | None) -> bool:
-    return revision is not None and revision.matches(revision_of(record))
+def _has_moved(slot: SlotView) -> bool:
+    record = slot.record
+    first = None if record is None or record.launched is None else record.launched.port
+    return record is not None and first is not None and record.port != first + slot.index

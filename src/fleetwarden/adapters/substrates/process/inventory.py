@@ -46,6 +46,11 @@ class SlotView(msgspec.Struct, frozen=True, kw_only=True):
     leftovers: tuple[Stat, ...] = ()
     counts: bool = True
     this_boot: bool = True
+    spare: SlotView | None = None  # the process that is to replace this one
+
+    @property
+    def is_half_replaced(self) -> bool:
+        return self.spare is not None or (self.record is not None and self.record.draining and self.leader is not None)
 
     @property
     def record(self) -> SlotRecord | None:
@@ -84,9 +89,7 @@ def take(
     """Build a service's inventory. `spawning` lists the slots that this plane is starting right now."""
     busy = frozenset(spawning)
     indices = sorted({*files.slots, *table.indices(service)})
-    slots = tuple(
-        _view(service, index, files.slots.get(index), table, boot=boot, busy=index in busy) for index in indices
-    )
+    slots = tuple(_with_spare(service, index, files, table, boot=boot, busy=index in busy) for index in indices)
     presence, stop_key, problem = _presence(files, slots)
     emptied = files.emptied if isinstance(files.emptied, Emptied) else None
     return Inventory(
@@ -125,6 +128,17 @@ def family(service: str, index: int, recorded: ProcessId | None, table: ProcessT
     for head in heads:
         found |= {stat.id: stat for stat in table.session(head)}
     return found
+
+
+def _with_spare(
+    service: str, index: int, files: ServiceFiles, table: ProcessTable, *, boot: str, busy: bool
+) -> SlotView:
+    file, spare = files.slots.get(index), files.spares.get(index)
+    if spare is None:
+        return _view(service, index, file, table, boot=boot, busy=busy)
+    slot = _view(service, index, file, table.of_key(spare.key, own=False), boot=boot, busy=busy)
+    second = _view(service, index, spare, table.of_key(spare.key, own=True), boot=boot, busy=busy)
+    return msgspec.structs.replace(slot, spare=second)
 
 
 def _view(

@@ -26,7 +26,7 @@ from fleetwarden.adapters.substrates.process.spawning import (
 )
 from fleetwarden.adapters.substrates.process.supervisor import Supervisor
 from fleetwarden.domain.errors import FleetError, Refused
-from fleetwarden.domain.fleet import ProcessSpec, Service
+from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.rollouts import versions
 
 __all__ = ["Launched", "Launcher"]
@@ -51,22 +51,24 @@ class Launcher:
         self._logs = logs
         self._environment = environment
 
-    def check(self, service: Service, spec: ProcessSpec, index: int) -> None:
+    def check(self, service: Service, index: int) -> None:
         """Raise Refused (`spawn_failed`) if the spawn is certain to fail. Changes nothing."""
         try:
-            preflight(self._order(service, spec, index, key=""))
+            preflight(self._order(service, index, key=""))
         except Refused as error:
             raise Refused(f"{service.name}#{index}: {error.message}", code=error.code) from error
 
-    def launch(self, service: Service, spec: ProcessSpec, index: int, key: str, *, fresh: bool) -> Launched:
-        """Spawn a slot's process. A `fresh` slot is new, and is removed if the spawn fails.
+    def launch(
+        self, service: Service, index: int, key: str, *, port: int | None, fresh: bool, spare: bool = False
+    ) -> Launched:
+        """Spawn a slot's process. A `fresh` slot or `spare` is new, and is removed if the spawn fails.
 
         Raises Refused (`spawn_failed`, `port_in_use`) or Retryable (`slot_unwritable`), in which case nothing was
         spawned.
         """
         name = f"{service.name}#{index}"
-        order = self._order(service, spec, index, key)
-        port = None if spec.port is None else spec.port + index
+        spec, order = service.process, self._order(service, index, key, port)
+        assert spec is not None
         supervisor = self._supervisor
         plan = SlotRecord(
             service=service.name,
@@ -85,18 +87,20 @@ class Launcher:
                 refused = Refused(f"{name}: port {port} is in use by {holder}", code="port_in_use")
                 self._withdraw(plan, refused.message, planned=False)
                 raise refused
-            supervisor.slots.write(plan)
+            supervisor.slots.write(plan, spare=spare)
             try:
                 self._logs.ready()
                 pid = self._spawner.spawn(order)
             except (OSError, ValueError) as error:
                 reason = f"{name} could not be started: {error}"
-                self._withdraw(plan, reason, planned=True)
+                self._withdraw(plan, reason, planned=True, spare=spare)
                 raise Refused(reason, code="spawn_failed") from error
-            return self._record(plan, pid)
+            return self._record(plan, pid, spare=spare)
 
-    def _order(self, service: Service, spec: ProcessSpec, index: int, key: str) -> SpawnOrder:
-        values = placeholder_values(service, spec, index)
+    def _order(self, service: Service, index: int, key: str, port: int | None = None) -> SpawnOrder:
+        spec = service.process
+        assert spec is not None
+        values = placeholder_values(service, spec, index, port)
         marker = Marker(self._supervisor.fleet, service.name, index, key)
         return SpawnOrder(
             argv=tuple(fill(word, values) for word in spec.command),
@@ -105,7 +109,7 @@ class Launcher:
             log=self._logs.path(service.name, index),
         )
 
-    def _record(self, plan: SlotRecord, pid: int) -> Launched:
+    def _record(self, plan: SlotRecord, pid: int, *, spare: bool) -> Launched:
         """Record the process's identity. If that fails, it keeps running and is found by its marker."""
         supervisor = self._supervisor
         try:
@@ -123,19 +127,19 @@ class Launcher:
         if stat is not None:
             supervisor.track(stat.id, plan.service, plan.index)
         try:
-            supervisor.slots.write(record)
+            supervisor.slots.write(record, spare=spare)
         except FleetError as error:
             return Launched(pid, f"pid {pid} was not recorded ({error.message}); it is known by its marker")
         return Launched(pid)
 
-    def _withdraw(self, plan: SlotRecord, reason: str, *, planned: bool) -> None:
+    def _withdraw(self, plan: SlotRecord, reason: str, *, planned: bool, spare: bool = False) -> None:
         """Undo a failed launch: remove a fresh slot, or record the reason in an existing one."""
         slots = self._supervisor.slots
         with contextlib.suppress(FleetError):  # a leftover plan without a process is equivalent
             if not plan.fresh:
                 slots.write(msgspec.structs.replace(plan, state=SlotState.FAILED, note=reason))
             elif planned:
-                slots.remove(plan.service, plan.index)
+                (slots.remove_spare if spare else slots.remove)(plan.service, plan.index)
 
 
 def _holder(port: int) -> str | None:

@@ -1,6 +1,6 @@
 """Observer for local processes: reads the slot files and /proc, and runs health probes.
 
-It changes no process. Its only write stores an edited health check with the revision that it applies to.
+It changes no process. It stores an edited health check with its revision, and keeps upstream files current.
 
 A service's `observed_at` is that of its oldest reading, since a probe may outlast an observation.
 """
@@ -23,9 +23,9 @@ from fleetwarden.adapters.substrates.process.readiness import Prober
 from fleetwarden.adapters.substrates.process.slots import SlotRecord, SlotState, Unreadable
 from fleetwarden.adapters.substrates.process.spawning import port_in_use
 from fleetwarden.adapters.substrates.process.supervisor import Supervisor
-from fleetwarden.adapters.substrates.process.timing import restart_batch
+from fleetwarden.adapters.substrates.process.upstream import Upstreams
 from fleetwarden.adapters.substrates.status import roll_up
-from fleetwarden.domain.errors import FleetError
+from fleetwarden.domain.errors import FleetError, Refused
 from fleetwarden.domain.fleet import (
     HealthKind,
     InstanceStatus,
@@ -37,6 +37,7 @@ from fleetwarden.domain.fleet import (
 )
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.rollouts.revisions import declared
+from fleetwarden.domain.specs.rollout import START_FIRST
 
 __all__ = ["ProcessObserver"]
 
@@ -58,7 +59,9 @@ class ProcessObserver:
         *,
         probes_max: int = 32,
         budget_s: float = 8.0,
+        upstreams: Upstreams | None = None,
     ) -> None:
+        self._upstreams = upstreams
         assert 0 < budget_s <= 9
         self._supervisor = supervisor
         self._prober = Prober(environment)
@@ -81,7 +84,47 @@ class ProcessObserver:
         inventories = self._supervisor.inventories(service.name for service, _ in local)
         taken = [(service, spec, inventories[service.name]) for service, spec in local]
         self._monitor.probe([self._probes(*each) for each in taken], at)
-        return {service.name: self._observed(service, spec, inventory, at) for service, spec, inventory in taken}
+        seen = {service.name: self._observed(service, spec, inventory, at) for service, spec, inventory in taken}
+        return seen | {each.name: self._with_upstream(each, seen[each.name]) for each, spec in local if spec.upstream}
+
+    def _with_upstream(self, service: Service, observed: ObservedService) -> ObservedService:
+        if self._upstreams is not None and any(each.status is InstanceStatus.STARTING for each in observed.instances):
+            self._upstreams.recheck_soon(service.name)
+        try:
+            self.sync_upstream(service)
+        except Refused as error:
+            return msgspec.structs.replace(observed, detail="; ".join(filter(None, (observed.detail, str(error)))))
+        return observed
+
+    def sync_upstream(self, service: Service) -> None:
+        """See `Upstreams.sync`."""
+        if self._upstreams is not None:
+            self._upstreams.sync(service, self._serves)
+
+    def _serves(self, service: Service, inventory: Inventory, slot: SlotView) -> bool | None:
+        assert slot.leader is not None
+        ready, _ = self.readiness(service, inventory, slot)
+        return None if ready is None and self._monitor.history(slot.leader.id).at is None else bool(ready)
+
+    def is_checked(self, service: Service, inventory: Inventory, slot: SlotView) -> bool:
+        assert service.process is not None
+        return _with_own_check(service, service.process, inventory, slot).health.kind is not HealthKind.ALIVE
+
+    def readiness(
+        self, service: Service, inventory: Inventory, slot: SlotView, *, probe: bool = False
+    ) -> tuple[bool | None, str]:
+        """Whether a live process is up or down, or None. With `probe`, one that was never healthy is probed now."""
+        assert service.process is not None
+        assert slot.leader is not None
+        spec = _with_own_check(service, service.process, inventory, slot)
+        if spec.health.kind is HealthKind.ALIVE:
+            return True, ""
+        if probe and not self._monitor.history(slot.leader.id).was_well:
+            if not (result := self._prober.probe(service, spec, slot.index, slot.record)).ok:
+                return None, result.detail
+            self._monitor.note_pass(slot.leader.id)
+        status, detail = judge(spec.health, self._monitor.history(slot.leader.id), age_s(slot.leader.ticks))
+        return {InstanceStatus.UP: True, InstanceStatus.DOWN: False}.get(status), detail
 
     def starting(self, process: ProcessId) -> bool:
         """Whether the process has been probed, and has not passed its health check yet."""
@@ -142,7 +185,13 @@ class ProcessObserver:
         further: list[ObservedInstance] = []
         oldest = at
         for slot in inventory.counted:
-            instance, read_at = self._instance(service, _with_own_check(service, spec, inventory, slot), slot, at)
+            leaving = slot.leader is None or (slot.record is not None and slot.record.draining)
+            copy = slot.spare if leaving and slot.spare is not None and slot.spare.leader is not None else slot
+            instance, read_at = self._instance(service, _with_own_check(service, spec, inventory, copy), copy, at)
+            if slot.is_half_replaced:
+                instance = msgspec.structs.replace(
+                    instance, restart_due="an interrupted action has left it half replaced"
+                )
             if instance.status is InstanceStatus.DOWN and self._check_in_doubt(service, spec, inventory, slot):
                 detail = f"{instance.detail}; the edited health check has never passed, so check it"
                 instance = msgspec.structs.replace(instance, incurable=True, check_unproven=True, detail=detail)
@@ -164,8 +213,8 @@ class ProcessObserver:
             status=status,
             presence=inventory.presence,
             ready=ready,
-            ready_in_rollout=max(0, ready - restart_batch(spec, total)),
-            existing=sum(bool(slot.leader or slot.leftovers) for slot in inventory.slots) + len(further),
+            ready_in_rollout=ready if service.rollout.order == START_FIRST else max(0, ready - 1),
+            existing=sum(bool(slot.leader or slot.leftovers or slot.spare) for slot in inventory.slots) + len(further),
             total=total,
             version=versions.pop() if len(versions) == 1 else "",
             instances=(*first, *further),

@@ -11,10 +11,12 @@ import posixpath  # string operations only, no I/O
 import re
 from collections.abc import Callable
 
+from msgspec.structs import replace
+
 from fleetwarden.adapters.substrates.commands import Placeholders, read_command
 from fleetwarden.adapters.substrates.health.parser import PORT_MAX, read_health
-from fleetwarden.adapters.substrates.placeholders import KNOWN, escape
-from fleetwarden.domain.fleet import ProcessSpec, VersionSpec
+from fleetwarden.adapters.substrates.placeholders import KNOWN, escape, placeholders
+from fleetwarden.domain.fleet import HealthKind, ProcessSpec, Upstream, VersionSpec
 from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import described, number, quoted, text, whole, word
 from fleetwarden.domain.registry.substrates import read_host
@@ -86,7 +88,19 @@ def _one(findings: Findings, name: str, node: Node, check: Check) -> VersionSpec
 
 STOP_GRACE_S = 10.0
 STOP_GRACE_S_MAX = 300.0
-_KNOWN_KEYS = ("command", "port", "cwd", "env", "env_file", "host", "health", "stop_grace_s", "stop_scope", "versions")
+_KNOWN_KEYS = (
+    "command",
+    "port",
+    "cwd",
+    "env",
+    "env_file",
+    "host",
+    "health",
+    "stop_grace_s",
+    "stop_scope",
+    "versions",
+    "upstream",
+)
 _VARIABLE = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 OWN_VARIABLES = "FLEETWARDEN_"  # the marker by which a plane finds its processes again
 
@@ -119,6 +133,9 @@ def read_process(findings: Findings, node: Node, *, folder: str, replicas: int, 
     if "stop_grace_s" in keys:
         grace = number(findings, "stop_grace_s", keys["stop_grace_s"], 0, STOP_GRACE_S_MAX)
     scope = word(findings, "stop_scope", keys["stop_scope"], ("all", "main")) if "stop_scope" in keys else None
+    upstream = _upstream(findings, keys["upstream"], folder) if "upstream" in keys else None
+    if upstream is not None and ("port" not in keys or health.kind is HealthKind.ALIVE):
+        findings.problem(keys["upstream"], "upstream lists the ports of ready replicas: declare port and health too")
     if len(findings.problems) > before or command is None or grace is None:
         return None
     return ProcessSpec(
@@ -131,7 +148,24 @@ def read_process(findings: Findings, node: Node, *, folder: str, replicas: int, 
         stop_grace_s=grace,
         stop_scope=scope or "all",
         versions=versions,
+        upstream=upstream,
     )
+
+
+def _upstream(findings: Findings, node: Node, folder: str) -> Upstream | None:
+    keys = findings.keys(node, ("file", "line", "reload")) if node.mapping else {}
+    if "file" not in keys:
+        findings.problem(node, "upstream: expected a block such as {file: shop.conf, reload: [nginx, -s, reload]}")
+        return None
+    file = text(findings, "upstream file", keys["file"]) or ""
+    upstream = Upstream(file=posixpath.normpath(posixpath.join(folder, file)), folder=folder)
+    if "line" in keys and (line := text(findings, "upstream line", keys["line"])) is not None:
+        Placeholders(findings, KNOWN).check("upstream line", keys["line"], line)
+        if "port" not in placeholders(line):
+            findings.problem(keys["line"], "upstream line: {port} is missing")
+        upstream = replace(upstream, line=line)
+    reload = read_command(findings, "upstream reload", keys["reload"]) if "reload" in keys else None
+    return replace(upstream, reload=reload or ())
 
 
 def _env_file(findings: Findings, node: Node | None) -> dict[str, str]:

@@ -11,10 +11,19 @@ from fleetwarden.adapters.substrates.process.inventory import Inventory
 from fleetwarden.adapters.substrates.process.slots import LaunchSpec, Revisions, SlotFiles, SlotRecord, StoredRevision
 from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.errors import Refused
-from fleetwarden.domain.fleet import HealthCheck, Service
-from fleetwarden.domain.rollouts.revisions import declared
+from fleetwarden.domain.fleet import (
+    HealthCheck,
+    InstanceStatus,
+    ObservedInstance,
+    ObservedService,
+    Service,
+    ServiceStatus,
+)
+from fleetwarden.domain.reconciliation.planner import with_evidence
+from fleetwarden.domain.rollouts.revisions import declared, to_run
+from fleetwarden.ports.actuation import ActuationCall
 
-__all__ = ["health_of", "remember", "resolved", "revision_of", "stored_in"]
+__all__ = ["for_slot", "health_of", "named_by", "remember", "resolved", "revision_of", "stored_in"]
 
 KEPT = 10  # besides those that a slot has
 
@@ -87,3 +96,36 @@ def remember(
 
     if change(inventory.revisions) != inventory.revisions:
         files.update_revisions(service.name, change)
+
+
+def named_by(call: ActuationCall, inventory: Inventory) -> Revision | None:
+    """The request's revision. For a caller that bypasses the executor, it is named here by the same rule."""
+    if call.request.revision is not None:
+        return call.request.revision
+    slots = [(slot, slot.record) for slot in inventory.counted if slot.record is not None]
+    observed = ObservedService(
+        name=call.service.name,
+        observed_at=0,
+        source="",
+        status=ServiceStatus.UNKNOWN,
+        version=inventory.ran,
+        revisions=tuple(stored_in(inventory)),
+        instances=tuple(
+            ObservedInstance(
+                id=str(slot.index),
+                status=InstanceStatus.UP if slot.leader else InstanceStatus.DOWN,
+                version=record.version,
+                definition=record.definition,
+            )
+            for slot, record in slots
+        ),
+    )
+    return to_run(with_evidence(call.request, observed), call.service)
+
+
+def for_slot(service: Service, inventory: Inventory, revision: Revision | None, index: int) -> Service:
+    """The service `resolved` in this revision, or else in that of the slot."""
+    slot = inventory.slot(index)
+    if revision is None and slot is not None and slot.record is not None:
+        revision = revision_of(slot.record)
+    return resolved(service, inventory, revision or declared(service, service.version))

@@ -43,6 +43,7 @@ __all__ = [
 _FORMAT = 1
 _EMPTIED = "emptied.json"
 _REVISIONS = "revisions.json"
+_SPARE = ".spare.json"
 _HELD_S = 10.0  # writing a few small files takes milliseconds
 _HELD_STEP_S = 0.005
 _LOCKS = 64  # striped by service, so that one service's fsync does not delay the others
@@ -98,7 +99,12 @@ class SlotRecord(msgspec.Struct, frozen=True, kw_only=True):
     note: str = ""
     definition: str = ""  # digest of what the process was made from; see `domain.rollouts.versions`
     launched: LaunchSpec | None = None
+    draining: bool = False  # it is out of the upstream file, and about to be stopped
     format: int = _FORMAT
+
+    @property
+    def never_spawned(self) -> bool:
+        return self.state is SlotState.SPAWNING
 
     @property
     def process(self) -> ProcessId | None:
@@ -145,6 +151,7 @@ class ServiceFiles(msgspec.Struct, frozen=True):
     slots: Mapping[int, SlotRecord | Unreadable]
     emptied: Emptied | Unreadable | None
     revisions: Revisions = Revisions()
+    spares: Mapping[int, SlotRecord] = {}  # the second process of a slot, during a start-first replacement
 
 
 class SlotFiles:
@@ -185,14 +192,24 @@ class SlotFiles:
                 if found is not None:
                     slots[int(stem)] = found
         emptied = _decode(folder / _EMPTIED, Emptied) if _EMPTIED in names else None
-        return ServiceFiles(dict(sorted(slots.items())), emptied, self._revisions(service))
+        decoded = (_decode(folder / name, SlotRecord) for name in names if name.endswith(_SPARE))
+        spares = {record.index: record for record in decoded if isinstance(record, SlotRecord)}
+        return ServiceFiles(dict(sorted(slots.items())), emptied, self._revisions(service), spares)
 
-    def write(self, *records: SlotRecord) -> None:
+    def write(self, *records: SlotRecord, spare: bool = False) -> None:
         """Write records of one service. Each write is atomic, but a failure leaves the earlier ones in place."""
         if records:
             with self._alone(records[0].service):
                 for record in records:
-                    _replace(self._path(record.service, record.index), msgspec.json.encode(record))
+                    _replace(self._path(record.service, record.index, spare=spare), msgspec.json.encode(record))
+
+    def promote_spare(self, service: str, index: int) -> None:
+        """Make the spare the slot's process, atomically."""
+        with self._alone(service):
+            self._path(service, index, spare=True).replace(self._path(service, index))
+
+    def remove_spare(self, service: str, *indices: int) -> None:
+        self._unlink(service, *(self._path(service, index, spare=True) for index in indices))
 
     def update(self, service: str, index: int, change: Callable[[SlotRecord], SlotRecord | None]) -> None:
         """Read-modify-write one slot, under a lock that also excludes other planes on this host.
@@ -237,8 +254,8 @@ class SlotFiles:
             return Unreadable(f"{path} is about {found.service}#{found.index}")
         return found
 
-    def _path(self, service: str, index: int) -> Path:
-        return self.folder / service / f"{index}.json"
+    def _path(self, service: str, index: int, *, spare: bool = False) -> Path:
+        return self.folder / service / f"{index}{_SPARE if spare else '.json'}"
 
     def _unlink(self, service: str, *paths: Path) -> None:
         if any(path.exists() for path in paths):

@@ -87,11 +87,13 @@ class PosixSpawner:
         return process.pid
 
 
-def placeholder_values(service: Service, spec: ProcessSpec, index: int) -> dict[str, str | int]:
+def placeholder_values(
+    service: Service, spec: ProcessSpec, index: int, port: int | None = None
+) -> dict[str, str | int]:
     """Return the slot's placeholder values, including `port` only if the service has one."""
     values: dict[str, str | int] = {"index": index, "version": service.version, "name": service.name}
     if spec.port is not None:
-        values["port"] = spec.port + index
+        values["port"] = port or spec.port + index
     return values
 
 

@@ -14,11 +14,14 @@ import msgspec
 
 from fleetwarden.adapters.substrates.process.actuator import ProcessActuator
 from fleetwarden.adapters.substrates.process.capture import ProcessEvidence
+from fleetwarden.adapters.substrates.process.launcher import Launcher
 from fleetwarden.adapters.substrates.process.logs import Logs
 from fleetwarden.adapters.substrates.process.observer import ProcessObserver
 from fleetwarden.adapters.substrates.process.signalling import PosixSignaller, Signaller
-from fleetwarden.adapters.substrates.process.spawning import PosixSpawner, Spawner
+from fleetwarden.adapters.substrates.process.spawning import PosixSpawner, Spawner, child_environment
 from fleetwarden.adapters.substrates.process.supervisor import Supervisor
+from fleetwarden.adapters.substrates.process.termination import Terminator
+from fleetwarden.adapters.substrates.process.upstream import Upstreams
 from fleetwarden.adapters.substrates.process.usage import ProcessUsage
 from fleetwarden.domain.actions import OutboxRecord
 from fleetwarden.domain.fleet import ObservedService, ProcessSpec
@@ -53,6 +56,7 @@ class ProcessSubstrate:
         logs_kept: int = 5,
         probes_max: int = 32,
         pidfds: bool = True,
+        acting: bool = True,
     ) -> None:
         inherited = dict(os.environ) if environment is None else dict(environment)
         self.supervisor = Supervisor(clock, fleet=fleet, host=host, data=data, on_exit=on_exit, pidfds=pidfds)
@@ -61,12 +65,15 @@ class ProcessSubstrate:
         )
         if self.logs.folder.is_dir():  # adopted processes write there, too
             self.logs.watch()
-        self.observer = ProcessObserver(self.supervisor, inherited, probes_max=probes_max)
+        public = child_environment(inherited, ProcessSpec(command=()), {}, None)
+        self._upstreams = Upstreams(self.supervisor, public, on_exit or (lambda _: None), acting=acting)
+        self.observer = ProcessObserver(self.supervisor, inherited, probes_max=probes_max, upstreams=self._upstreams)
         self.usage = ProcessUsage(self.supervisor, self.observer.starting).measure
         self.evidence = ProcessEvidence(self.supervisor, self.logs)
-        self.actuator = ProcessActuator(
-            self.supervisor, spawner or PosixSpawner(), signaller or PosixSignaller(), self.logs, inherited
-        )
+        launcher = Launcher(self.supervisor, spawner or PosixSpawner(), self.logs, inherited)
+        terminator = Terminator(self.supervisor, signaller or PosixSignaller())
+        self.actuator = ProcessActuator(self.supervisor, launcher, terminator, self.observer)
+        self.stepper = self.actuator.stepper
 
     def judge(self, record: OutboxRecord, observed: ObservedService) -> recovery.Judgement:
         """See `Substrate`.  Surplus processes of a slot (id `SLOT/PID`) are no part of a rollout."""
@@ -86,6 +93,7 @@ class ProcessSubstrate:
 
     def close(self) -> None:
         """Stop watching, probing and rotating. Instances keep running."""
+        self._upstreams.close()
         self.observer.close()
         self.logs.close()
         self.supervisor.close()

@@ -146,15 +146,19 @@ class Supervisor:
         return inventories
 
     def _all_run(self, files: ServiceFiles, spawning: Container[int]) -> bool:
-        return not isinstance(files.emptied, Unreadable) and all(
+        return not (files.spares or isinstance(files.emptied, Unreadable)) and all(
             index in spawning or (isinstance(slot, SlotRecord) and self.exits.pinned(ProcessId(slot.pid, slot.ticks)))
             for index, slot in files.slots.items()
         )
 
     def _take(self, service: str, files: ServiceFiles, spawning: Iterable[int]) -> Inventory:
-        recorded = [slot.pid for slot in files.slots.values() if isinstance(slot, SlotRecord) and slot.pid > 1]
+        recorded = [
+            slot.pid
+            for slot in (*files.slots.values(), *files.spares.values())
+            if isinstance(slot, SlotRecord) and slot.pid > 1
+        ]
         inventory = take(service, files, self.index.table(service, recorded), boot=self.boot, spawning=spawning)
-        for slot in inventory.slots:
+        for slot in _with_spares(inventory):
             if slot.leader is not None:
                 self.exits.watch(slot.leader.id, service, slot.index)
         return inventory
@@ -210,12 +214,12 @@ class Supervisor:
         """Complete the records of processes that an earlier plane planned and spawned but did not record."""
         self.index.refresh()
         for name, inventory in self._inventories(sorted({*self.slots.services(), *self.index.services()})).items():
-            for slot in inventory.slots:
+            for slot in _with_spares(inventory):
                 if slot.leader is None or slot.is_recorded:
                     continue
                 log.info("process adopted", service=name, index=slot.index, pid=slot.leader.pid, key=slot.leader_key)
                 try:
-                    self.slots.write(self._found(name, slot))
+                    self.slots.write(self._found(name, slot), spare=slot is not inventory.slot(slot.index))
                 except FleetError as error:
                     log.warning("adopted process not recorded", service=name, index=slot.index, error=str(error))
 
@@ -239,6 +243,10 @@ class Supervisor:
             ticks=leader.ticks,
             started_at=began,
         )
+
+
+def _with_spares(inventory: Inventory) -> list[SlotView]:
+    return [each for slot in inventory.slots for each in (slot, slot.spare) if each is not None]
 
 
 def _with_note(record: SlotRecord, process: ProcessId, how: str) -> SlotRecord | None:

@@ -53,6 +53,11 @@ class ProcessTable:
         """All live processes that carry the marker of that slot, whatever the key."""
         return self._marked.get((service, index), [])
 
+    def of_key(self, key: str, *, own: bool) -> ProcessTable:
+        """A copy in which only the processes with this key are marked or, without `own`, only the others."""
+        marked = (each for found in self._marked.values() for each in found if (each.marker.key == key) is own)
+        return ProcessTable(self._stats.values(), marked, self.outputs)
+
     def indices(self, service: str) -> frozenset[int]:
         """Slots of the service that live processes name."""
         return frozenset(index for name, index in self._marked if name == service)

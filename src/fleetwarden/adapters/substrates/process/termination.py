@@ -7,21 +7,22 @@ is sent early enough to observe its effect. Only processes proven to belong to t
 
 from __future__ import annotations
 
-import signal
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
+from signal import SIGKILL, SIGTERM, Signals
 from threading import Event
 
 import msgspec
 
-from fleetwarden.adapters.substrates.process.inventory import family
+from fleetwarden.adapters.substrates.process.inventory import SlotView, family
 from fleetwarden.adapters.substrates.process.proc import ProcessId, Stat, stat_of
 from fleetwarden.adapters.substrates.process.signalling import Signaller, may_signal
 from fleetwarden.adapters.substrates.process.supervisor import Supervisor
-from fleetwarden.domain.errors import FleetError
+from fleetwarden.domain.errors import FleetError, Refused
 
 __all__ = ["KILL_WAIT_S", "Termination", "Terminator"]
 
 KILL_WAIT_S = 3.0  # after SIGKILL only an uninterruptible system call keeps a process
+SPARE_GRACE_S = 10.0  # for a spare that an interrupted action has left
 _STEP_FIRST_S = 0.005
 _STEP_MAX_S = 0.05
 
@@ -47,29 +48,53 @@ class Terminator:
         self._supervisor = supervisor
         self._signaller = signaller
 
-    def _members(self, service: str, recorded: Mapping[int, ProcessId | None]) -> dict[ProcessId, Stat]:
-        """All live processes of these slots; `recorded`: the process that each slot's file names on this boot."""
-        table = self._supervisor.table(service, [process.pid for process in recorded.values() if process is not None])
-        found: dict[ProcessId, Stat] = {}
-        for index, process in recorded.items():
-            found |= family(service, index, process, table)
-        return found
+    def _recorded(self, slot: SlotView) -> ProcessId | None:
+        return slot.record.process if slot.record is not None and slot.record.boot == self._supervisor.boot else None
+
+    def _members(self, service: str, slots: Sequence[SlotView], *, spare: bool | None) -> dict[ProcessId, Stat]:
+        """The live processes of these slots: those of their spares, the others, or with None both."""
+        copies = [(slot, each) for slot in slots for each in (slot, slot.spare) if each is not None]
+        table = self._supervisor.table(service, [found.pid for _, each in copies if (found := self._recorded(each))])
+        members: dict[ProcessId, Stat] = {}
+        for slot, copy in copies:
+            if spare in (None, copy is not slot):
+                second = None if spare is None or slot.spare is None else slot.spare.record
+                own = table if second is None else table.of_key(second.key, own=copy is not slot)
+                members |= family(service, slot.index, self._recorded(copy), own)
+        return members
+
+    def signal(self, service: str, slot: SlotView, number: Signals, *, spare: bool, main_only: bool) -> list[int]:
+        """Send one signal without waiting, and return the pids. Raises Refused or Retryable if none was sent."""
+        alive = self._members(service, [slot], spare=spare)
+        for stat in alive.values():
+            may_signal(stat)
+        main = self._recorded(slot.spare if spare and slot.spare else slot)
+        only = [alive[main]] if main_only and main is not None and main in alive else []
+        run = _TerminationRun(self._signaller)
+        run.send(only or alive.values(), number, groups=not only)
+        if not (signalled := run.ending({}).signalled) and run.trouble:
+            raise Refused(run.trouble, code="not_permitted")
+        return list(signalled)
+
+    def end_spare(self, service: str, slot: SlotView, deadline: float) -> Termination:
+        return self.end(service, [slot], grace_s=SPARE_GRACE_S, deadline=deadline, spare=True)
 
     def end(
         self,
         service: str,
-        recorded: Mapping[int, ProcessId | None],
+        slots: Sequence[SlotView],
         *,
         grace_s: float,
         deadline: float,
         main_first: bool = False,
+        spare: bool | None = None,
     ) -> Termination:
         """Terminate the slots' processes, with `grace_s` between SIGTERM and SIGKILL. `deadline` is monotonic.
 
         With `main_first`, the other processes get SIGTERM only once the recorded ones have ended.
         Raises Refused (`self_target`) or Retryable, but only before the first signal.
         """
-        alive = self._members(service, recorded)
+        alive = self._members(service, slots, spare=spare)
         for stat in alive.values():
             may_signal(stat)
         started = self._clock.monotonic()
@@ -78,25 +103,26 @@ class Terminator:
         run = _TerminationRun(self._signaller)
         kill_at = min(started + grace_s, deadline - min(KILL_WAIT_S, (deadline - started) / 2))
         give_up = min(deadline, kill_at + KILL_WAIT_S)
-        mains = alive.keys() & recorded.values() if main_first else set()
-        run.send([alive[main] for main in mains] or alive.values(), signal.SIGTERM, groups=not mains)
+        recorded = {self._recorded(each) for slot in slots for each in (slot, slot.spare) if each is not None}
+        mains = {process for process in alive if main_first and process in recorded}
+        run.send([alive[main] for main in mains] or alive.values(), SIGTERM, groups=not mains)
         step, never = _STEP_FIRST_S, Event()
         while True:
             now = self._clock.monotonic()
             try:
                 still = _still(alive)
                 if not still or now >= kill_at:  # rescan by session and marker for new children
-                    still |= self._members(service, recorded)
+                    still |= self._members(service, slots, spare=spare)
                 alive = still
             except FleetError as error:  # /proc is unreadable, so assume that they are alive
                 run.trouble = error.message
             if not alive or now >= give_up:
                 return run.ending(alive)
             if now >= kill_at:
-                run.send(alive.values(), signal.SIGKILL)
+                run.send(alive.values(), SIGKILL)
             elif mains and mains.isdisjoint(alive):
                 mains = set()
-                run.send(alive.values(), signal.SIGTERM)
+                run.send(alive.values(), SIGTERM)
             until = give_up if now >= kill_at else kill_at
             self._clock.wait(never, min(step, until - now))
             step = min(step * 2, _STEP_MAX_S)
@@ -111,7 +137,7 @@ class _TerminationRun:
         self._killed: dict[int, None] = {}
         self.trouble = ""
 
-    def send(self, stats: Iterable[Stat], number: signal.Signals, *, groups: bool = True) -> None:
+    def send(self, stats: Iterable[Stat], number: Signals, *, groups: bool = True) -> None:
         """Signal each group whose leader is listed, then the remaining processes individually."""
         reached: set[int] = set()
         for stat in sorted(stats, key=lambda stat: (stat.group != stat.pid, stat.ticks)):
@@ -123,16 +149,16 @@ class _TerminationRun:
                     reached.add(stat.group)
             self._note(stat, number)
 
-    def _sent(self, stat: Stat, number: signal.Signals, *, group: bool) -> bool:
+    def _sent(self, stat: Stat, number: Signals, *, group: bool) -> bool:
         try:
             return self._signaller.send(stat, number, group=group)
         except FleetError as error:
             self.trouble = error.message
             return False
 
-    def _note(self, stat: Stat, number: signal.Signals) -> None:
+    def _note(self, stat: Stat, number: Signals) -> None:
         self._signalled[stat.pid] = None
-        if number == signal.SIGKILL:
+        if number == SIGKILL:
             self._killed[stat.pid] = None
 
     def ending(self, alive: Mapping[ProcessId, Stat]) -> Termination:

@@ -1,16 +1,15 @@
-"""The time that an action on processes may take, and the batches that keep a restart within it."""
+"""The time that an action on processes may take."""
 
 from __future__ import annotations
 
-import math
-
 from fleetwarden.adapters.substrates.process.termination import KILL_WAIT_S
-from fleetwarden.domain.fleet import ProcessSpec
+from fleetwarden.domain.fleet import HealthCheck, HealthKind, ProcessSpec
 
-__all__ = ["DEADLINE_MAX_S", "LAUNCH_S", "SLACK_S", "restart_batch", "stop_s"]
+__all__ = ["DEADLINE_MAX_S", "LAUNCH_S", "SETTLE_S", "SLACK_S", "arrival_s", "stop_s"]
 
 DEADLINE_MAX_S = 600.0
 LAUNCH_S = 0.1  # time allowed per spawn; it takes a few milliseconds when idle
+SETTLE_S = 1.0  # how long a process without a health check has to live to count as up
 SLACK_S = 10.0
 
 
@@ -19,7 +18,6 @@ def stop_s(spec: ProcessSpec) -> float:
     return spec.stop_grace_s + KILL_WAIT_S
 
 
-def restart_batch(spec: ProcessSpec, count: int) -> int:
-    """Return a restart's batch size: one, unless `count` sequential stops could exceed the maximum deadline."""
-    rounds = max(1, math.floor((DEADLINE_MAX_S - SLACK_S - count * LAUNCH_S) / stop_s(spec)))
-    return max(1, math.ceil(count / rounds))
+def arrival_s(check: HealthCheck) -> float:
+    """Return the maximum seconds needed to decide whether a new instance came up."""
+    return SETTLE_S if check.kind is HealthKind.ALIVE else check.start_grace_s + check.timeout_s

@@ -16,6 +16,7 @@ from fleetwarden.domain.actions import ActionRequest, LeaseFence, OutboxRecord, 
 from fleetwarden.domain.errors import Conflict, IllegalMove, NotFound, OutboxConflict, Refused, TargetBusy
 from fleetwarden.domain.identifiers import Micros, plain, show_id
 from fleetwarden.domain.lifecycles import OPEN_RECORDS, OUTBOX, ApprovalState, OutboxState
+from fleetwarden.domain.rollout_state import Rollout
 from fleetwarden.ports.stores import OutboxDraft, Page
 from fleetwarden.store import schema
 from fleetwarden.store.repositories.audit import ledger
@@ -34,7 +35,9 @@ _ALL = sa.select(*_O.c)
 _NEWEST_FIRST = _O.c.seq.desc()
 _LIVE = _O.c.state != sa.literal_column("'abandoned'")
 _ABANDONED = _O.c.state == sa.literal_column("'abandoned'")
-_OPEN = one_of(_O.c.state, *OPEN_RECORDS)
+_ZERO = sa.literal_column("0", sa.Integer())
+_OPEN = sa.and_(one_of(_O.c.state, *OPEN_RECORDS), _O.c.idle == _ZERO)
+_ROLLS = sa.and_(_O.c.state == sa.literal_column("'running'"), _O.c.rollout.is_not(None))
 
 _INSERT = Insertion(write(_O).on_conflict_do_nothing())
 _GET = Statement(_ALL.where(_O.c.seq == param("seq")))
@@ -46,6 +49,8 @@ _ABANDONED_BY_KEY = Statement(_ALL.where(_O.c.key == param("key", str), _ABANDON
 _BY_DECISION = Statement(_ALL.where(_O.c.decision_seq == param("decision_seq"), _LIVE))
 _BY_APPROVAL = Statement(_ALL.where(_O.c.approval_seq == param("approval_seq"), _LIVE).order_by(_NEWEST_FIRST).limit(1))
 _OPEN_OF = Statement(_ALL.where(_O.c.target == param("target", str), _OPEN))
+_ROLLOUTS = Statement(_ALL.where(_ROLLS))
+_ROLLOUT_OF = Statement(_ALL.where(_O.c.target == param("target", str), _ROLLS))
 _IN_STATE = Statement(_ALL.where(_O.c.state.in_(sa.select(each_of("states").c.value))).order_by(_O.c.seq))
 _WAITING = _ALL.where(_O.c.state == sa.literal_column("'prepared'")).order_by(_O.c.seq)
 _NEXT = _WAITING.where(_O.c.seq > param("after")).limit(param("limit"))
@@ -63,7 +68,9 @@ _APPROVAL_STATUS = Statement(sa.select(_A.c.status).where(_A.c.seq == param("app
 def _open_of_each() -> Statement:
     """One search for each target: SQLite would run a plain join over every open record instead."""
     target, found = each_of("targets"), _O.alias("found")
-    seq = sa.select(found.c.seq).where(found.c.target == target.c.value, one_of(found.c.state, *OPEN_RECORDS))
+    seq = sa.select(found.c.seq).where(
+        found.c.target == target.c.value, one_of(found.c.state, *OPEN_RECORDS), found.c.idle == _ZERO
+    )
     return Statement(_ALL.select_from(target.join(_O, _O.c.seq == seq.scalar_subquery())))
 
 
@@ -111,6 +118,7 @@ _UNFENCE = _swap(
     came_from=_O.c.state == sa.literal_column("'running'"),
     state="prepared",
 )
+_ROLL = _swap("rollout", "idle", "fence", "horizon_at", came_from=_O.c.state == sa.literal_column("'running'"))
 _SHORTEN = _swap("horizon_at", came_from=_O.c.horizon_at > param("to"))
 _ABANDON = _swap("finished_at", "note", came_from=_O.c.state == sa.literal_column("'prepared'"), state="abandoned")
 _LISTING = Listing(_O, at="prepared_at", target="target", kind="kind", state="state")
@@ -118,13 +126,14 @@ _LISTING = Listing(_O, at="prepared_at", target="target", kind="kind", state="st
 _REQUEST = msgspec.json.Decoder(ActionRequest)
 _FENCE = msgspec.json.Decoder(LeaseFence)
 _OUTCOME = msgspec.json.Decoder(Outcome)
+_ROLLOUT = msgspec.json.Decoder(Rollout)
 
 
 @columns.reading("outbox record")
 def _record(row: Row) -> OutboxRecord:
     (seq, key, state, _kind, _target, _dry_run, request, request_digest, decision_seq, approval_seq, *rest) = row
     policy_digest, host, prepared_at, expires_at, fence, started_at, horizon_at, final, by_person, *end = rest
-    finished_at, outcome, settled_by, note = end
+    finished_at, outcome, settled_by, note, rollout, idle = end
     return OutboxRecord(
         seq=seq,
         key=key,
@@ -146,6 +155,8 @@ def _record(row: Row) -> OutboxRecord:
         outcome=None if outcome is None else _OUTCOME.decode(outcome),
         settled_by=settled_by,
         note=note,
+        rollout=None if rollout is None else _ROLLOUT.decode(rollout),
+        idle=bool(idle),
     )
 
 
@@ -181,6 +192,8 @@ class StoredOutbox:
             "outcome": None,
             "settled_by": "",
             "note": "",
+            "rollout": None,
+            "idle": 0,
         }
         for _ in range(_PREPARE_ATTEMPTS_MAX):
             if written := self._session.insert(_INSERT, **values):
@@ -316,6 +329,23 @@ class StoredOutbox:
             _UNFENCE, of=seq, fence=None, started_at=None, horizon_at=None, note=prose("action.note", note)
         )
         return self._entered(self._swapped(swapped, seq, OutboxState.RUNNING, OutboxState.PREPARED), None)
+
+    def rollouts(self) -> Sequence[OutboxRecord]:
+        return sorted(map(_record, self._session.rows(_ROLLOUTS)), key=lambda record: record.seq)
+
+    def rollout_of(self, target: str) -> OutboxRecord | None:
+        return self._first(_ROLLOUT_OF, target=target)
+
+    def roll(self, record: OutboxRecord) -> OutboxRecord:
+        swapped = self._session.change(
+            _ROLL,
+            of=record.seq,
+            rollout=document("action.rollout", record.rollout),
+            idle=int(record.idle),
+            fence=document("action.fence", record.fence),
+            horizon_at=record.horizon_at,
+        )
+        return self._swapped(swapped, record.seq, OutboxState.RUNNING, OutboxState.RUNNING)
 
     def shorten_horizon(self, seq: int, to: Micros) -> None:
         self._session.change(_SHORTEN, of=seq, horizon_at=to, to=to)

@@ -13,7 +13,7 @@ import sqlalchemy as sa
 
 from fleetwarden.domain.errors import Conflict, NotFound
 from fleetwarden.domain.identifiers import show_id
-from fleetwarden.domain.rollouts.watch import DeployWatch, OnFail, Probe, WatchStatus
+from fleetwarden.domain.rollouts.watch import DeployWatch, Findings, OnFail, Probe, WatchStatus
 from fleetwarden.ports.pages import Page
 from fleetwarden.ports.watches import Tally, WatchDraft
 from fleetwarden.store import schema
@@ -62,6 +62,7 @@ _CHANGED = (
     ("ended_at", int),
     ("replaced_by", int),
     ("follow_up", str),
+    ("findings", str),
 )
 _CHANGE = Statement(
     sa.update(_W)
@@ -110,6 +111,7 @@ _COUNT = Statement(sa.select(sa.func.count()).where(_W.c.status == param("status
 _LISTING = Listing(_W, at="started", target="service", kind="kind", state="status")
 _PROBES = msgspec.json.Decoder(tuple[Probe, ...])
 _NAMES = msgspec.json.Decoder(tuple[str, ...])
+_FINDINGS = msgspec.json.Decoder(Findings)
 _NO_PROBES: tuple[Probe, ...] = ()
 
 
@@ -117,7 +119,7 @@ _NO_PROBES: tuple[Probe, ...] = ()
 def _watch(row: Row) -> DeployWatch:
     (seq, service, action_seq, kind, source, version, from_version, from_replicas, definition, replica, *rest) = row
     changes, on_fail, status, started, settled, grace_until, deadline, poll, probe_count, usable, healthy, *more = rest
-    last_at, probes, judged, proven, reason, ended_at, replaced_by, follow_up = more
+    last_at, probes, judged, proven, reason, ended_at, replaced_by, follow_up, findings = more
     return DeployWatch(
         seq=seq,
         service=service,
@@ -148,6 +150,7 @@ def _watch(row: Row) -> DeployWatch:
         ended_at=ended_at,
         replaced_by=replaced_by,
         follow_up=follow_up,
+        findings=_FINDINGS.decode(findings),
     )
 
 
@@ -189,6 +192,7 @@ class StoredWatches:
             ended_at=None,
             replaced_by=None,
             follow_up="",
+            findings=document("watch.findings", draft.findings),
         )
         if not found:
             raise Conflict(f"a watch of {draft.service} runs already, or watches that action", hint="replace it first")
@@ -244,6 +248,7 @@ class StoredWatches:
             "ended_at": self._session.now() if ended else None,
             "replaced_by": watch.replaced_by,
             "follow_up": prose("watch.follow_up", watch.follow_up),
+            "findings": document("watch.findings", watch.findings),
         }
         if not self._session.change(_CHANGE, of=watch.seq, **{f"to_{name}": value for name, value in values.items()}):
             raise Conflict(f"watch {watch.id} does not run any more", hint="drop it: it has ended")

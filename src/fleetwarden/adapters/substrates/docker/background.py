@@ -1,0 +1,49 @@
+"""The slow calls of a rollout, such as a pull or a stop, each on a thread that no other action waits for."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from concurrent.futures import Future, wait
+from threading import Lock, Thread
+
+__all__ = ["Background"]
+
+QUICK_S = 0.3  # long enough for the engine to reject a call
+KEPT = 1_000
+
+
+class Background:
+    """A call returns why it failed, or "". Calls are known by the action's key and a name."""
+
+    def __init__(self) -> None:
+        self._lock = Lock()
+        self._calls: dict[tuple[str, str], Future[str]] = {}
+
+    def begin(self, key: str, name: str, call: Callable[[], str]) -> None:
+        """Raises what the call raises at once."""
+        future: Future[str] = Future()
+
+        def run() -> None:
+            try:
+                future.set_result(call())
+            except Exception as error:  # noqa: BLE001 - it is raised or reported by whoever reads the future
+                future.set_exception(error)
+
+        with self._lock:
+            ended = [known for known, each in self._calls.items() if each.done()]
+            for known in ended[: max(0, len(self._calls) - KEPT)]:
+                del self._calls[known]
+            self._calls[key, name] = future
+        Thread(target=run, name="docker-step", daemon=True).start()
+        if wait([future], QUICK_S).done and future.exception() is not None:
+            with self._lock:
+                del self._calls[key, name]
+            future.result()
+
+    def running(self, key: str, name: str) -> bool:
+        return (future := self._calls.get((key, name))) is not None and not future.done()
+
+    def failure(self, key: str, name: str) -> str:
+        if (future := self._calls.get((key, name))) is None or not future.done():
+            return ""
+        return str(future.exception() or future.result())

@@ -1,0 +1,30 @@
+"""A Compose override file that names the images which the plane has deployed, so that `compose up` keeps them."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from threading import Lock
+
+import yaml
+
+__all__ = ["record_image"]
+
+HEADER = "# Written by fleetwarden: the images that it has deployed. Edits are overwritten.\n"
+_LOCK = Lock()  # the services of a project share one file
+
+
+def record_image(file: str, service: str, image: str) -> str:
+    """Returns why the file was not updated, or ""."""
+    path = Path(file)
+    with _LOCK:
+        try:
+            text = path.read_text(encoding="utf-8") if path.exists() else HEADER
+            if not text.startswith(HEADER):
+                return f"{file} was not updated, because fleetwarden did not write it; name another override_file"
+            services = dict((yaml.safe_load(text) or {}).get("services") or {}) | {service: {"image": image}}
+            fresh = path.with_name(f".{path.name}.new")
+            fresh.write_text(HEADER + yaml.safe_dump({"services": services}), encoding="utf-8")
+            fresh.replace(path)
+        except (OSError, ValueError, TypeError, AttributeError, yaml.YAMLError) as error:
+            return f"{file} was not updated: {getattr(error, 'strerror', None) or 'it is damaged; delete it'}"
+    return ""

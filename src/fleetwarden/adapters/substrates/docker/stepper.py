@@ -1,0 +1,333 @@
+"""The steps of a rollout of containers.
+
+A deploy, a rollback and a start-first restart create a new container beside the old one. Any other restart uses the
+engine's own, so that the container comes back even if the plane does not.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+
+from msgspec.structs import replace
+
+from fleetwarden.adapters.substrates.docker import guards, hooks, images, labels, order, recreate
+from fleetwarden.adapters.substrates.docker.background import Background
+from fleetwarden.adapters.substrates.docker.container import Container, ExitCause
+from fleetwarden.adapters.substrates.docker.endpoint import Endpoint
+from fleetwarden.adapters.substrates.docker.engine import EngineError
+from fleetwarden.adapters.substrates.docker.evidence import Capture
+from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver
+from fleetwarden.adapters.substrates.docker.operation import NoResponse, Operation
+from fleetwarden.adapters.substrates.docker.override_file import record_image
+from fleetwarden.adapters.substrates.docker.replicas import Replica as Found
+from fleetwarden.adapters.substrates.docker.self_target import check_not_self
+from fleetwarden.adapters.substrates.docker.spec import spec_of
+from fleetwarden.adapters.substrates.status import COMPLETED
+from fleetwarden.domain.actions import Kind, Outcome
+from fleetwarden.domain.errors import NotCalled, Refused
+from fleetwarden.domain.fleet import InstanceStatus
+from fleetwarden.domain.rollout_state import Halt, Rollout, Verb
+from fleetwarden.domain.rollouts.revisions import DEFINITION
+from fleetwarden.domain.rollouts.steps import Copy, Life, Replica, View
+from fleetwarden.domain.rollouts.versions import NOT_UP, ROLLOUTS
+from fleetwarden.ports.actuation import ActuationCall
+
+__all__ = ["DockerStepper"]
+
+STABLE_S = 2.0  # how long a new container without a health check must run
+SLACK_S = 5.0  # the engine's own limits come first
+BACKGROUND_S = 86_400.0
+PULL, HOOK = "pull", " hook"
+
+
+class DockerStepper:
+    """See `Stepper`."""
+
+    def __init__(self, observer: DockerFleetObserver, *, store_url: str = "") -> None:
+        self._observer = observer
+        self._store_url = store_url
+        self._background = Background()
+
+    def view(self, call: ActuationCall, rollout: Rollout) -> View:
+        try:
+            return self._steps(call, rollout).view(self._store_url)
+        except EngineError as error:
+            if error.status not in (401, 403):
+                raise
+            return View(failure=Halt(code="denied", reason=str(error)))  # trying again cannot help
+
+    def perform(self, call: ActuationCall, rollout: Rollout) -> Outcome:
+        steps = self._steps(call, rollout)
+        operation = steps.operation
+        try:
+            steps.perform()
+        except (NoResponse, EngineError, Refused) as error:
+            if not operation.wrote and isinstance(error, EngineError) and error.status in (401, 403):
+                return Outcome(ok=False, code="denied", detail=str(error))
+            if not operation.wrote and isinstance(error, NotCalled | EngineError):
+                raise NotCalled(str(error)) from error
+            if not isinstance(error, Refused) or isinstance(error, NotCalled):
+                return Outcome(ok=False, unknown_outcome=True, code="no_response", detail=str(error))
+            return Outcome(ok=False, code=error.code, detail=str(error))
+        evidence = {} if operation.created is None else {DEFINITION: operation.created.revision.definition}
+        return Outcome(ok=True, detail="; ".join(operation.completed), evidence=evidence)
+
+    def _steps(self, call: ActuationCall, rollout: Rollout) -> _Steps:
+        return _Steps(self._observer.endpoint(spec_of(call.service)), self._background, call, rollout)
+
+
+class _Steps:
+    """One view or step of one rollout."""
+
+    def __init__(self, endpoint: Endpoint, background: Background, call: ActuationCall, rollout: Rollout) -> None:
+        self.operation = Operation(endpoint, call)
+        self._endpoint, self._background, self._call, self._rollout = endpoint, background, call, rollout
+        self._spec, self._key, self._kind = self.operation.spec, call.key, call.request.kind
+
+    def view(self, store_url: str) -> View:
+        endpoint, rollout = self._endpoint, self._rollout
+        endpoint.in_rollout(self._spec, active=bool(rollout.replica))
+        found = [each for each in endpoint.replicas_of(self._spec) if not each.parked]
+        if not found:
+            stopped = endpoint.last[self._spec.selector]
+            reason = f"{self._spec.selector} is stopped; start it first" if stopped else endpoint.not_found(self._spec)
+            return View(failure=Halt(code="not_running" if stopped else "no_such_replica", reason=reason))
+        targets, failure, image_id = [each for each in found if self._is_target(each)], None, ""
+        try:
+            if not rollout.steps:
+                self._check(found, targets, store_url)
+            image_id = self._image()
+        except Refused as error:
+            failure = Halt(code=error.code, reason=str(error))
+        replicas = tuple(self._replica(each, image_id) for each in targets)
+        first = next((each for each in found if each.name == rollout.replica), found[0]).container
+        timeout_s = math.inf if first.stop_timeout_s < 0 else first.stop_timeout_s + SLACK_S
+        return View(
+            replicas=replicas,
+            failure=failure or self._failure(targets),
+            prepared=bool(image_id) or self._kind == Kind.RESTART,
+            preparing=f"pulling {self.operation.version}" if self._background.running(self._key, PULL) else "",
+            start_first=self._starts_first(first),
+            stop_grace_s=timeout_s,
+            ready_within_s=first.startup_s + hooks.HOOK_S * bool(endpoint.compose.declared(first).post_start) + SLACK_S,
+            stable_s=STABLE_S * (self._kind in ROLLOUTS or rollout.start_first),
+            caveat=self._caveat(targets),
+        )
+
+    def _is_target(self, replica: Found) -> bool:
+        if replica.name == self._rollout.replica or replica.name in self._rollout.replaced:
+            return True
+        if self._kind == Kind.RESTART and not self._call.request.is_manual and replica.on_request_only:
+            return False
+        return replica.status is not InstanceStatus.UNKNOWN or (
+            self._kind == Kind.RESTART and replica.detail == COMPLETED
+        )
+
+    def _check(self, found: Sequence[Found], targets: Sequence[Found], store_url: str) -> None:
+        check_not_self(self._endpoint, self._spec, None, store_url)
+        self._endpoint.examine(self._spec, found)
+        guards.check_containers(self._call.request, self._call.service, self._endpoint)
+        if not targets or (len(targets) < len(found) and self._kind == Kind.DEPLOY):
+            names = ", ".join([each.name for each in found if each not in targets][:5])
+            raise Refused(f"stopped or paused: {names}; start or remove them first", code="not_running")
+        seen = None if self._call.observed is None else {each.identity for each in self._call.observed.instances}
+        if seen is not None and (
+            other := next((each for each in targets if each.container.identity not in seen), None)
+        ):
+            raise Refused(f"{other.name} has changed since it was observed", code="target_changed")
+
+    def _image(self) -> str:
+        """The id of the wanted image, or "" until it has been pulled. The first new container pins it."""
+        if self._kind == Kind.RESTART or self._background.running(self._key, PULL):
+            return ""
+        image = images.container_image(self.operation, str(self._rollout.evidence.get(DEFINITION, "")))
+        if not image and (reason := self._background.failure(self._key, PULL)):
+            raise images.missing(self.operation.version, reason)
+        return image
+
+    def _failure(self, targets: Sequence[Found]) -> Halt | None:
+        for replica in (each for each in targets if each.name == self._rollout.replica):
+            for container in filter(None, (replica.container, replica.leftover)):
+                if self._endpoint.replica(container).stopped_by_other:
+                    return Halt(
+                        code="target_changed", reason=f"{replica.name} was stopped or paused outside fleetwarden"
+                    )
+                if reason := self._background.failure(self._key, container.id + HOOK):
+                    return Halt(code=NOT_UP, reason=reason)
+        return None
+
+    def _caveat(self, targets: Sequence[Found]) -> str:
+        revision = self.operation.revision
+        other = next((each.container for each in targets if not each.container.revision.matches(revision)), None)
+        if self._kind != Kind.ROLLBACK or other is None or self._rollout.halt is not None:
+            return ""
+        difference = guards.configuration_difference(self._endpoint, self._spec, revision, other)
+        return f"only the image was restored: {difference}"
+
+    def _starts_first(self, container: Container) -> bool:
+        return order.starts_first(self._call.service, container, self._endpoint.compose.declared(container))
+
+    def _copies(self, replica: Found) -> tuple[Container | None, Container | None]:
+        """Its old and its new container."""
+        pair = [each for each in (replica.container, replica.leftover) if each is not None]
+        for container in pair:
+            if container.labels.get(labels.ACTION) == self._key and labels.REPLACES in container.labels:
+                return next((each for each in pair if each is not container), None), container
+        history = self._endpoint.state.history(replica.container.id)
+        restarted = history.own_key == self._key and 0 <= history.own_run < replica.container.started_at
+        in_place = self._kind == Kind.RESTART and not (
+            replica.name == self._rollout.replica and self._rollout.start_first
+        )
+        if restarted and in_place and not self._background.running(self._key, replica.container.id):
+            return None, replica.container
+        return replica.container, None
+
+    def _replica(self, found: Found, image_id: str) -> Replica:
+        old, new = self._copies(found)
+        newest, awaited = new or found.container, found.name == self._rollout.replica
+        beside = self._rollout.start_first if awaited else old is not None and old.serving and self._starts_first(old)
+        held = new is not None and labels.ALIASES in new.labels
+        return Replica(
+            id=found.name,
+            old=None if old is None else self._copy(old, drains=held and beside),
+            new=None if new is None else self._awaited(new) if awaited else self._copy(new),
+            current=self._kind == Kind.RESTART
+            or (newest.version, newest.image_id) == (self.operation.version, image_id),
+            creates=self._kind in ROLLOUTS or beside,
+            leftover=found.leftover is not None and new is None,
+        )
+
+    def _copy(self, container: Container, *, drains: bool = False) -> Copy:
+        replica = self._endpoint.replica(container)
+        lives = {"healthy": Life.READY, "": Life.READY, "starting": Life.STARTING}
+        life = lives.get(container.health, Life.UNHEALTHY) if container.state == "running" else Life.UNHEALTHY
+        if not container.alive:
+            life = Life.PENDING if container.state == "created" else Life.EXITED
+        hook = container.state == "running" and bool(self._endpoint.compose.declared(container).pre_stop)
+        return Copy(
+            life=life,
+            identity=container.identity,
+            detail=replica.detail if container.state == "running" else container.exit_description,
+            checked=bool(container.health),
+            drains=drains or hook,
+            busy=self._background.running(self._key, container.id),
+        )
+
+    def _awaited(self, container: Container) -> Copy:
+        if container.health != "healthy" and self._endpoint.probe([[container]], self._endpoint.clock.now()):
+            container = self._endpoint.checks.applied_to(container)
+        copy = self._copy(container)
+        if container.restart_count and container.alive:
+            return replace(copy, life=Life.UNHEALTHY, detail="it crashed")
+        hooked = self._endpoint.state.history(container.id).hooked_key == self._key
+        if container.state == "running" and not hooked and self._endpoint.compose.declared(container).post_start:
+            return replace(copy, life=Life.PENDING, busy=self._background.running(self._key, container.id + HOOK))
+        return copy
+
+    def perform(self) -> None:
+        step = self._rollout.step
+        assert step is not None
+        if step.verb is Verb.PREPARE:
+            running = self._endpoint.last[self._spec.selector][0].container
+            self._in_background(PULL, lambda operation: images.pull(operation, like=running))
+            return
+        replicas = self._endpoint.replicas_of(self._spec)
+        if (replica := next((each for each in replicas if each.name == self._rollout.replica), None)) is None:
+            raise Refused(f"{self._rollout.replica} was removed", code="target_changed")
+        old, new = self._copies(replica)
+        chosen = new if step.new else old
+        if step.verb is Verb.RESTORE:
+            self._restore(replica, old, new)
+        elif step.verb is Verb.CREATE and old is not None and new is None:
+            self._create(old, replicas)
+        elif step.verb is Verb.START:
+            self._start(old, new)
+        elif step.verb is Verb.COMMIT and new is not None:
+            self._commit(old, new)
+        elif step.verb is Verb.DRAIN and chosen is not None:
+            if new is not None and not step.new and new.serving:
+                recreate.admit(self.operation, new.id)
+            self._in_background(chosen.id, lambda operation: hooks.pre_stop(operation, chosen))
+        elif step.verb in (Verb.STOP, Verb.KILL) and chosen is not None:
+            self._stop(chosen, in_place=new is None, at_once=step.verb is Verb.KILL)
+
+    def _in_background(self, name: str, call: Callable[[Operation], str | None]) -> None:
+        deadline = self._endpoint.clock.monotonic() + BACKGROUND_S
+        operation, self.operation.wrote = Operation(self._endpoint, replace(self._call, deadline=deadline)), True
+        self._background.begin(self._key, name, lambda: call(operation) or "")
+
+    def _create(self, old: Container, replicas: Sequence[Found]) -> None:
+        version, image_id = (
+            (old.version, old.image_id) if self._kind == Kind.RESTART else (self.operation.version, self._image())
+        )
+        others = self._rollout.start_first or any(
+            each.container.serving and each.container is not old for each in replicas
+        )
+        # Traefik reads a container's address when it starts, and would miss a change by the later reconnect.
+        routed = any(label.startswith("traefik.") for label in old.labels)
+        hold = others and bool(old.health) and not routed
+        created, changed = recreate.create_replacement(self.operation, old, version, image_id, hold_aliases=hold)
+        self.operation.created = created
+        if changed:
+            self.operation.note(f"these settings followed the new image: {', '.join(changed)}")
+        if self._kind == Kind.DEPLOY and old.serving and old.image_id != image_id and not self._rollout.replaced:
+            with suppress(Refused):  # a proxy may deny it, and the engine may have dropped the image's record
+                images.keep(self.operation, old.image_id)
+
+    def _stop(self, container: Container, *, in_place: bool, at_once: bool) -> None:
+        self.operation.note(self._background.failure(self._key, container.id))  # of its pre_stop hook
+        if not in_place and container.restarts and container.labels.get(labels.ACTION) != self._key:
+            # Under `always`, an engine restart would run the old container beside the new one, on the same volumes.
+            self.operation.write(f"/containers/{container.id}/update", {"RestartPolicy": {"Name": "no"}})
+        ending = replace(container, stop_timeout_s=0) if at_once else container
+        verb = "restart" if in_place else "stop"
+        self._in_background(container.id, lambda operation: operation.end_run(ending, ExitCause.INTERRUPTED, verb))
+
+    def _start(self, old: Container | None, new: Container | None) -> None:
+        if new is None:
+            assert old is not None
+            self._stop(old, in_place=True, at_once=False)
+            return
+        if old is not None and not self._rollout.start_first:
+            if old.restarts:
+                self.operation.write(f"/containers/{old.id}/update", {"RestartPolicy": {"Name": "no"}})
+            recreate.rename(self.operation, old, labels.OLD)
+            recreate.rename(self.operation, new, "")
+        try:
+            recreate.start(self.operation, new.id)
+        except Refused as error:
+            after = self._endpoint.inventory.inspect(new.id)
+            cannot_execute = after is not None and after.exit_code in (126, 127)
+            raise Refused(str(error), code=NOT_UP if cannot_execute else error.code) from error
+
+        def hook(operation: Operation) -> str:
+            if not (failure := hooks.post_start(operation, new)):
+                self._endpoint.state.update(new.id, hooked_key=self._key)
+            return failure
+
+        if self._endpoint.compose.declared(new).post_start:
+            self._in_background(new.id + HOOK, hook)
+
+    def _commit(self, old: Container | None, new: Container) -> None:
+        if new.labels.get(labels.ACTION) == self._key:
+            recreate.complete(self.operation, new, old)
+        if self._spec.override_file and self._kind in ROLLOUTS:
+            pinned = (
+                new.version if images.local_id(self._endpoint.engine, new.version) == new.image_id else new.image_id
+            )
+            self.operation.note(record_image(self._spec.override_file, self._spec.service, pinned))
+
+    def _restore(self, replica: Found, old: Container | None, new: Container | None) -> None:
+        halt = self._rollout.halt
+        if new is None and replica.leftover is not None:
+            recreate.resolve(self.operation, replica)
+        elif old is not None and new is not None:
+            capture = Capture(self._endpoint, None, 3, 300)
+            lines = capture.tail(f"/containers/{new.id}", new.env)[0] if halt and halt.code == NOT_UP else ()
+            recreate.revert(self.operation, old.id, new.id, restart=halt is None or halt.code != "target_changed")
+            self.operation.note(f"last output: {' | '.join(lines)}" if lines else "")
+            self.operation.note(
+                "" if halt is None else f"the old container of {replica.name} was {'kept' if old.alive else 'restored'}"
+            )

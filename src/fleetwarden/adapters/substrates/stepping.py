@@ -1,0 +1,43 @@
+"""Run a rollout within one call, for code that uses a built-in actuator directly and so has no rollout controller."""
+
+from __future__ import annotations
+
+from threading import Event
+
+from fleetwarden.domain.actions import Outcome
+from fleetwarden.domain.errors import NotCalled, Retryable
+from fleetwarden.domain.rollouts import steps
+from fleetwarden.ports.actuation import ActuationCall, Stepper
+from fleetwarden.ports.system import Clock
+
+__all__ = ["run_to_end"]
+
+POLL_S = 0.1
+
+
+def run_to_end(stepper: Stepper, call: ActuationCall, clock: Clock, *, reserve_s: float = 0.0) -> Outcome:
+    """Halts `reserve_s` before the deadline, which leaves time to restore a replica. Raises NotCalled."""
+    rollout = steps.begun(call.request)
+    while True:
+        left_s = call.deadline - clock.monotonic()
+        if left_s <= reserve_s and rollout.steps:
+            rollout = steps.halted(rollout, "timed_out", "the deadline of the action passed")
+        try:
+            view = stepper.view(call, rollout)
+            situation = steps.Situation(now=clock.now(), block=call.service.rollout)
+            rollout, step = steps.next_step(call.request.kind, rollout, view, situation)
+            if step is None and not rollout.waiting:
+                return steps.outcome_of(call.request, rollout, view.caveat)
+            if left_s <= 0:
+                raise NotCalled(f"the deadline passed while {rollout.waiting or 'a replica was being replaced'}")
+            if step is None:
+                clock.wait(Event(), POLL_S)
+                continue
+            outcome = stepper.perform(call, fenced := steps.fenced(rollout, step, clock.now()))
+        except (NotCalled, Retryable) as error:
+            if not rollout.steps:
+                raise NotCalled(str(error)) from error
+            return Outcome(ok=False, unknown_outcome=True, code="no_response", detail=str(error))
+        if outcome.unknown_outcome:
+            return outcome
+        rollout = steps.settled(fenced, outcome, clock.now())

@@ -1,0 +1,335 @@
+"""The rollout controller: drives deploys, rollbacks and rolling restarts one fenced step at a time.
+
+Commit 1 stores the rollout with its record, which stays `running` to the end. Each step has two commits of its own.
+Between steps the record is idle, so repairs and scale-ups of its service go ahead, and no thread waits for it. A step
+that was interrupted is settled after its horizon, and the next one follows from what the substrate then shows.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from functools import partial
+from threading import Event, Lock
+
+import structlog
+from msgspec.structs import replace
+
+from fleetwarden.controllers.admission.context import Lock as AdmissionLock
+from fleetwarden.controllers.admission.context import PolicyContext, PolicyInputs
+from fleetwarden.controllers.execution.preflight import CallPlan, outlives_the_calls
+from fleetwarden.controllers.execution.rollout_evidence import RolloutEvidence
+from fleetwarden.controllers.execution.settlement import end_rollout
+from fleetwarden.controllers.runtime.wakeups import Wakeups
+from fleetwarden.domain.actions import Kind, LeaseFence, OutboxRecord, Outcome
+from fleetwarden.domain.blocks import Cause
+from fleetwarden.domain.errors import Fenced, FleetError, NotCalled, Retryable, StoreUnavailable
+from fleetwarden.domain.fleet import DesiredState, Mode, Service
+from fleetwarden.domain.identifiers import SECOND, Micros
+from fleetwarden.domain.lifecycles import OutboxState
+from fleetwarden.domain.reconciliation.planner import identity
+from fleetwarden.domain.reconciliation.recovery import after_horizon, may_still_land
+from fleetwarden.domain.rollout_state import Rollout
+from fleetwarden.domain.rollouts import steps
+from fleetwarden.domain.rollouts.versions import SUPERSEDED
+from fleetwarden.ports.actuation import STEP_S, ActuationCall, Stepper
+from fleetwarden.ports.configuration import ConfigurationSource
+from fleetwarden.ports.stores import Store, Tx
+from fleetwarden.ports.system import Clock
+
+__all__ = ["THREADS", "RolloutController"]
+
+log = structlog.get_logger(__name__)
+THREADS = 8  # its own, so that rollouts never delay a repair
+LINGER_S = 1.5  # a wait that ends this soon after a step is not left to the next pass
+POLL_S = 0.05
+_HOLDS = (Cause.FREEZE, Cause.FREEZE_FILE, Cause.RESTORED, Cause.POLICY_ERROR)
+_UNKNOWN = Outcome(ok=False, unknown_outcome=True, code="no_response", detail="its steps keep getting no response")
+
+
+@dataclass(frozen=True, slots=True)
+class _Turn:
+    """What was gathered for one decision. `at` is the store's time before the view."""
+
+    record: OutboxRecord
+    service: Service
+    at: Micros
+    view: steps.View
+    judge: Callable[[Rollout], Rollout]
+    outage: str
+    inputs: PolicyInputs
+
+
+class RolloutController:
+    """Runs its work through `runner`. With `patient`, as for passes by hand, only a pause is left to the next pass."""
+
+    def __init__(
+        self,
+        clock: Clock,
+        store: Store,
+        configuration: ConfigurationSource,
+        steppers: Mapping[str, Stepper],
+        evidence: RolloutEvidence,
+        wakes: Wakeups,
+        runner: Callable[[Callable[[], None]], None],
+        *,
+        start_window_s: float = 2.0,
+        watch_window_s: float = 300.0,
+        patient: bool = False,
+    ) -> None:
+        self._clock = clock
+        self._store = store
+        self._configuration = configuration
+        self._steppers = steppers
+        self._evidence = evidence
+        self._wakes = wakes
+        self._runner = runner
+        self._watch_window_s = watch_window_s
+        self._patient = patient
+        self._plan = CallPlan(
+            gap_us=int(start_window_s * SECOND),
+            deadline_us=int(STEP_S * SECOND),
+            lateness_us=int(steps.STEP_LATENESS_S * SECOND),
+            final_if_acknowledged=True,
+        )
+        self._lock = Lock()
+        self._busy: set[int] = set()
+        self._known: set[int] = set()  # those of the last pass
+        self._closing = False
+
+    def serves(self, service: Service) -> bool:
+        return service.capabilities.stepped and service.substrate in self._steppers
+
+    def executing(self) -> frozenset[int]:
+        with self._lock:
+            return frozenset(self._busy)
+
+    def run(self, records: list[OutboxRecord], fence: LeaseFence) -> None:
+        """Give a turn to each of these rollouts, which are all that this plane drives."""
+        self._known = {record.seq for record in records}
+        self._evidence.keep(self._known)
+        for record in records:
+            self.dispatch(record.seq, fence)
+
+    def dispatch(self, seq: int, fence: LeaseFence) -> None:
+        with self._lock:
+            if seq in self._busy:
+                return
+            self._busy.add(seq)
+        self._runner(partial(self._drive, seq, fence))
+
+    def wind_down(self, timeout_s: float) -> None:
+        """Begin no further replica, and wait until none is left without a copy. The next plane does the rest."""
+        self._closing, until = True, self._clock.monotonic() + timeout_s
+
+        def gap(tx: Tx) -> bool:
+            own = (record.rollout for record in tx.outbox.rollouts() if record.seq in self._known | self.executing())
+            return any(rollout and (rollout.step or steps.leaves_gap(rollout)) for rollout in own)
+
+        while self._known | self.executing() and self._clock.monotonic() < until and self._store.read(gap):
+            self._clock.wait(Event(), POLL_S)
+
+    def _drive(self, seq: int, fence: LeaseFence) -> None:
+        try:
+            stepped_at = self._clock.monotonic() - LINGER_S
+            while (rollout := self._turn(seq, fence)) is not None:
+                if not rollout.waiting:
+                    stepped_at = self._clock.monotonic()
+                    continue
+                soon = self._clock.monotonic() - stepped_at < LINGER_S and len(self._busy) <= THREADS
+                if not (self._patient or soon) or not rollout.replica or self._closing:
+                    return
+                self._clock.wait(Event(), POLL_S)
+        except Fenced as error:
+            log.warning("lease lost", action=seq, error=str(error))
+        except FleetError as error:
+            log.error("rollout stopped", action=seq, error=str(error))
+        except Exception:  # it gets another turn in the next pass
+            log.exception("rollout stopped", action=seq)
+        finally:
+            with self._lock:
+                self._busy.discard(seq)
+
+    def _turn(self, seq: int, fence: LeaseFence) -> Rollout | None:
+        """Decide once, and make the step if there is one. Returns the new state, or None if the turn is over."""
+        inputs = PolicyInputs(self._configuration)
+
+        def read(tx: Tx) -> tuple[OutboxRecord, Service | None, Micros, str]:
+            record = tx.outbox.get(seq)
+            fleet = inputs.open(tx, [record.request.target]).configuration.last_good_fleet
+            invalid = record.request.target in fleet.rejected or fleet.error
+            return record, fleet.services.get(record.request.target), tx.now(), "invalid" if invalid else ""
+
+        record, service, at, invalid = self._store.read(read)
+        if record.state is not OutboxState.RUNNING or record.rollout is None:
+            return None
+        if record.rollout.step is not None:
+            return self._settle(record, fence, _UNKNOWN) if after_horizon(record, at) else None
+        if service is None and invalid:
+            return self._wait(record, fence, "its entry in the registry is invalid")
+        if service is None or not self.serves(service) or _moved(record, service):
+            return self._give_up(record, fence, service)
+        try:
+            view = self._steppers[service.substrate].view(self._call(record, service), record.rollout)
+        except StoreUnavailable:
+            raise
+        except Retryable as error:
+            return self._wait(record, fence, f"it cannot be observed: {error}"[:300])
+        judge, outage = self._evidence.gather(record, service, view, at)
+        turn = _Turn(record, service, at, view, judge, outage, inputs)
+        before, after = self._store.read(partial(self._preview, turn))
+        if after is None or after == before:
+            return after
+        sent = self._clock.monotonic()
+        if (moved := self._store.transact("step_fence", partial(self._fence, turn, fence))) is None:
+            return None
+        assert moved.rollout is not None
+        return moved.rollout if moved.idle else self._settle(moved, fence, self._perform(moved, service, sent))
+
+    def _preview(self, turn: _Turn, tx: Tx) -> tuple[Rollout | None, Rollout | None]:
+        """The stored state and the next one, which are equal for most polls and then need no write."""
+        record = tx.outbox.get(turn.record.seq)
+        after = self._decide(turn.inputs.open(tx, [turn.service.name]), record, turn)
+        return None if after is not None and not after.waiting else record.rollout, after
+
+    def _decide(self, context: PolicyContext, record: OutboxRecord, turn: _Turn) -> Rollout | None:
+        """The next state, with its step fenced. None if another action has made the view out of date."""
+        tx, name, rollout = context.tx, turn.service.name, record.rollout
+        assert rollout is not None
+        assert turn.record.rollout is not None
+        if record.state is not OutboxState.RUNNING or rollout.steps != turn.record.rollout.steps:
+            return None
+        called, ended = tx.outbox.last_called(name), tx.executions.latest_of_target(name)
+        lands = called is not None and may_still_land(called, tx.now())
+        if tx.outbox.open_of(name) is not None or lands or (ended is not None and ended.at > turn.at):
+            return None
+        rollout, held = self._under_policy(context, record, turn.judge(rollout))
+        situation = steps.Situation(now=tx.now(), block=turn.service.rollout, held=held, outage=turn.outage)
+        if self._closing and not rollout.replica:
+            situation = replace(situation, held=held or "the plane is stopping")
+        rollout, step = steps.next_step(record.request.kind, rollout, turn.view, situation)
+        return rollout if step is None else steps.fenced(rollout, step, tx.now())
+
+    @staticmethod
+    def _under_policy(context: PolicyContext, record: OutboxRecord, rollout: Rollout) -> tuple[Rollout, str]:
+        """The rollout, halted if it is forbidden or no longer wanted, and why it is held, or ""."""
+        request, fleet = record.request, context.configuration.fleet
+        if (service := fleet.services.get(request.target)) is None:
+            return rollout, "the registry cannot be read"
+        if service.mode is not Mode.LIVE:
+            return steps.halted(rollout, SUPERSEDED, f"its mode is now {service.mode}"), ""
+        if service.desired is DesiredState.STOPPED and not request.is_manual:
+            return steps.halted(rollout, SUPERSEDED, "its desired state is now stopped"), ""
+        if request.kind == Kind.DEPLOY and service.version not in ("", request.params.get("version")):
+            return steps.halted(rollout, SUPERSEDED, f"version {service.version} is declared now"), ""
+        approval = None if record.approval_seq is None else context.tx.approvals.get(record.approval_seq)
+        block = context.evaluate(request, approval=approval, exclude=record.decision_seq).block
+        if block is not None and block.cause is Cause.FORBIDDEN:
+            return steps.halted(rollout, "forbidden", block.reason), ""
+        held = block is not None and block.cause in _HOLDS
+        return rollout, block.reason.removeprefix("denied, ").partition("; retry")[0] if block and held else ""
+
+    def _fence(self, turn: _Turn, fence: LeaseFence, tx: Tx) -> OutboxRecord | None:
+        context = turn.inputs.open(tx, [turn.service.name], lock=AdmissionLock.EXCLUSIVE)
+        if not outlives_the_calls(tx, fence, [self._plan]):
+            return None
+        record = tx.outbox.get(turn.record.seq)
+        if (rollout := self._decide(context, record, turn)) is None:
+            return None
+        if rollout.step is not None:
+            horizon_at = tx.now() + self._plan.gap_us + self._plan.deadline_us + (self._plan.lateness_us or 0)
+            return tx.outbox.roll(replace(record, rollout=rollout, idle=False, fence=fence, horizon_at=horizon_at))
+        if not rollout.waiting:
+            end_rollout(tx, record, rollout, turn.service, self._watch_window_s, turn.view.caveat)
+            tx.after_commit(self._wakes.reconciler(turn.service.name))
+            return None
+        if rollout.needs_person and not (record.rollout and record.rollout.needs_person):
+            _notify_stalled(tx, record, rollout)
+        return tx.outbox.roll(replace(record, rollout=rollout))
+
+    def _call(self, record: OutboxRecord, service: Service) -> ActuationCall:
+        deadline = self._clock.monotonic() + STEP_S
+        return ActuationCall(key=record.key, request=record.request, service=service, observed=None, deadline=deadline)
+
+    def _perform(self, record: OutboxRecord, service: Service, sent: float) -> Outcome | None:
+        """None if the step did not begin."""
+        assert record.rollout is not None
+        if (self._clock.monotonic() - sent) * SECOND >= self._plan.gap_us:
+            return None
+        try:
+            return self._steppers[service.substrate].perform(self._call(record, service), record.rollout)
+        except NotCalled as error:
+            log.warning("step not started", action=record.id, error=str(error))
+            return None
+        except Exception as error:  # whatever it was, the effect may have happened
+            log.exception("outcome of a step unknown", action=record.id)
+            return replace(_UNKNOWN, code="exception", detail=f"{type(error).__name__}: {error}"[:600])
+
+    def _settle(self, fenced: OutboxRecord, fence: LeaseFence, outcome: Outcome | None) -> Rollout | None:
+        """An unknown outcome is settled only after its horizon, which a later turn finds."""
+        assert fenced.rollout is not None
+        number = fenced.rollout.steps
+
+        def run(tx: Tx) -> Rollout | None:
+            tx.leases.check(fence)
+            record = tx.outbox.get(fenced.seq)
+            rollout = record.rollout
+            if (
+                record.state is not OutboxState.RUNNING
+                or rollout is None
+                or rollout.steps != number
+                or not rollout.step
+            ):
+                return None
+            if outcome is not None and outcome.unknown_outcome and not after_horizon(record, tx.now()):
+                return None
+            rollout = steps.settled(rollout, outcome, tx.now())
+            tx.outbox.roll(replace(record, rollout=rollout, idle=True))
+            if not rollout.replica:  # a repair may have found the target busy
+                tx.after_commit(self._wakes.reconciler(record.request.target))
+            return None if outcome is None else rollout
+
+        return self._store.transact("step_settle", run)
+
+    def _wait(self, record: OutboxRecord, fence: LeaseFence, reason: str) -> Rollout | None:
+        def run(tx: Tx) -> None:
+            tx.leases.check(fence)
+            stored = tx.outbox.get(record.seq)
+            if stored.state is OutboxState.RUNNING and stored.rollout is not None:
+                tx.outbox.roll(replace(stored, rollout=replace(stored.rollout, waiting=reason)))
+
+        if record.rollout is not None and record.rollout.waiting != reason:
+            self._store.transact("step_wait", run)
+        return None
+
+    def _give_up(self, record: OutboxRecord, fence: LeaseFence, service: Service | None) -> Rollout | None:
+        reason = f"{record.request.target} is no longer declared as it was, or this plane no longer acts on it"
+
+        def run(tx: Tx) -> None:
+            tx.leases.check(fence)
+            stored = tx.outbox.get(record.seq)
+            if stored.state is OutboxState.RUNNING and stored.rollout is not None and stored.idle:
+                end_rollout(tx, stored, steps.halted(stored.rollout, SUPERSEDED, reason), service, self._watch_window_s)
+
+        self._store.transact("step_give_up", run)
+        return None
+
+
+def _moved(record: OutboxRecord, service: Service) -> bool:
+    """Whether the service now selects another workload. Its revision is named in the request, so edits do no harm."""
+    before, now = record.request.identity, identity(service)
+    same = all(now.get(name) == before[name] for name in ("endpoint", "selector") if name in before)
+    return not same or service.substrate != record.request.substrate
+
+
+def _notify_stalled(tx: Tx, record: OutboxRecord, rollout: Rollout) -> None:
+    name = record.request.target
+    tx.journal.write(
+        topic="notice",
+        actor=record.request.asked_by,
+        subject=name,
+        severity="warning",
+        summary=f"the rollout of {name} waits with {rollout.updated} of {rollout.total} updated, because "
+        f"{rollout.waiting}; go on: fleetwarden rollout promote {name}; go back: fleetwarden rollout abort {name}",
+        detail={"action": record.id},
+    )

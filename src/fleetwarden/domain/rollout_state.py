@@ -1,0 +1,86 @@
+"""The durable state of a rollout, which is stored with its outbox record, and that of a signal check."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from enum import StrEnum, auto
+
+from fleetwarden.domain.identifiers import JsonValue, Micros
+from fleetwarden.domain.records import Record
+
+__all__ = ["CheckState", "Halt", "Rollout", "Step", "Verb"]
+
+
+class Verb(StrEnum):
+    """What a step does. Each is quick, and leaves the waiting to the controller."""
+
+    PREPARE = auto()  # begin to fetch what the revision needs, such as its image
+    CREATE = auto()  # create the new copy without starting it
+    START = auto()
+    DRAIN = auto()  # take a copy out of its proxy, or begin its pre-stop hook
+    STOP = auto()  # ask it to exit
+    SWEEP = auto()  # ask the children that have outlived it
+    KILL = auto()
+    COMMIT = auto()  # the new copy takes the old one's place
+    RESTORE = auto()  # the old copy takes its place again
+
+
+class Step(Record):
+    """One change to one replica. `new` selects the copy that a DRAIN, STOP, SWEEP or KILL is for."""
+
+    verb: Verb
+    new: bool = False
+
+    @property
+    def name(self) -> str:
+        return f"{self.verb} new" if self.new else self.verb.value
+
+
+class Halt(Record):
+    """Why a rollout replaces no further replica."""
+
+    code: str
+    reason: str
+
+
+class CheckState(Record):
+    """What one signal check has found. Its times are those of samples."""
+
+    before: float | None = None  # its value before the release
+    judged: bool = False  # it has been within bounds, or clearly worse than before
+    passed_at: Micros = 0
+    failed_polls: int = 0
+    failed_at: Micros = 0  # the last poll that was counted
+    problem: str = ""  # of the latest value
+    shared: bool = False  # the stable replicas have that problem too
+    compared: bool = False  # it has passed beside stable replicas
+
+
+class Rollout(Record):
+    """The progress of a deploy, rollback or rolling restart. A replica is named by its id."""
+
+    release: bool = False  # it brings a new revision, which checks and `steps` apply to
+    restarts: tuple[str, ...] = ()  # to be replaced even if they run the revision
+    ready_before: tuple[str, ...] = ()
+    replica: str = ""  # the one that is being replaced
+    start_first: bool = False  # of that replica
+    done_at: Mapping[str, Micros] = {}  # its steps, by name
+    stopped_old: bool = False  # a step may have stopped its old copy
+    step: Step | None = None  # fenced, and not settled yet
+    steps: int = 0  # how many were fenced
+    unanswered: int = 0  # consecutive steps with an unknown outcome
+    replaced: Mapping[str, str] = {}  # the identity of each new copy that was seen ready, else ""
+    replaced_at: Micros = 0
+    updated: int = 0
+    total: int = 0
+    promoted: int = 0  # it does not pause until more replicas than this are updated
+    paused: bool = False  # it has reached one of its timed pauses
+    paused_by: str = ""  # an operator
+    excused_at: Micros = 0  # when new replicas last failed in an outage that they share
+    checks: Mapping[str, CheckState] = {}
+    halt: Halt | None = None
+    waiting: str = ""  # for what
+    until: Micros | None = None  # the end of a timed pause
+    needs_person: bool = False  # the wait has no end of its own
+    notes: tuple[str, ...] = ()
+    evidence: Mapping[str, JsonValue] = {}

@@ -1,0 +1,93 @@
+"""Signal checks, as a rollout and the watch after it both apply them. Pure.
+
+A signal that is averaged over time still includes the errors of the previous version. So a value out of bounds counts
+only once the signal has been within bounds, or is clearly worse than before the release.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+
+from msgspec.structs import replace
+
+from fleetwarden.domain.identifiers import Micros
+from fleetwarden.domain.records import Record
+from fleetwarden.domain.rollout_state import CheckState
+from fleetwarden.domain.signals.model import Reading, Sample
+from fleetwarden.domain.specs.watch import SignalCheck
+
+__all__ = ["Poll", "polled", "violation"]
+
+WORSE_FACTOR = 1.5  # allows for noise, and for errors between the last sample and the deploy
+_NEW = CheckState()
+
+
+class Poll(Record):
+    """The circumstances of a poll. Samples up to `since` are ignored.
+
+    A failure is counted unless it is `excused`, and at most once in `spacing`. `stable` has the other versions that
+    still run. After a rollback, `inherits_all` excuses any value until one is within bounds.
+    """
+
+    since: Micros
+    version: str = ""
+    stable: Collection[str] = ()
+    spacing: Micros = 0
+    excused: bool = False
+    inherits_all: bool = False
+
+
+def polled(
+    states: Mapping[str, CheckState], checks: Sequence[SignalCheck], readings: Mapping[str, Reading], poll: Poll
+) -> dict[str, CheckState]:
+    """The states by signal after these readings."""
+    after = {}
+    for check in checks:
+        state, reading = states.get(check.signal, _NEW), readings.get(check.signal)
+        if state.failed_polls <= check.failure_limit:
+            state = replace(state, problem="", shared=False)
+            if isinstance(reading, Sample) and reading.observed_at > poll.since:
+                state = _judged(state, check, reading, poll)
+        after[check.signal] = state
+    return after
+
+
+def violation(states: Mapping[str, CheckState], checks: Sequence[SignalCheck]) -> str:
+    """The problem of a check that has failed more polls than it tolerates, or ""."""
+    for check in checks:
+        if (state := states.get(check.signal, _NEW)).failed_polls > check.failure_limit:
+            return state.problem + (f" ({state.failed_polls} failed polls)" if check.failure_limit else "")
+    return ""
+
+
+def _judged(state: CheckState, check: SignalCheck, sample: Sample, poll: Poll) -> CheckState:
+    value, stable = sample.value, None
+    if check.compare:
+        own = _part(sample, [poll.version])
+        stable = _part(sample, [version for version in poll.stable if version != poll.version])
+        if own is None and stable is not None:  # the new replicas have reported nothing yet
+            return state
+        value = value if own is None else own
+    if not (excess := check.excess(value)):
+        compared = state.compared or stable is not None
+        return replace(state, judged=True, passed_at=sample.observed_at, compared=compared)
+    problem = check.problem(value)
+    if stable is None and state.compared:
+        return replace(state, problem=f"{problem}, with no stable replica left to compare", shared=True)
+    if stable is not None and excess <= WORSE_FACTOR * check.excess(stable):
+        return replace(state, problem=f"{problem}, and the stable replicas have {stable:g}", shared=True)
+    inherited = 0.0 if state.before is None or stable is not None else check.excess(state.before)
+    if not state.judged and (poll.inherits_all or excess <= WORSE_FACTOR * inherited):
+        return state
+    problem += "" if stable is None else f"; the stable replicas have {stable:g}"
+    state = replace(state, judged=True, problem=problem)
+    if poll.excused or (state.failed_polls and sample.observed_at <= state.failed_at + poll.spacing):
+        return state
+    return replace(state, failed_polls=state.failed_polls + 1, failed_at=sample.observed_at)
+
+
+def _part(sample: Sample, versions: Collection[str]) -> float | None:
+    """The mean value of these versions. An image reference may be reported by its tag alone."""
+    names = {name for version in versions for name in (version, version.rpartition(":")[2]) if name}
+    values = [value for name, value in sample.by_version.items() if name in names]
+    return sum(values) / len(values) if values else None

@@ -1,0 +1,52 @@
+"""What other controllers see of a running rollout, and which of their actions may go ahead meanwhile. Pure."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from fleetwarden.domain.actions import ActionRequest, Kind, OutboxRecord
+from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService, ServiceStatus
+
+__all__ = ["in_rollout", "may_proceed", "supersedes"]
+
+
+def supersedes(request: ActionRequest) -> bool:
+    """Whether the request ends a rollout: it stops the service, rolls it back, or repairs all its replicas."""
+    repairs_all = request.kind == Kind.RESTART and "replica" not in request.params and not request.is_manual
+    stops = request.kind == Kind.STOP or (request.kind == Kind.SCALE and request.params.get("replicas") == 0)
+    return not request.dry_run and (repairs_all or stops or request.kind == Kind.ROLLBACK)
+
+
+def may_proceed(request: ActionRequest, running: OutboxRecord) -> bool:
+    """Whether the request may go ahead between two steps of the rollout."""
+    rollout = running.rollout
+    assert rollout is not None
+    if request.kind == Kind.RESTART:
+        replica = request.params.get("replica")
+        touched = rollout.replica if replica is None else str(replica) == rollout.replica
+        fresh = (request.evidence.observed_at or 0) > rollout.replaced_at or (
+            replica is not None and str(replica) not in rollout.replaced
+        )
+        return not touched and fresh and (replica is not None or supersedes(request))
+    if request.kind == Kind.ROLLBACK:
+        return request.digest() != running.request_digest
+    return supersedes(request) or (request.kind == Kind.SCALE and request.direction == "up")
+
+
+def in_rollout(observed: ObservedService, running: OutboxRecord) -> ObservedService:
+    """The observation without the failures that are only the intermediate states of a replacement."""
+    assert running.rollout is not None
+    name = running.rollout.replica
+    if not any(each.id == name for each in observed.instances):
+        return observed
+
+    def replaced(replica: ObservedInstance) -> ObservedInstance:
+        status = replica.status if replica.status is InstanceStatus.UP else InstanceStatus.STARTING
+        return replace(replica, status=status, detail="being replaced", restart_due="", incurable=False)
+
+    return replace(
+        observed,
+        instances=tuple(replaced(each) if each.id == name else each for each in observed.instances),
+        status=ServiceStatus.DEGRADED if observed.status is ServiceStatus.DOWN else observed.status,
+        detail=f"{running.id} is replacing {'#' * name.isdecimal()}{name}",
+    )

@@ -1,0 +1,393 @@
+"""The next step of a rollout, from its stored state and the substrate's view of its replicas. Pure.
+
+This is the only rolling logic in the product. One replica is replaced at a time:
+
+    start-first:  create, start, wait until ready, drain the old copy, stop it, commit
+    stop-first:   create, drain the old copy, stop it, start, wait until ready, commit
+
+The choice depends on what the substrate shows, so a step that was interrupted needs no replay: if it took effect, the
+next one follows. A rollout that halts or is held first returns its replica to one copy.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from enum import StrEnum, auto
+
+from msgspec.structs import replace
+
+from fleetwarden.domain.actions import ActionRequest, Kind, Outcome
+from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros
+from fleetwarden.domain.records import Record
+from fleetwarden.domain.rollout_state import Halt, Rollout, Step, Verb
+from fleetwarden.domain.rollouts.revisions import releases_edit
+from fleetwarden.domain.rollouts.versions import NOT_UP, ROLLOUTS, SHARED_OUTAGE
+from fleetwarden.domain.specs.rollout import RolloutBlock
+
+__all__ = [
+    "STEP_LATENESS_S",
+    "Copy",
+    "Life",
+    "Replica",
+    "Situation",
+    "View",
+    "begun",
+    "fenced",
+    "halted",
+    "is_rolling",
+    "leaves_gap",
+    "next_step",
+    "outcome_of",
+    "settled",
+]
+
+STEP_LATENESS_S = 2.0  # after its deadline, or the death of its plane
+KILL_WAIT: Micros = 30 * SECOND  # after SIGKILL, only an uninterruptible system call keeps a process
+RECOVERY: Micros = 60 * SECOND  # for new replicas, once an outage that they shared is over
+UNANSWERED_MAX = 3
+NOTES_MAX = 6
+
+
+class Life(StrEnum):
+    PENDING = auto()  # created, and its start is not complete
+    STARTING = auto()
+    READY = auto()
+    UNHEALTHY = auto()
+    ORPHANED = auto()  # its main process has exited, and its children await a signal of their own
+    EXITED = auto()
+
+
+class Copy(Record):
+    """A process or container. `busy`: a hook or a stop is running. `checked`: it has a health check."""
+
+    life: Life
+    identity: str = ""  # changes with every restart
+    detail: str = ""
+    checked: bool = False
+    drains: bool = False
+    busy: bool = False
+
+
+class Replica(Record):
+    """`new` is the copy that this rollout has started. `current` says that the newest copy has the wanted revision."""
+
+    id: str
+    old: Copy | None = None
+    new: Copy | None = None
+    current: bool = False
+    creates: bool = False  # its new copy needs a CREATE
+    leftover: bool = False  # an earlier action left it with two copies
+
+
+class View(Record):
+    """The replicas, and the substrate's terms in seconds. Failed replicas go first, unless they are `ordered`."""
+
+    replicas: tuple[Replica, ...] = ()
+    ordered: bool = False
+    failure: Halt | None = None
+    prepared: bool = True
+    preparing: str = ""  # the progress of a PREPARE
+    start_first: bool = False
+    stop_grace_s: float = 0.0
+    drain_s: float = 0.0
+    ready_within_s: float = 0.0
+    stable_s: float = 0.0  # how long a copy without a health check must run
+    caveat: str = ""  # for the outcome
+
+
+class Situation(Record):
+    """`held` is why nothing may begin now, such as a freeze. `outage` names a dependency that is down."""
+
+    now: Micros
+    block: RolloutBlock = RolloutBlock()
+    held: str = ""
+    outage: str = ""
+
+
+def is_rolling(request: ActionRequest) -> bool:
+    """Whether the request replaces all replicas."""
+    return request.kind in ROLLOUTS or (request.kind == Kind.RESTART and "replica" not in request.params)
+
+
+def begun(request: ActionRequest) -> Rollout:
+    return Rollout(release=request.kind == Kind.DEPLOY or releases_edit(request))
+
+
+def halted(rollout: Rollout, code: str, reason: str) -> Rollout:
+    """The first cause stays."""
+    return rollout if rollout.halt is not None else replace(rollout, halt=Halt(code=code, reason=reason[:1000]))
+
+
+def leaves_gap(rollout: Rollout) -> bool:
+    """Whether a replica serves nothing until the rollout goes on."""
+    return _old_is_leaving(rollout) and Verb.START not in rollout.done_at
+
+
+def next_step(kind: str, rollout: Rollout, view: View, situation: Situation) -> tuple[Rollout, Step | None]:
+    """The rollout's new state and its next step. Without a step it is `waiting`, or else it has finished."""
+    rollout = replace(rollout, waiting="", until=None, needs_person=False)
+    if not rollout.total:
+        restarts = tuple(each.id for each in view.replicas if kind == Kind.RESTART)
+        ready = tuple(each.id for each in view.replicas if _is(each.old, Life.READY))
+        rollout = replace(rollout, restarts=restarts, ready_before=ready)
+    pending = [each for each in view.replicas if _is_pending(rollout, each)]
+    rollout = replace(rollout, total=len(view.replicas), updated=len(view.replicas) - len(pending))
+    if view.failure is not None:
+        rollout = halted(rollout, view.failure.code, view.failure.reason)
+    if kind != Kind.ROLLBACK:  # there is nothing better to return to
+        rollout = _after_failures(rollout, view, situation)
+    if rollout.replica:
+        if (replica := next((each for each in view.replicas if each.id == rollout.replica), None)) is not None:
+            return _Replacement(kind, rollout, replica, view, situation).next_step()
+        rollout = _released(halted(rollout, "target_changed", f"{_named(rollout.replica)} was removed"))
+    if rollout.halt is not None or (view.prepared and not pending):
+        return rollout, None
+    if waiting := _wait_between_replicas(kind, rollout, pending, view, situation):
+        return waiting, None
+    if not view.prepared:
+        return rollout, Step(verb=Verb.PREPARE)
+    replica = min(pending, key=lambda each: (not each.leftover, not view.ordered and _is(each.old, Life.READY)))
+    start_first = view.start_first and _is(replica.old, Life.READY, Life.STARTING)
+    rollout = replace(
+        rollout, replica=replica.id, start_first=start_first, promoted=max(rollout.promoted, rollout.updated)
+    )
+    return _Replacement(kind, rollout, replica, view, situation).next_step()
+
+
+def _is(copy: Copy | None, *lives: Life) -> bool:
+    return copy is not None and copy.life in lives
+
+
+def _is_pending(rollout: Rollout, replica: Replica) -> bool:
+    if replica.id in rollout.replaced:
+        return False
+    due = replica.id == rollout.replica or replica.id in rollout.restarts or replica.leftover
+    return due or not replica.current or _is(replica.old, Life.EXITED, Life.ORPHANED, Life.PENDING)
+
+
+def _shared_outage(rollout: Rollout, view: View, situation: Situation) -> str:
+    """A cause outside the release that would explain failures of new replicas, or ""."""
+    untouched = set(rollout.ready_before) - {rollout.replica, *rollout.replaced}
+    others = [each.old for each in view.replicas if each.id in untouched]
+    failing = others and all(_is(copy, Life.UNHEALTHY) for copy in others)
+    return situation.outage or ("the stable replicas fail their health checks too" if failing else "")
+
+
+def _after_failures(rollout: Rollout, view: View, situation: Situation) -> Rollout:
+    """Halt if a replaced replica has crashed or lost its health, unless a shared outage explains it."""
+    copies = {each.id: each.new or each.old for each in view.replicas if rollout.replaced.get(each.id)}
+    for name, copy in copies.items():
+        if copy is None or (copy.life is Life.READY and copy.identity == rollout.replaced[name]):
+            continue
+        if outage := _shared_outage(rollout, view, situation):
+            return replace(rollout, excused_at=situation.now, waiting=f"{_named(name)} fails, but {outage}")
+        if situation.now >= rollout.excused_at + RECOVERY:
+            detail = copy.detail or ("it was restarted" if copy.identity != rollout.replaced[name] else copy.life.value)
+            return halted(rollout, NOT_UP, f"{_named(name)} failed after its replacement: {detail}")
+        if copy.life is not Life.READY:
+            return replace(rollout, waiting=f"{_named(name)} may recover from an outage")
+        rollout = replace(rollout, replaced={**rollout.replaced, name: copy.identity})
+    return rollout
+
+
+def _wait_between_replicas(
+    kind: str, rollout: Rollout, pending: list[Replica], view: View, situation: Situation
+) -> Rollout | None:
+    if situation.held or rollout.paused_by:
+        return replace(rollout, waiting=situation.held or f"paused by {rollout.paused_by}")
+    if not view.prepared:
+        return replace(rollout, waiting=view.preparing) if view.preparing else None
+    protects = any(_is(each.old, Life.READY) for each in pending)  # otherwise waiting only prolongs an outage
+    if rollout.waiting or not protects or kind == Kind.ROLLBACK or any(each.leftover for each in pending):
+        return rollout if rollout.waiting else None
+    if problem := next((state.problem for state in rollout.checks.values() if state.problem and not state.shared), ""):
+        return replace(rollout, waiting=f"a check fails: {problem}")
+    block = situation.block
+    counts = block.counts(rollout.total) if block.steps else [rollout.updated] if block.pause_s else []
+    staged = rollout.release or not block.steps
+    if not (staged and rollout.replaced and any(rollout.promoted < count <= rollout.updated for count in counts)):
+        return None
+    if situation.now < (until := rollout.replaced_at + int(block.pause_s * SECOND)):
+        return replace(
+            rollout, waiting=f"pausing with {rollout.updated} of {rollout.total} updated", until=until, paused=True
+        )
+    for signal, state in rollout.checks.items() if block.steps else ():
+        if state.problem or state.passed_at <= rollout.replaced_at:
+            reason = state.problem or f"{signal} has had no value within bounds since the last replica"
+            return replace(rollout, waiting=f"the new replicas cannot be judged: {reason}", needs_person=True)
+    return None
+
+
+def _old_is_leaving(rollout: Rollout) -> bool:
+    return Verb.DRAIN in rollout.done_at or rollout.stopped_old
+
+
+def _released(rollout: Rollout) -> Rollout:
+    return replace(rollout, replica="", done_at={}, stopped_old=False)
+
+
+class _Replacement:
+    """Chooses the next step for the replica that is being replaced."""
+
+    def __init__(self, kind: str, rollout: Rollout, replica: Replica, view: View, situation: Situation) -> None:
+        self._rollout = replace(rollout, waiting="")
+        self._replica, self._view, self._situation = replica, view, situation
+        others = (each for each in view.replicas if each is not replica and _is_pending(rollout, each))
+        # A restart is done once its last replica is started. The watch judges that one.
+        self._awaits = kind != Kind.RESTART or rollout.start_first or any(_is(each.old, Life.READY) for each in others)
+
+    def next_step(self) -> tuple[Rollout, Step | None]:
+        step = self._choose()
+        if step is not None and step.verb is Verb.COMMIT and self._replica.id not in self._rollout.replaced:
+            new = self._replica.new
+            identity = new.identity if new is not None and self._is_ready() else ""
+            self._rollout = replace(self._rollout, replaced={**self._rollout.replaced, self._replica.id: identity})
+        return self._rollout, step
+
+    def _choose(self) -> Step | None:
+        old, new, done_at = self._replica.old, self._replica.new, self._rollout.done_at
+        if self._replica.id in self._rollout.replaced:
+            return Step(verb=Verb.COMMIT)
+        if Verb.RESTORE in done_at or self._replica.leftover:
+            return Step(verb=Verb.RESTORE)
+        started = new is not None and new.life is not Life.PENDING
+        if new is not None and started:
+            self._rollout = replace(self._rollout, done_at={Verb.START: self._situation.now, **done_at})
+            self._judge(new)
+        leaving = _old_is_leaving(self._rollout) or (started and not self._rollout.start_first)
+        halts = self._rollout.halt is not None and not (leaving and self._is_ready())
+        if old is not None and (halts or (self._situation.held and not leaving)):
+            return self._first(
+                None if new is None else (new, True), (old, False) if leaving else None, then=Verb.RESTORE
+            )
+        if new is None and self._replica.creates:
+            return Step(verb=Verb.CREATE)
+        if not started and not (halts and new is not None):
+            if new is not None and new.busy:
+                return self._wait("its start hook")
+            return self._first(None if self._rollout.start_first or old is None else (old, False), then=Verb.START)
+        if self._awaits and not self._is_ready() and not halts:
+            return self._wait("it to become ready")
+        return self._first(None if old is None else (old, False), then=Verb.COMMIT)
+
+    def _is_ready(self) -> bool:
+        new = self._replica.new
+        return (
+            _is(new, Life.READY) and new is not None and (new.checked or self._elapsed(Verb.START, self._view.stable_s))
+        )
+
+    def _judge(self, new: Copy) -> None:
+        if not self._awaits or self._is_ready() or any(name.endswith(" new") for name in self._rollout.done_at):
+            return
+        within_s = self._view.ready_within_s
+        if new.life in (Life.STARTING, Life.READY):
+            if not self._elapsed(Verb.START, within_s + self._view.stable_s):
+                return
+            reason = f"not healthy after {within_s:g} s" + (f" ({new.detail})" if new.detail else "")
+        else:
+            reason = new.detail or new.life.value
+        outage = _shared_outage(self._rollout, self._view, self._situation)
+        reason = f"{_named(self._replica.id)} did not come up: {reason}" + (f", but {outage}" if outage else "")
+        self._rollout = halted(self._rollout, SHARED_OUTAGE if outage else NOT_UP, reason)
+
+    def _first(self, *copies: tuple[Copy, bool] | None, then: Verb) -> Step | None:
+        """The next step that retires one of these copies, or else `then`."""
+        for copy, new in filter(None, copies):
+            if copy.life not in (Life.EXITED, Life.PENDING):
+                return self._retire(copy, new=new)
+            if copy.busy:
+                return self._wait("the engine")
+        return Step(verb=then)
+
+    def _retire(self, copy: Copy, *, new: bool) -> Step | None:
+        drain, stop, sweep, kill = (Step(verb=verb, new=new) for verb in (Verb.DRAIN, Verb.STOP, Verb.SWEEP, Verb.KILL))
+        done_at, which = self._rollout.done_at, "its new copy" if new else "its old copy"
+        if stop.name not in done_at:
+            if drain.name not in done_at:
+                return drain if copy.drains or self._situation.block.drain_s else stop
+            declared = self._situation.block.drain_s
+            drained = self._elapsed(drain.name, self._view.drain_s if declared is None else declared)
+            return (
+                stop if not copy.busy and (drained or copy.life is not Life.READY) else self._wait(f"{which} to drain")
+            )
+        if kill.name not in done_at and self._elapsed(stop.name, self._view.stop_grace_s):
+            return kill
+        if copy.life is Life.ORPHANED and sweep.name not in done_at:
+            return sweep
+        if kill.name in done_at and self._elapsed(kill.name, KILL_WAIT / SECOND):
+            reason = f"{which} of {_named(self._replica.id)} has not ended after SIGKILL"
+            self._rollout = _released(halted(self._rollout, "still_ending", reason))
+            return None
+        return self._wait(f"{which} to exit")
+
+    def _elapsed(self, step: str, seconds: float) -> bool:
+        return self._situation.now - self._rollout.done_at.get(step, self._situation.now) >= seconds * SECOND
+
+    def _wait(self, what: str) -> Step | None:
+        self._rollout = replace(self._rollout, waiting=f"replacing {_named(self._replica.id)}: waiting for {what}")
+        return None
+
+
+def fenced(rollout: Rollout, step: Step, now: Micros) -> Rollout:
+    """Once a RESTORE may have begun, the earlier steps say nothing about the copies."""
+    done_at = {Verb.RESTORE.value: now} if step.verb is Verb.RESTORE else rollout.done_at
+    stopped_old = rollout.stopped_old or step == Step(verb=Verb.STOP)
+    return replace(rollout, step=step, steps=rollout.steps + 1, done_at=done_at, stopped_old=stopped_old)
+
+
+def settled(rollout: Rollout, outcome: Outcome | None, now: Micros) -> Rollout:
+    """The state after the step in flight. None means that its call did not begin."""
+    step = rollout.step
+    assert step is not None
+    rollout = replace(rollout, step=None)
+    if outcome is None:
+        return rollout
+    if outcome.unknown_outcome and rollout.unanswered + 1 < UNANSWERED_MAX:
+        return replace(rollout, unanswered=rollout.unanswered + 1)
+    rollout = replace(rollout, unanswered=0, evidence=_merged(rollout.evidence, outcome.evidence))
+    if not (outcome.ok or outcome.unknown_outcome or Verb.STOP in rollout.done_at) and step.verb is Verb.STOP:
+        rollout = replace(rollout, stopped_old=False)
+    if not outcome.ok and rollout.halt is None and step.verb not in (Verb.COMMIT, Verb.RESTORE):
+        return halted(rollout, outcome.code, outcome.detail)
+    if outcome.detail and outcome.detail not in rollout.notes:
+        rollout = replace(rollout, notes=(*rollout.notes[1 - NOTES_MAX :], outcome.detail[:600]))
+    if not outcome.ok:  # it cannot be tidied up either, so it is left to a repair
+        return _released(halted(rollout, outcome.code, f"{_named(rollout.replica)} could not be completed"))
+    if step.verb is Verb.COMMIT:
+        return _released(replace(rollout, replaced_at=now))
+    if step.verb is Verb.RESTORE:
+        return _released(rollout)
+    return replace(rollout, done_at={**rollout.done_at, step.name: now})
+
+
+def _merged(known: Mapping[str, JsonValue], more: Mapping[str, JsonValue]) -> dict[str, JsonValue]:
+    merged = dict(known)
+    for name, value in more.items():
+        before = merged.get(name)
+        if isinstance(before, list):
+            merged[name] = list(dict.fromkeys([*before, *value]))
+        else:
+            merged[name] = before | value if isinstance(before, dict) else value
+    return merged
+
+
+def outcome_of(request: ActionRequest, rollout: Rollout, caveat: str = "") -> Outcome:
+    """The outcome of a finished rollout. `partial` means that it halted after replacing a replica."""
+    names = [_named(name) for name in rollout.replaced]
+    more = f" and {len(names) - NOTES_MAX} more" if len(names) > NOTES_MAX else ""
+    notes = [f"replaced {', '.join(names[:NOTES_MAX])}{more}"] if names else []
+    notes += filter(None, (*rollout.notes, caveat))
+    if (halt := rollout.halt) is not None:
+        evidence = {**rollout.evidence, "failures": [halt.code]}
+        detail = "; ".join([halt.reason, *notes])
+        return Outcome(ok=False, code="partial" if names else halt.code, detail=detail, evidence=evidence)
+    version = f"version {request.params.get('version', 'unversioned')} of {request.target}"
+    verbs: Mapping[str, str] = {Kind.DEPLOY: f"deployed {version}", Kind.ROLLBACK: f"rolled back to {version}"}
+    done = verbs.get(request.kind, f"restarted {request.target}")
+    if (already := rollout.total - len(names)) > 0 and request.kind in ROLLOUTS:
+        done += f", {already} of {rollout.total} ran it already"
+    return Outcome(ok=True, detail="; ".join([done, *notes]), evidence=rollout.evidence)
+
+
+def _named(replica: str) -> str:
+    return f"#{replica}" if replica.isdecimal() else replica

@@ -1,0 +1,92 @@
+"""A service's `rollout:` block: the order and pace in which its replicas are replaced."""
+
+from __future__ import annotations
+
+import math
+import re
+
+from fleetwarden.domain.parsing.nodes import Findings, Node
+from fleetwarden.domain.parsing.values import described, number, quoted, word
+from fleetwarden.domain.records import Record
+
+__all__ = ["START_FIRST", "STOP_FIRST", "RolloutBlock", "read_rollout"]
+
+START_FIRST, STOP_FIRST = "start-first", "stop-first"
+PAUSE_S = 120.0  # after each of `steps`, unless `pause_s` is given
+STEPS_MAX = 20
+_OF_STEPS = ("order", "steps", "pause_s", "drain_s")
+_PERCENT = re.compile(r"[1-9][0-9]?%|100%")
+
+
+class RolloutBlock(Record):
+    """`steps` are replica counts, or shares such as "50%". An empty `order` or a `drain_s` of None is the default."""
+
+    order: str = ""
+    steps: tuple[int | str, ...] = ()
+    pause_s: float = 0.0
+    drain_s: float | None = None
+    share_volumes: bool = False  # two copies of a container may use its writable volumes at once
+    roll_back_external: bool = False  # policy alone decides on the rollback of a release by another tool
+
+    @property
+    def spare(self) -> int:
+        """How many extra copies may run."""
+        return int(self.order == START_FIRST)
+
+    def counts(self, total: int) -> list[int]:
+        """The numbers of new replicas after which a release pauses."""
+        return [step if isinstance(step, int) else math.ceil(total * int(step[:-1]) / 100) for step in self.steps]
+
+
+def read_rollout(findings: Findings, node: Node, *, stepped: bool, adopts: bool) -> RolloutBlock | None:
+    """Parse the block, or record findings and return None. The flags are the capabilities of the substrate."""
+    before = len(findings.problems)
+    if not node.mapping:
+        findings.problem(node, f"rollout: {described(node)}, expected a block such as {{order: {START_FIRST}}}")
+        return None
+    keys = findings.keys(node, (*_OF_STEPS, "share_volumes", "roll_back_external"))
+    for name in filter(keys.__contains__, () if stepped else _OF_STEPS):
+        reason = "this platform replaces its replicas itself; set its own update strategy instead"
+        findings.problem(keys[name], f"rollout {name} is for processes and containers: {reason}")
+    if "share_volumes" in keys and not (stepped and adopts):
+        findings.problem(keys["share_volumes"], "rollout share_volumes is for containers: remove it")
+    if "roll_back_external" in keys and not adopts:
+        findings.problem(keys["roll_back_external"], "rollout roll_back_external: no other tool releases this service")
+    order = word(findings, "rollout order", keys["order"], (START_FIRST, STOP_FIRST)) if "order" in keys else ""
+    steps = _steps(findings, keys["steps"]) if "steps" in keys else ()
+    pause_s = number(findings, "rollout pause_s", keys["pause_s"], 0, 86_400) if "pause_s" in keys else None
+    drain_s = number(findings, "rollout drain_s", keys["drain_s"], 0, 300) if "drain_s" in keys else None
+    flags = {name: keys[name] for name in ("share_volumes", "roll_back_external") if name in keys}
+    for name, flag in flags.items():
+        if not isinstance(flag.value, bool):
+            findings.problem(flag, f"rollout {name}: {quoted(flag)} is neither true nor false")
+    if len(findings.problems) > before:
+        return None
+    return RolloutBlock(
+        order=order or "",
+        steps=steps,
+        pause_s=PAUSE_S * bool(steps) if pause_s is None else pause_s,
+        drain_s=drain_s,
+        **{name: bool(flag.value) for name, flag in flags.items()},
+    )
+
+
+def _steps(findings: Findings, node: Node) -> tuple[int | str, ...]:
+    if not node.is_list or not 0 < len(node.items()) <= STEPS_MAX:
+        findings.problem(node, f'rollout steps: expected a list of 1 to {STEPS_MAX} entries, such as [1, "50%"]')
+        return ()
+    steps: list[int | str] = []
+    last = {int: 0, str: 0}
+    for item in node.items():
+        value = item.value
+        if not ((type(value) is int and value > 0) or (isinstance(value, str) and _PERCENT.fullmatch(value))):
+            findings.problem(
+                item, f'rollout steps: {quoted(item)} is neither a count above 0 nor a share such as "50%"'
+            )
+            continue
+        size = int(str(value).removesuffix("%"))
+        if size <= last[type(value)]:
+            findings.problem(item, f"rollout steps: {quoted(item)} does not rise; each step is a total of new replicas")
+        last[type(value)] = size
+        steps.append(value)
+    return tuple(steps)
