@@ -30,6 +30,7 @@ from fleetwarden.cli.commands.playbooks import playbooks
 from fleetwarden.cli.commands.policy import policy
 from fleetwarden.cli.commands.records import GROUPS
 from fleetwarden.cli.commands.recover import recover
+from fleetwarden.cli.commands.rollout import rollout
 from fleetwarden.cli.commands.shadow import shadow
 from fleetwarden.cli.commands.signals import signals
 from fleetwarden.cli.commands.storm import storm
@@ -44,7 +45,7 @@ SUMMARY_MAX = 300  # characters
 SECTIONS = {
     "Get started": "demo init discover import validate up down",
     "Inspect": "status explain logs history versions plan doctor",
-    "Change a service": "restart start stop scale deploy rollback override adopt reassert action",
+    "Change a service": "restart start stop scale deploy rollback rollout override adopt reassert action",
     "Policy and safety": "approvals policy freeze storm quarantine recover",
     "Autoscaling": "signals intents shadow handover backtest tune lab campaign",
     "Alerts and notifications": "events playbooks notify messages",
@@ -131,6 +132,7 @@ app.command("doctor")(doctor)
 for _group in (
     approvals,
     override,
+    rollout,
     action,
     freeze,
     storm,

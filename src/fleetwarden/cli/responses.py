@@ -36,6 +36,7 @@ _FIELDS: dict[str, dict[str, Any]] = {  # by method and path; the first match wi
     r"GET /services/.+/explain": {"service": str, "verdict": str},
     r"GET /services/.+/history": {"service": str, "items": list},
     r"GET /services/.+/logs": {"service": str, "instances": list},
+    r"GET /services/.+/rollout": {"service": str, "state": str},
     r"GET /services/.+/shadow": {"service": str, "runs": int},
     r"GET /services/.+/versions": {"service": str, "history": list},
     r"GET /services/[^/]+": {**_RECORD, "instances": list},

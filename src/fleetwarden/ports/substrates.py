@@ -22,6 +22,7 @@ from fleetwarden.ports.observation import FleetObserver
 from fleetwarden.ports.system import Clock
 
 __all__ = [
+    "Advice",
     "Discoverer",
     "Discovery",
     "ReplicaUsage",
@@ -31,6 +32,12 @@ __all__ = [
     "Usage",
     "UsageSource",
 ]
+
+
+class Advice(str):
+    """A finding of `diagnose` that is only a warning."""
+
+    __slots__ = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -13,7 +13,9 @@ from fleetwarden.app.fleet.circuit_breaker import CircuitBreakerOperations
 from fleetwarden.app.ledger.retention import Retention
 from fleetwarden.app.monitoring.setup import SelfMonitoring
 from fleetwarden.app.notifications.setup import Notifications
+from fleetwarden.app.rollouts.control import RolloutControl
 from fleetwarden.app.rollouts.operations import QuarantineOperations
+from fleetwarden.app.rollouts.progress import RolloutProgress
 from fleetwarden.app.rollouts.setup import Rollouts
 from fleetwarden.domain.fleet import Fleet
 
@@ -30,6 +32,10 @@ class Components:
 
         self.storms = CircuitBreakerOperations(parts.store, fleet)
         self.quarantining = QuarantineOperations(parts.store, fleet, parts.wakes)
+        self.rollout_control = RolloutControl(parts.store, fleet, parts.wakes)
+        self.rollout_progress = RolloutProgress(
+            parts.store, parts.configuration, parts.sightings, parts.reconciler.standing
+        )
         self.watching = Rollouts(parts)
         self.events = EventIntake(parts)
         self.playbooks = Playbooks(parts)

@@ -29,6 +29,7 @@ from fleetwarden.app.storage.operations import Storage
 from fleetwarden.domain.actions import Tier
 from fleetwarden.domain.errors import FleetError, Misconfigured
 from fleetwarden.domain.policy.lint import target_warnings, throttle_warnings
+from fleetwarden.ports.substrates import Advice
 from fleetwarden.presentation.labels import counted
 from fleetwarden.store.factory import open_store
 from fleetwarden.store.sqlite.engine import outdated_sqlite
@@ -76,8 +77,8 @@ def examine_here(config_dir: Path | None, environ: Mapping[str, str]) -> LocalEx
         running = None
         found.append(Finding(check="plane", level="error", told=error.message, hint=error.hint))
     found += [_plane(running), *_store(settings, running)]
-    if running is None:  # a running plane reports its observers itself, from its own environment
-        found += _substrates(settings, environ)
+    # A running plane reports the errors of its observers itself, from its own environment.
+    found += [each for each in _substrates(settings, environ) if running is None or each.level == "warning"]
     return LocalExamination(found, settings, running)
 
 
@@ -90,11 +91,17 @@ def _substrates(settings: Settings, environ: Mapping[str, str]) -> list[Finding]
     services = _selected(settings).current().fleet.services.values()
     local = [service for service in services if service.host in (None, "", settings.fleet_host)]
     problems: list[str] = []
+    acting = ",".join(settings.fleet_actuator)
     for name, provider in providers(problems.append).items():
         if used := [service for service in local if service.substrate == name]:
-            problems += provider.diagnose(used, {**environ, **settings.client_variables})
+            problems += provider.diagnose(used, {**environ, **settings.client_variables, "FLEET_ACTUATOR": acting})
     hint = "until this is fixed, nothing acts on the services concerned"
-    return [Finding(check="substrate", level="error", told=problem, hint=hint) for problem in problems]
+    return [
+        Finding(check="substrate", level="warning", told=str(problem), hint="actions go ahead meanwhile")
+        if isinstance(problem, Advice)
+        else Finding(check="substrate", level="error", told=problem, hint=hint)
+        for problem in problems
+    ]
 
 
 def _settings(settings: Settings) -> list[Finding]:

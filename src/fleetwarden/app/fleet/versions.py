@@ -10,6 +10,7 @@ from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import rfc3339, show_id
 from fleetwarden.domain.rollouts import versions
+from fleetwarden.domain.rollouts.releases import Releases
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store
 from fleetwarden.ports.versions import RanVersion
@@ -33,8 +34,13 @@ class VersionViews:
         service = self._configuration.current().last_good_fleet.services.get(name)
         if service is None:
             raise NotFound(f"no service {name!r} in the registry")
-        now, ran, last = self._store.read(
-            lambda tx: (tx.now(), tx.versions.of_service(name, HISTORY_MAX), rolled_back(tx).get(name))
+        now, ran, last, released = self._store.read(
+            lambda tx: (
+                tx.now(),
+                tx.versions.of_service(name, HISTORY_MAX),
+                rolled_back(tx).get(name),
+                tx.releases.of(name),
+            )
         )
         seen = self._fleet.seen(name, now)
         older = None if seen is None else versions.older_definition(service, seen)
@@ -43,16 +49,17 @@ class VersionViews:
             "service": name,
             "declared": service.version or None,
             "running": [] if seen is None else list(versions.running(seen)),
-            "known": _known(service),
+            "known": _known(service, released),
             "note": refusal or older,
             "history": [_ran(row) for row in ran],
         }
 
 
-def _known(service: Service) -> list[Item]:
+def _known(service: Service, released: Releases) -> list[Item]:
     if service.versions:
         return [{"version": name, "irreversible": version.irreversible} for name, version in service.versions.items()]
-    return [{"version": service.version, "irreversible": False}] if service.version else []
+    names = dict.fromkeys((service.version, *(revision.version for revision in released.ready)))
+    return [{"version": name, "irreversible": False} for name in names if name]
 
 
 def _ran(version: RanVersion) -> Item:

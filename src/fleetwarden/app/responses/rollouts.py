@@ -1,13 +1,15 @@
-"""Response types for watches and quarantines."""
+"""Response types for rollouts, watches and quarantines."""
 
 from __future__ import annotations
+
+from enum import StrEnum, auto
 
 from typing_extensions import TypedDict
 
 from fleetwarden.app.responses.fields import Time
 from fleetwarden.domain.rollouts.watch import OnFail, Sight, WatchStatus
 
-__all__ = ["Quarantine", "Watch"]
+__all__ = ["Quarantine", "RevisionCount", "Rollout", "RolloutState", "Watch"]
 
 
 class Probe(TypedDict):
@@ -66,3 +68,44 @@ class Quarantine(TypedDict):
     cleared_at: Time | None
     cleared_by: str | None
     note: str
+
+
+class RolloutState(StrEnum):
+    NONE = auto()
+    PENDING = auto()
+    PROGRESSING = auto()
+    PAUSED = auto()
+    WATCHING = auto()
+    SUCCEEDED = auto()
+    UNVERIFIED = auto()  # complete, but its watch had no evidence
+    FAILED = auto()
+
+    @property
+    def is_final(self) -> bool:
+        return self in (self.NONE, self.SUCCEEDED, self.UNVERIFIED, self.FAILED)
+
+
+class RevisionCount(TypedDict):
+    """The replicas of one revision."""
+
+    version: str | None
+    definition: str | None
+    replicas: int
+    ready: int
+
+
+class Rollout(TypedDict):
+    """A service's latest rollout. `until` ends its pause or watch, and `commands` are those that apply now."""
+
+    service: str
+    state: RolloutState
+    done: bool
+    message: str
+    version: str | None
+    action_id: str | None
+    watch_id: str | None
+    updated: int | None
+    total: int | None
+    until: Time | None
+    commands: list[str]
+    revisions: list[RevisionCount]

@@ -175,7 +175,9 @@ def _repair(service: Service, observed: ObservedService, bad: list[ObservedInsta
 
 
 def _incurable(observed: ObservedService) -> NoAction:
-    reason = f"{observed.ready} of {observed.total} ready, and a restart cannot help{_because(observed)}"
+    spared = any(replica.incurable and replica.unready for replica in observed.instances)
+    verdict = "an automatic restart might do harm" if spared else "a restart cannot help"
+    reason = f"{observed.ready} of {observed.total} ready, and {verdict}{_because(observed)}"
     return NoAction(code="incurable", reason=reason)
 
 

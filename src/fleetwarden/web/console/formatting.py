@@ -57,6 +57,7 @@ _TONES = {
     **dict.fromkeys(("down", "failed", "deny", "forbidden", "critical", "error", "firing"), "bad"),
     **dict.fromkeys(("degraded", "unknown", "starting", "recovery_pending", "unobserved", "held", "warning"), "warn"),
     **dict.fromkeys(("queue_approval", "approval_required", "pending", "frozen"), "warn"),
+    **dict.fromkeys(("progressing", "paused", "watching", "unverified"), "warn"),
 }
 _OUTCOMES = {
     "prepared": "about to begin",

@@ -122,6 +122,9 @@ def service(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> Val
         "service": item,
         "chart": {"points": plane.trends.of(caller, name), "marks": marks},
         "versions": plane.versions.of(caller, name),
+        "rollout": plane.remedies.rollout_progress.of(caller, name, fresh=False)
+        if plane.fleet.declares(name)
+        else None,
         "history": list(records.history(entries))[:HISTORY_SHOWN],
     }
 

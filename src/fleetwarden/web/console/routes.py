@@ -146,6 +146,17 @@ def _change_desired_state(request: Request, caller: Caller, form: dict[str, str]
     raise Malformed("the form names no change", hint="nothing was changed")
 
 
+@router.post("/page/rollout", dependencies=[Depends(same_origin)])
+async def command_rollout(request: Request) -> Response:
+    """Pause, resume, promote or abort a rollout."""
+    return await _act(request, _command_rollout)
+
+
+def _command_rollout(request: Request, caller: Caller, form: dict[str, str]) -> str:
+    control, reason = plane_of(request).remedies.rollout_control, form.get("reason", "")[:REASON_MAX]
+    return f"{control.command(caller, form.get('target', ''), form.get('command', ''), reason=reason)['message']}."
+
+
 @router.post("/page/settle", dependencies=[Depends(same_origin)])
 async def settle(request: Request) -> Response:
     """Settle an unknown outcome."""

@@ -13,6 +13,7 @@ from fleetwarden.adapters.substrates.docker.spec import spec_of
 from fleetwarden.adapters.substrates.docker.swarm import read_services
 from fleetwarden.domain.errors import FleetError, Refused
 from fleetwarden.domain.fleet import Mode, Service
+from fleetwarden.ports.substrates import Advice
 
 __all__ = ["diagnose"]
 
@@ -54,7 +55,7 @@ def _containers(endpoint: Endpoint, services: Sequence[Service]) -> Iterator[str
                 and service.version
                 and (risk := unconfirmed(service, replicas, endpoint.compose.declared(replicas[0].container)))
             ):
-                yield f"{service.name}: every deploy requires approval: {risk}"
+                yield Advice(f"{service.name}: every deploy requires approval: {risk}")
             if service.mode is Mode.LIVE:
                 guards.check_other_healer(endpoint, replicas)
         except Refused as error:

@@ -50,7 +50,10 @@ def discover(source: str, environment: Mapping[str, str], options: Mapping[str, 
         entries[name]["depends_on"] = needed
     notes = {f"Skipped {spec.selector}: {reason}." for spec, reason in matching if spec not in chosen}
     if unchecked := sorted({names[each] for entry in listed if (each := _unchecked(entry)) and each in names}):
-        notes.add(f"Without a health check, a hang goes unnoticed; add a health block to: {', '.join(unchecked)}.")
+        notes.add(
+            f"Without a health check, a hang goes unnoticed or is blamed on a dependant; "
+            f"unless it is a job, add a health block to: {', '.join(unchecked)}."
+        )
     pinned = {"DOCKER_CONTEXT": context} if (context := engine.connection.context) else {}
     return Discovery(
         services=tuple(entries.values()), notes=tuple(sorted(notes)), ids=ids, origin=origin, variables=pinned

@@ -19,12 +19,13 @@ from fleetwarden.adapters.substrates.docker.spec import DockerSpec
 from fleetwarden.adapters.substrates.docker.state import EndpointState
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.fleet import InstanceStatus
-from fleetwarden.domain.identifiers import Micros
+from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.ports.system import Clock
 
 __all__ = ["Endpoint"]
 
 ROLLING_S = 5.0
+FUTILE_FOR: Micros = 1800 * SECOND  # so that a hidden cause costs at most two restarts an hour
 
 
 class Endpoint:
@@ -97,6 +98,7 @@ class Endpoint:
         status, detail = container.status(cause, job=job)
         lost, cannot_start = followers.shared_namespaces(container, self._owners(container))
         on_request_only, restart_due = container.on_request_only(cause, job=job), ""
+        on_request_only = on_request_only or self._restart_was_futile(container)
         if acting:
             if cause is ExitCause.INTERRUPTED or container.state == "created":
                 status, detail = InstanceStatus.STARTING, "an action is in progress"
@@ -186,6 +188,21 @@ class Endpoint:
         """By shared namespace: its owner, or None if that was removed."""
         entries = {name: followers.owner_among(self.listed, owner) for name, owner in container.namespaces.items()}
         return {name: self.inventory.details(entry) if entry else None for name, entry in entries.items()}
+
+    def _restart_was_futile(self, container: Container) -> str:
+        """Why a container that has been unhealthy since the plane restarted it is left alone for a while, or ""."""
+        history, started = self.state.history(container.id), container.started_at
+        if not 0 <= history.own_run < started or history.healthy_run == started or container.state != "running":
+            return ""
+        if container.health == "healthy":
+            self.state.update(container.id, healthy_run=started)
+        if container.health != "unhealthy" or container.restart_count or self.clock.now() - started > FUTILE_FOR:
+            return ""
+        needed = (each for spec in labels.dependencies(container.labels) for each in self._containers_of(spec))
+        if unchecked := [each.name for each in needed if each.state == "running" and not each.health]:
+            cause = ", ".join(unchecked[:3])
+            return f"a restart has not helped; the cause may be its dependency {cause}, which has no health check"
+        return ""
 
     def _others_restart(self, container: Container) -> bool:
         """Whether its Compose project uses restart policies, so that its own lack of one is deliberate."""

@@ -38,6 +38,7 @@ class History(msgspec.Struct, frozen=True, omit_defaults=True):
     own_cause: ExitCause = ExitCause.UNKNOWN
     own_key: str = ""
     own_at: Micros = 0
+    healthy_run: Micros = -1  # the start time of the last run that the plane began and saw healthy
     hooked_key: str = ""  # of the rollout that has run its post_start hook
 
 

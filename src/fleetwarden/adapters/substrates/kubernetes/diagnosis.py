@@ -13,6 +13,7 @@ from fleetwarden.adapters.substrates.kubernetes.spec import spec_of
 from fleetwarden.domain.errors import FleetError
 from fleetwarden.domain.fleet import Mode, Service
 from fleetwarden.domain.reconciliation.ownership import writer_conflict
+from fleetwarden.ports.substrates import Advice
 
 __all__ = ["diagnose"]
 
@@ -28,7 +29,7 @@ def diagnose(services: Sequence[Service], environment: Mapping[str, str]) -> lis
             for problem in _problems(cache, service, acting=acting and service.mode is Mode.LIVE):
                 affected.setdefault(problem, []).append(service.name)
     return [
-        f"{names[0]}{f' and {len(names) - 1} more' if names[1:] else ''}: {problem}"
+        type(problem)(f"{names[0]}{f' and {len(names) - 1} more' if names[1:] else ''}: {problem}")
         for problem, names in affected.items()
     ]
 
@@ -46,7 +47,7 @@ def _problems(cache: CachedReader, service: Service, *, acting: bool) -> Iterato
         if acting and not _may(cache.api, verb="patch", group="apps", **workload):
             yield f"no permission to patch {spec.workload_kind}s in {spec.namespace}; set the chart's rbac.mode to act"
         elif acting and not _may(cache.api, verb="get", resource="nodes"):
-            yield "no permission to read nodes, so a pod may be evicted from a cordoned one; set rbac.readNodes"
+            yield Advice("no permission to read nodes, so a pod may be evicted from a cordoned one; set rbac.readNodes")
     except FleetError as error:
         yield str(error)
 

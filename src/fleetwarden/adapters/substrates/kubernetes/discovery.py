@@ -45,7 +45,7 @@ def _discover(api: Api, namespace: str, selector: str) -> Discovery:
     listed = [(kind, item) for kind, found in WORKLOADS.items() for item in api.list(found, namespace, selector)[0]]
     names = Counter(workload.metadata.name for _, workload in listed)
     services: dict[str, Mapping[str, object]] = {}
-    notes, ids = [], {}
+    notes, ids, unprobed = [], {}, []
     for kind, workload in listed:
         found = workload.metadata
         label = f"{kind} {found.namespace}/{found.name}"
@@ -65,6 +65,9 @@ def _discover(api: Api, namespace: str, selector: str) -> Discovery:
             notes.append(f"{label} has several containers: set kubernetes.container before deploying an image")
         services[name] = {"name": name, "kubernetes": block}
         ids[name] = f"{context.cluster_name} {label}"
+        unprobed += [] if workload.spec.template.probed else [name]
+    if unprobed:
+        notes.append(f"without a probe, a hang goes unnoticed; add a readinessProbe to: {', '.join(sorted(unprobed))}")
     with suppress(Refused):  # the roles that we ship cannot list them
         notes += [
             f"skipped DaemonSet {item.metadata.namespace}/{item.metadata.name}: unsupported kind"

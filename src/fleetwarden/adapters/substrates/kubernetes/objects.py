@@ -136,12 +136,18 @@ class _Variable(Fields):
     value: str = ""
 
 
+class _Probe(Fields):
+    pass
+
+
 class Container(Fields):
     name: str
     image: str = ""
     env: tuple[_Variable, ...] = ()
     resources: _Resources = msgspec.field(default_factory=_Resources)
     restart_policy: str = ""
+    readiness_probe: _Probe | None = None
+    liveness_probe: _Probe | None = None
 
 
 class _PodSpec(Fields):
@@ -163,12 +169,14 @@ class Template(Fields):
     spec: msgspec.Raw
     images: dict[str, str] = {}  # by container name
     digest: str = ""
+    probed: bool = False
 
     def __post_init__(self) -> None:
         self.metadata.annotations.pop(ACTION, None)
         self.digest = hashlib.sha256(msgspec.json.encode([self.metadata, self.spec])).hexdigest()[:32]
         containers = msgspec.json.decode(self.spec, type=_PodSpec).containers
         self.images = {container.name: container.image for container in containers}
+        self.probed = any(each.readiness_probe is not None or each.liveness_probe is not None for each in containers)
         self.spec = msgspec.Raw()  # it is a view that would keep the whole response in memory
 
 
@@ -382,6 +390,7 @@ class _BudgetSpec(Fields):
 class _BudgetStatus(Fields):
     current_healthy: int = 0
     desired_healthy: int = 0
+    disruptions_allowed: int = 0
 
 
 class Budget(Object):

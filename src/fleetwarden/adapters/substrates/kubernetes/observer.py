@@ -9,14 +9,14 @@ from __future__ import annotations
 import math
 import time
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 
 import msgspec
 
 from fleetwarden.adapters.substrates.kubernetes.objects import Pod
 from fleetwarden.adapters.substrates.kubernetes.readers import CachedReader, Clusters, Reader
-from fleetwarden.adapters.substrates.kubernetes.repair import is_cordoned
+from fleetwarden.adapters.substrates.kubernetes.repair import check_budgets, is_cordoned
 from fleetwarden.adapters.substrates.kubernetes.spec import KubernetesSpec, spec_of
 from fleetwarden.adapters.substrates.kubernetes.status import observation
 from fleetwarden.domain.errors import FleetError, Refused, Retryable
@@ -84,11 +84,12 @@ class KubernetesFleetObserver:
         pods = reader.pods(spec, workload)
         cordoned = {pod.spec.node_name for pod in pods if pod.lost_readiness and self._cordoned(cache, pod)}
         observed = observation(service, workload, pods, at, cordoned)
+        protected = {pod.metadata.uid for pod in pods if pod.lost_readiness and _is_protected(cache, pod)}
         try:
             scalers = cache.scalers(spec)
         except FleetError:  # health is known all the same; the actuator refuses to scale
             scalers = None
-        return msgspec.structs.replace(observed, scalers=scalers, since=self._failing_since(observed))
+        return msgspec.structs.replace(observed, scalers=scalers, since=self._failing_since(observed, protected))
 
     def _cordoned(self, cache: CachedReader, pod: Pod) -> bool:
         key, now = (cache, pod.spec.node_name), time.monotonic()
@@ -99,7 +100,7 @@ class KubernetesFleetObserver:
             self._nodes[key] = now, cordoned
         return cordoned
 
-    def _failing_since(self, observed: ObservedService) -> Micros | None:
+    def _failing_since(self, observed: ObservedService, protected: Collection[str]) -> Micros | None:
         """Since when the pod that is next to be repaired, or else the first failed one, has been down."""
         down = sorted(
             (pod for pod in observed.instances if pod.status is InstanceStatus.DOWN), key=lambda pod: pod.incurable
@@ -107,8 +108,17 @@ class KubernetesFleetObserver:
         known = self._failing.pop(observed.name, {})
         if not down:
             return None
-        keys = [pod.identity for pod in down] + [f"{pod.identity} {pod.incurable}" for pod in down]
+        states = [f"{pod.identity} {pod.incurable or pod.identity in protected}" for pod in down]
+        keys = [pod.identity for pod in down] + states
         self._failing[observed.name] = since = {key: known.get(key, observed.observed_at) for key in keys}
         # A pod that could not be repaired until now gets a fifth of the wait again: its cause may just have gone.
         credit = int(0.8 * KubernetesSpec.capabilities.self_healing_s * SECOND)
-        return max(since[down[0].identity], since[f"{down[0].identity} {down[0].incurable}"] - credit)
+        return max(since[down[0].identity], since[states[0]] - credit)
+
+
+def _is_protected(cache: CachedReader, pod: Pod) -> bool:
+    try:
+        check_budgets(cache, pod)
+    except FleetError:
+        return True
+    return False

@@ -17,17 +17,22 @@ from fleetwarden.adapters.substrates.kubernetes.spec import STATEFUL_SET, Kubern
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.identifiers import SECOND, Micros
 
-__all__ = ["check_eviction", "check_node", "evict", "is_cordoned", "why_not_automatically", "why_not_evict"]
+__all__ = [
+    "check_budgets",
+    "check_eviction",
+    "check_node",
+    "evict",
+    "is_cordoned",
+    "why_not_automatically",
+    "why_not_evict",
+]
 
 _NEEDS_ROOM = re.compile("Insufficient|Too many pods")  # which an eviction would free
 FAILOVER: Micros = 60 * SECOND
 
 
 def why_not_evict(spec: KubernetesSpec, workload: Workload, pod: Pod, pods: Sequence[Pod]) -> str:
-    """Why evicting this pod, which has lost readiness, would do harm, or "". `pods` are oldest first."""
-    for other in pods[pods.index(pod) + 1 :]:
-        if other.revision == pod.revision and not (other.ready or other.lost_readiness or other.unschedulable):
-            return f"the newer pod {other.metadata.name} is not ready either"
+    """Why evicting this pod, which has lost readiness, would do harm, or ""."""
     if spec.workload_kind != STATEFUL_SET:
         return ""
     if pod.revision != workload.status.update_revision:
@@ -44,7 +49,7 @@ def why_not_evict(spec: KubernetesSpec, workload: Workload, pod: Pod, pods: Sequ
 
 
 def why_not_automatically(workload: Workload, pod: Pod, pods: Sequence[Pod]) -> str:
-    """Why only an operator may evict this pod, which has lost readiness, or ""."""
+    """Why only an operator may evict this pod, which has lost readiness, or "". `pods` are oldest first."""
     if all(container.ready for container in pod.status.container_statuses):  # a readiness gate, or a lost node
         ready = pod.condition("Ready")
         return f"its containers are ready ({ready.reason}: {ready.message[:150]})"
@@ -54,7 +59,11 @@ def why_not_automatically(workload: Workload, pod: Pod, pods: Sequence[Pod]) -> 
         if _took_over(other, pod):
             return f"{other.metadata.name} became ready in its place, so it may be a standby (see kubernetes.active)"
     if workload.spec.update_strategy is not None and workload.spec.update_strategy.type == "OnDelete":
-        return "under updateStrategy OnDelete only an operator replaces pods"
+        how = f"restart with --param replica={pod.metadata.name}"
+        return f"under updateStrategy OnDelete only an operator replaces pods ({how})"
+    for other in pods[pods.index(pod) + 1 :]:
+        if other.revision == pod.revision and not (other.ready or other.lost_readiness or other.unschedulable):
+            return f"the newer pod {other.metadata.name} is not ready either"
     return ""
 
 
@@ -80,17 +89,31 @@ def check_eviction(reader: Reader, spec: KubernetesSpec, workload: Workload, nam
         )
     if harm:
         raise Refused(f"pod {name} is not evicted: {harm}", code="eviction_unsafe", hint="fix that first")
-    for budget in reader.find(BUDGETS, spec.namespace):
-        covered = budget.spec.selector is not None and budget.spec.selector.matches(pod.metadata.labels)
-        short = budget.status.current_healthy < budget.status.desired_healthy
-        if covered and short and budget.spec.unhealthy_pod_eviction_policy != "AlwaysAllow":
+    check_budgets(reader, pod)
+    return pod
+
+
+def check_budgets(reader: Reader, pod: Pod) -> None:
+    """Refuse as the API server would. Raises Refused."""
+    name, found = pod.metadata.name, reader.find(BUDGETS, pod.metadata.namespace)
+    budgets = [
+        each for each in found if each.spec.selector is not None and each.spec.selector.matches(pod.metadata.labels)
+    ]
+    if len(budgets) > 1:
+        names = " and ".join(each.metadata.name for each in budgets[:2])
+        message = f"pod {name} is not evicted: the PodDisruptionBudgets {names} both select it"
+        raise Refused(message, code="not_drained", hint="Kubernetes allows only one")
+    for budget in budgets:
+        status = budget.status
+        allowed = status.current_healthy >= status.desired_healthy > 0 or status.disruptions_allowed
+        if not allowed and budget.spec.unhealthy_pod_eviction_policy != "AlwaysAllow":
             raise Refused(
-                f"pod {name} is not evicted: PodDisruptionBudget {spec.namespace}/{budget.metadata.name} requires "
-                f"{budget.status.desired_healthy} ready pods and has {budget.status.current_healthy}",
+                f"pod {name} is not evicted: PodDisruptionBudget "
+                f"{pod.metadata.namespace}/{budget.metadata.name} requires "
+                f"{max(1, status.desired_healthy)} ready pods and has {status.current_healthy}",
                 code="not_drained",
                 hint="set its unhealthyPodEvictionPolicy to AlwaysAllow",
             )
-    return pod
 
 
 def is_cordoned(api: Api, node: str) -> bool:

@@ -1,0 +1,101 @@
+"""An operator's commands for a running rollout. Each only changes its record; the controller acts on that."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from msgspec.structs import replace
+
+from fleetwarden.app.auth.identity import Caller, Role, require
+from fleetwarden.controllers.execution.executor import CADENCE as EXECUTOR
+from fleetwarden.controllers.runtime.wakeups import Wakeups
+from fleetwarden.controllers.state.watch_finish import end_watch
+from fleetwarden.controllers.state.watch_start import step_of
+from fleetwarden.domain.errors import Conflict, Misconfigured, NotFound
+from fleetwarden.domain.fleet import Fleet, Service
+from fleetwarden.domain.identifiers import JsonValue
+from fleetwarden.domain.rollout_state import Rollout
+from fleetwarden.domain.rollouts import steps
+from fleetwarden.domain.rollouts.versions import ABORTED
+from fleetwarden.domain.rollouts.watch import OnFail, WatchStatus, WatchVerdict
+from fleetwarden.ports.stores import Store, Tx
+
+__all__ = ["COMMANDS", "RolloutControl"]
+
+COMMANDS = ("pause", "resume", "promote", "abort")
+_EVERY_REPLICA = 1_000_000
+
+
+class RolloutControl:
+    """`fleet` returns the current registry."""
+
+    def __init__(self, store: Store, fleet: Callable[[], Fleet], wakes: Wakeups) -> None:
+        self._store = store
+        self._fleet = fleet
+        self._wakes = wakes
+
+    def command(
+        self, caller: Caller, name: str, command: str, *, reason: str = "", full: bool = False
+    ) -> dict[str, JsonValue]:
+        """Returns `{service, message}`. Raises Forbidden, NotFound, Misconfigured, or Conflict if it does not apply."""
+        service = self._fleet().services.get(name)
+        require(caller, Role.OPERATOR, "" if service is None else service.group)
+        if service is None:
+            raise NotFound(f"no service {name!r} in the registry")
+        if command not in COMMANDS or (full and command != "promote"):
+            raise Misconfigured(
+                f"invalid rollout command; expected one of {', '.join(COMMANDS)}, and full only to promote"
+            )
+        why = f"{caller.person}: {reason}" if reason else caller.person
+
+        def run(tx: Tx) -> str:
+            tx.lock_admission(exclusive=True)
+            if (running := tx.outbox.rollout_of(name)) is None:
+                message = _abort_watch(tx, service, command, why)
+            else:
+                record = tx.outbox.get(running.seq)
+                if record.rollout is None or record.rollout.halt is not None or record.finished_at is not None:
+                    raise Conflict(f"the rollout of {name} is already ending", code="no_rollout")
+                rollout, message = _commanded(record.rollout, command, why, caller.person, full=full)
+                tx.outbox.roll(replace(record, rollout=rollout))
+                tx.after_commit(self._wakes.waker(EXECUTOR))
+            summary = f"the rollout of {name} {message} ({why})"
+            tx.journal.write(
+                topic="notice", actor=caller.person, subject=name, summary=summary, detail={"command": command}
+            )
+            return f"The rollout of {name} {message}"
+
+        return {"service": name, "message": self._store.transact("rollout_command", run)}
+
+
+def _commanded(rollout: Rollout, command: str, why: str, person: str, *, full: bool) -> tuple[Rollout, str]:
+    if command == "pause":
+        return replace(rollout, paused_by=person), "is paused" + " after the current replica" * bool(rollout.replica)
+    if command == "abort":
+        follows = "; its rollback is proposed" if rollout.release and (rollout.replaced or rollout.stopped_old) else ""
+        return steps.halted(rollout, ABORTED, f"aborted by {why}"), f"is aborted{follows}"
+    if command == "resume":
+        if not rollout.paused_by:
+            raise Conflict("no operator has paused this rollout", code="not_paused", hint="promote ends a step's pause")
+        return replace(rollout, paused_by=""), "goes on"
+    if not (full or rollout.until or rollout.needs_person):
+        raise Conflict("the rollout is not in a step's pause", code="not_paused", hint="--full skips all later pauses")
+    promoted = replace(rollout, promoted=_EVERY_REPLICA if full else rollout.updated, paused_by="", until=None)
+    return promoted, "goes on without further pauses" if full else "goes on to its next step"
+
+
+def _abort_watch(tx: Tx, service: Service, command: str, why: str) -> str:
+    """Once the platform has the new template, or every replica is replaced, only the way back is left."""
+    watch = tx.watches.running(service.name)
+    if watch is None or watch.on_fail is not OnFail.ROLLBACK:
+        raise Conflict(
+            f"no rollout of {service.name} is running",
+            code="no_rollout",
+            hint=f"fleetwarden rollout status {service.name}",
+        )
+    if command != "abort":
+        cause = "every replica is replaced" if service.capabilities.stepped else "its platform replaces the replicas"
+        raise Conflict(f"the rollout of {service.name} can only be aborted: {cause}", code="no_steps")
+    ended = end_watch(tx, watch, WatchVerdict(status=WatchStatus.FAILED, reason=f"aborted by {why}"))
+    tx.work.enqueue(step_of(ended, tx.now()))
+    return "is aborted; its rollback is proposed"

@@ -1,0 +1,189 @@
+"""The progress of a service's latest rollout, whoever made it, from its first proposal to the end of its watch."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable
+
+from fleetwarden.app.auth.identity import Caller, Role, require
+from fleetwarden.app.responses import rollouts as responses
+from fleetwarden.app.responses.rollouts import RolloutState
+from fleetwarden.controllers.observation.collector import ObservationCollector
+from fleetwarden.controllers.reconciler.controller import ReconcileStatus
+from fleetwarden.controllers.state.desired import effective_configuration
+from fleetwarden.domain.actions import Kind, OutboxRecord, Source
+from fleetwarden.domain.errors import NotFound
+from fleetwarden.domain.fleet import InstanceStatus, ObservedService, Service
+from fleetwarden.domain.identifiers import Micros, rfc3339
+from fleetwarden.domain.lifecycles import OPEN_RECORDS, OutboxState
+from fleetwarden.domain.records import Record
+from fleetwarden.domain.rollouts import releases, revisions, versions
+from fleetwarden.domain.rollouts.steps import is_rolling
+from fleetwarden.domain.rollouts.watch import DeployWatch, WatchStatus
+from fleetwarden.ports.configuration import ConfigurationSource
+from fleetwarden.ports.stores import Page, Store, Tx
+
+__all__ = ["RolloutProgress"]
+
+RECORDS_READ = 200
+_BY_WATCH = {
+    WatchStatus.RUNNING: RolloutState.WATCHING,
+    WatchStatus.SUCCESS: RolloutState.SUCCEEDED,
+    WatchStatus.FAILED: RolloutState.FAILED,
+}
+
+
+class _Found(Record):
+    state: RolloutState
+    message: str
+    record: OutboxRecord | None = None
+    watch: DeployWatch | None = None
+    until: Micros | None = None
+
+
+class RolloutProgress:
+    """`reconciled` returns a service's status after the last pass."""
+
+    def __init__(
+        self,
+        store: Store,
+        configuration: ConfigurationSource,
+        observations: ObservationCollector,
+        reconciled: Callable[[str], ReconcileStatus | None],
+    ) -> None:
+        self._store = store
+        self._configuration = configuration
+        self._observations = observations
+        self._reconciled = reconciled
+
+    def of(self, caller: Caller, name: str, *, fresh: bool = True) -> responses.Rollout:
+        """With `fresh`, the service is observed now. Raises Forbidden or NotFound."""
+        require(caller, Role.VIEWER)
+        files = self._configuration.current()
+        service = self._store.read(lambda tx: effective_configuration(tx, files, [name])).last_good_fleet.services.get(
+            name
+        )
+        if service is None:
+            raise NotFound(f"no service {name!r} in the registry")
+        observed = self._observations.seen(service) if fresh else self._observations.last_of(name)
+        found = self._store.read(lambda tx: self._upcoming(tx, service, observed) or _latest(tx, name, observed))
+        record, watch = found.record, found.watch
+        version = watch.version if watch is not None else "" if record is None else record.request.params.get("version")
+        rollout = None if record is None or record.state is not OutboxState.RUNNING else record.rollout
+        return {
+            "service": name,
+            "state": found.state,
+            "done": found.state.is_final,
+            "message": found.message,
+            "version": version or None,
+            "action_id": None if record is None else record.id,
+            "watch_id": None if watch is None else watch.id,
+            "updated": None if rollout is None else rollout.updated,
+            "total": None if rollout is None else rollout.total,
+            "until": rfc3339(found.until),
+            "commands": _commands(found),
+            "revisions": _by_revision(observed),
+        }
+
+    def _upcoming(self, tx: Tx, service: Service, observed: ObservedService | None) -> _Found | None:
+        """A rollout that has not begun or been noticed yet. A pipeline must not take the one before for it."""
+        name = service.name
+        if tx.outbox.rollout_of(name) or ((record := tx.outbox.open_of(name)) and is_rolling(record.request)):
+            return None
+        for approval in tx.approvals.open_of(name):
+            if is_rolling(approval.request) and approval.request.source != Source.DEPLOY_WATCH:
+                return _Found(state=RolloutState.PENDING, message=f"its approval {approval.id} is {approval.status}")
+        if observed is None:
+            return None
+        known = tx.releases.of(name)
+        if (
+            service.capabilities.adopts
+            and (after := releases.observed_in(known, observed)).external
+            and after.current != known.current
+        ):
+            return _Found(
+                state=RolloutState.PENDING, message="another tool has released it; its watch is about to begin"
+            )
+        service = revisions.as_rebuilt(service, observed)
+        if service.quarantined or service.rolled_back or (differs := versions.differing(service, observed)) is None:
+            return None
+        status = self._reconciled(name)
+        if status is None or status.kind != Kind.DEPLOY:
+            return _Found(state=RolloutState.PENDING, message=differs)
+        refused = (status.block is not None and status.block.final) or status.code == "backing_off"
+        state = RolloutState.FAILED if refused else RolloutState.PENDING
+        return _Found(state=state, message=f"{differs}: {status.reason}")
+
+
+def _latest(tx: Tx, name: str, observed: ObservedService | None) -> _Found:
+    records = (each for each in tx.outbox.list(Page(target=name, limit=RECORDS_READ)) if is_rolling(each.request))
+    record = tx.outbox.rollout_of(name) or next((each for each in records if not each.request.dry_run), None)
+    watch = tx.watches.newest_change(name)
+    if record is not None and record.request.source == Source.DEPLOY_WATCH:
+        state = "is being rolled back" if record.state in OPEN_RECORDS else f"its rollback has {record.state}"
+        if watch is None or watch.source != releases.EXTERNAL or watch.started < record.prepared_at:
+            return _Found(state=RolloutState.FAILED, message=f"{record.request.reason}; {state}", record=record)
+    if record is not None and record.state in OPEN_RECORDS:
+        return _running(record)
+    ended_at = 0 if record is None else record.finished_at or 0
+    if record is not None and (watch is None or watch.started < ended_at):
+        watch = tx.watches.of_action(record.seq)
+        detail = record.note if record.outcome is None else record.outcome.detail
+        if record.state is not OutboxState.SUCCEEDED:
+            return _Found(state=RolloutState.FAILED, message=detail, record=record, watch=watch)
+        if watch is None or watch.status is WatchStatus.REPLACED:
+            return _Found(state=RolloutState.SUCCEEDED, message=detail, record=record)
+    if watch is None:
+        return _Found(state=RolloutState.NONE, message="no rollout is recorded")
+    own = None if watch.source == releases.EXTERNAL else record
+    if watch.status is not WatchStatus.RUNNING:
+        message = "; ".join(filter(None, (watch.reason, watch.follow_up)))
+        return _Found(
+            state=_BY_WATCH.get(watch.status, RolloutState.UNVERIFIED), message=message, record=own, watch=watch
+        )
+    if observed is not None and observed.rolling_out:
+        return _Found(state=RolloutState.PROGRESSING, message=observed.detail or "rolling out", record=own, watch=watch)
+    message = f"{watch.healthy} of {watch.made} checks passed"
+    return _Found(state=RolloutState.WATCHING, message=message, record=own, watch=watch, until=watch.deadline)
+
+
+def _running(record: OutboxRecord) -> _Found:
+    rollout = record.rollout
+    if rollout is None or record.state is not OutboxState.RUNNING:
+        return _Found(state=RolloutState.PENDING, message=f"{record.id} is {record.state}", record=record)
+    if rollout.halt is not None:
+        return _Found(state=RolloutState.PROGRESSING, message=f"halting: {rollout.halt.reason}", record=record)
+    waits = not rollout.replica and (rollout.paused_by or rollout.until or rollout.needs_person)
+    message = (
+        f"paused by {rollout.paused_by}" if waits and rollout.paused_by else rollout.waiting or "replacing replicas"
+    )
+    state = RolloutState.PAUSED if waits else RolloutState.PROGRESSING
+    return _Found(state=state, message=message, record=record, until=rollout.until)
+
+
+def _commands(found: _Found) -> list[str]:
+    if found.state is RolloutState.FAILED:
+        return []
+    if found.record is not None and found.record.state is OutboxState.RUNNING and (rollout := found.record.rollout):
+        promote = ["promote"] if rollout.until or rollout.needs_person else []
+        return [] if rollout.halt else ["resume" if rollout.paused_by else "pause", *promote, "abort"]
+    running = found.watch is not None and found.watch.status is WatchStatus.RUNNING
+    return ["abort"] if running and found.watch is not None and found.watch.on_fail == "rollback" else []
+
+
+def _by_revision(observed: ObservedService | None) -> list[responses.RevisionCount]:
+    total, ready = Counter[tuple[str, str]](), Counter[tuple[str, str]]()
+    for replica in () if observed is None else observed.instances:
+        template = "" if observed is None or replica.outdated else observed.template
+        key = replica.version, replica.definition or template
+        total[key] += 1
+        ready[key] += replica.status is InstanceStatus.UP
+    return [
+        {
+            "version": version or None,
+            "definition": definition or None,
+            "replicas": count,
+            "ready": ready[version, definition],
+        }
+        for (version, definition), count in total.items()
+    ]
