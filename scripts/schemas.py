@@ -12,6 +12,7 @@ from fleetwarden.domain.autoscaling.parser import FIELDS
 from fleetwarden.domain.fleet import Mode
 from fleetwarden.domain.parsing.durations import DURATION
 from fleetwarden.domain.policy.document import Options
+from fleetwarden.domain.specs.rollout import START_FIRST, STOP_FIRST
 
 Schema = dict[str, Any]
 FOLDER = Path(__file__).parents[1] / "schemas"
@@ -51,6 +52,14 @@ def fleet() -> Schema:
     service = block(
         **dict.fromkeys(("name", "group", "owner", "version"), TEXT),
         **dict.fromkeys(("docker", "kubernetes", "unit", "watch"), OBJECT),
+        rollout=block(
+            order=choice((START_FIRST, STOP_FIRST)),
+            steps=listed({"type": ["integer", "string"]}),
+            pause_s=SECONDS,
+            drain_s=SECONDS,
+            share_volumes=FLAG,
+            roll_back_external=FLAG,
+        ),
         mode=choice(Mode),
         desired=choice(("running", "stopped")),
         replicas=COUNT,
@@ -67,6 +76,7 @@ def fleet() -> Schema:
             health={"anyOf": [{"const": "alive"}, probe]},
             stop_grace_s=SECONDS,
             stop_scope=choice(("all", "main")),
+            upstream=block("file", "line", file=TEXT, line=TEXT, reload=COMMAND),
             versions=named(block(command=COMMAND, irreversible=FLAG)),
         ),
     ) | {"additionalProperties": OBJECT}  # the block of a substrate plug-in

@@ -30,6 +30,7 @@ class Rig:
     def __init__(self, folder):
         self.folder = folder
         self.address = f"unix://{folder}/state/docker.sock"
+        self.client = {"DOCKER_CONFIG": f"{folder}/state/client"}  # where the docker CLI finds Compose
 
     def script(self, verb, *words, stdin=""):
         env = {"RIG_TOOLS": TOOLS, **os.environ}

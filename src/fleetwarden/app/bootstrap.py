@@ -169,9 +169,7 @@ class Plane:
         if self.neighbours is not None and built.observers:
             self.neighbours.register(self.ids.new())
         served = {**built.actuators, **put.actuators} if actuators is None else dict(actuators)
-        self._steppers = {
-            name: each for name, each in built.steppers.items() if served.get(name) is built.actuators[name]
-        }
+        self._steppers = {key: each for key, each in built.steppers.items() if served.get(key) is built.actuators[key]}
         self._actuators = {name: self._bounded(actuator) for name, actuator in served.items()}
         kept = [observer for observer in built.observers if type(observer) not in map(type, put.observers)]
         watching = [*kept, *put.observers] if observers is None else observers

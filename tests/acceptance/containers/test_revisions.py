@@ -14,7 +14,11 @@ POLICY = "version: 1\ndefaults: {tier: auto}\n"
 
 
 def manage(world, project, **fields):
-    entry = {"name": "web", "docker": {"compose": {"project": project, "service": "web"}}, **fields}
+    entry = {
+        "name": "web",
+        "docker": {"compose": {"project": project, "service": "web"}, "trust_clone": True},
+        **fields,
+    }
     entry["watch"] = {"window_s": 600, "poll_s": 1, "grace_s": 1}
     world.write("fleet.yml", json.dumps({"version": 1, "services": [entry]}))
     world.write("policy.yml", POLICY)

@@ -25,6 +25,10 @@ ASKING = "version: 1\noptions: {approval_expires_s: 600}\n"  # the built-in poli
 ANYWHERE = frozenset({"fleet_id", "host", "acquire_lease", "report", "release_lease", "notified", "publish"})
 CALLED = ("admit", "report", "commit_1", "call", "commit_2")
 SPAWNED = ("slot_spawning", "spawn", "slot_running")
+STEPPED = ("admit", "report", "commit_1", "step_fence", "step_settle", "step_start", "step_commit")
+STOPPED = ("step_stop", "sigterm")
+SPARE = ("spare_spawning", "spawn", "spare_running")
+FIRST = {"order": "start-first", "drain_s": 0.1}
 GRANTED = ("grant", "drain", "claim_work", "admit_grant", "settle_work")
 
 
@@ -116,6 +120,12 @@ def _stop_and_start(world: World) -> Steps:
 def _deploy(world: World) -> Steps:
     """A rolling deploy from one version to the next."""
     newer = _text(world, Service("shop", 2, version="1.1"))
+    return [["settle"], ["arm"], ["write", "fleet.yml", newer], ["settle"]]
+
+
+def _deploy_that_starts_first(world: World) -> Steps:
+    """The old copies ignore SIGTERM."""
+    newer = _text(world, Service("shop", 2, version="1.1", stubborn=True, rollout=FIRST))
     return [["settle"], ["arm"], ["write", "fleet.yml", newer], ["settle"]]
 
 
@@ -221,7 +231,7 @@ SCENARIOS = (
         name="all lost",
         steps=_all_lost,
         declared={"shop": 2, "queue": 1},
-        passes=(*CALLED, *SPAWNED),
+        passes=(*STEPPED, *SPAWNED),
         expects={"succeeded": 3},
     ),
     Scenario(
@@ -237,7 +247,7 @@ SCENARIOS = (
         steps=_all_sick,
         stage=(Service("shop", 2, curable=True),),
         declared={"shop": 2},
-        passes=(*CALLED, "sigterm", *SPAWNED),
+        passes=(*STEPPED, *STOPPED, *SPAWNED),
         expects={"succeeded": 2},
     ),
     Scenario(
@@ -275,7 +285,7 @@ SCENARIOS = (
         steps=_deploy,
         stage=(Service("shop", 2, version="1.0"),),
         declared={"shop": 2},
-        passes=(*CALLED, "sigterm", *SPAWNED),
+        passes=(*STEPPED, *STOPPED, *SPAWNED),
         expects={"succeeded": 2},
     ),
     Scenario(
@@ -284,8 +294,16 @@ SCENARIOS = (
         kills=("spawn.after#1",),
         stage=(Service("shop", 2, version="1.0"),),
         declared={"shop": 2},
-        passes=("acquire_lease", *CALLED, "sigterm", *SPAWNED, "mark_unknown", "settle"),
-        expects={"succeeded": 2, "failed": 1},
+        passes=("acquire_lease", "admit", *STEPPED[3:], *STOPPED, *SPAWNED),
+        expects={"succeeded": 2},
+    ),
+    Scenario(
+        name="deploy that starts first",
+        steps=_deploy_that_starts_first,
+        stage=(Service("shop", 2, version="1.0", stubborn=True, rollout=FIRST),),
+        declared={"shop": 2},
+        passes=(*STEPPED, *SPARE, "step_drain", *STOPPED, "step_kill", "sigkill", "spare_promoted", "slot_running"),
+        expects={"succeeded": 2},
     ),
     Scenario(
         name="stop and start",

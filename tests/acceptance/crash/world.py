@@ -72,7 +72,7 @@ class Service:
     - `curable`: an instance is unhealthy while the file `sick-<index>` exists, and deletes that file at startup.
     - `first`: shell commands to run before it logs its start.
     - `version`: 1.0 or 1.1. A version is unhealthy while the file `spoilt-<version>` exists.
-    - `scaling`: its scaling block.
+    - `scaling`, `rollout`: those blocks.
     """
 
     name: str
@@ -85,6 +85,7 @@ class Service:
     first: str = ""
     version: str = ""
     scaling: Mapping[str, Any] = field(default_factory=dict)
+    rollout: Mapping[str, Any] = field(default_factory=dict)
 
     def entry(self, starts: Path) -> dict[str, Any]:
         trap = STUBBORN if self.stubborn else ""
@@ -107,6 +108,7 @@ class Service:
             "desired": self.desired,
             "mode": self.mode,
             **({"scaling": dict(self.scaling)} if self.scaling else {}),
+            **({"rollout": dict(self.rollout)} if self.rollout else {}),
             "process": process,
         }
 

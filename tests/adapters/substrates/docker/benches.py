@@ -14,7 +14,8 @@ class DockerBench(Bench):
 
     def __init__(self, folder, rig, address=None, **environment):
         self.rig = rig
-        super().__init__(DockerProvider(), folder, environment={"DOCKER_HOST": address or rig.address, **environment})
+        environment = {"DOCKER_HOST": address or rig.address, **rig.client, **environment}
+        super().__init__(DockerProvider(), folder, environment=environment)
 
     def entry(self, name):
         return {"docker": {"compose": {"project": name.replace(".", "_"), "service": "web"}}}

@@ -105,23 +105,6 @@ def test_new_containers_get_the_secrets_that_compose_copied_and_those_that_it_mo
         assert found.split() == ["7:444", "from-file", "from-environment"]
 
 
-@pytest.mark.parametrize(
-    ("setting", "named"),
-    [({"configs": ["site"]}, "the inline config 'site'"), ({"post_start": [{"command": "true"}]}, "post_start")],
-)
-def test_a_service_whose_clone_would_lose_a_compose_setting_is_only_restarted(bench, rig, tmp_path, setting, named):
-    file, web = tmp_path / "compose.yml", {"image": IMAGE, "network_mode": "none", **setting}
-    file.write_text(json.dumps({"services": {"web": web}, "configs": {"site": {"content": "text"}}}))
-    rig.docker("compose", "-p", "web", "-f", str(file), "up", "-d")
-    before = rig.docker("ps", "--all", "--quiet")
-    for kind, params in ((Kind.DEPLOY, {"version": NEXT_IMAGE}), (Kind.SCALE, {"replicas": 2})):
-        outcome = bench.act(kind, bench.service(), **params)
-        assert (outcome.ok, outcome.code) == (False, "unsupported")
-        assert named in outcome.detail
-    succeeds(bench.act(Kind.RESTART, bench.service()))
-    assert rig.docker("ps", "--all", "--quiet") == before
-
-
 def test_volumes_from_follows_an_owner_that_was_recreated(bench, rig):
     owner = container(bench, "--volume=/data")
     rig.docker("exec", "app", "touch", "/data/kept")
@@ -242,7 +225,7 @@ def test_a_container_run_with_rm_is_never_stopped(bench, proxy):
 def test_a_container_that_shares_a_network_is_restarted_after_its_owner(bench, rig):
     owner = container(bench)
     client = container(bench, "--network=container:app", name="client", script="sleep 600")
-    assert "client uses the network of app" in bench.act(Kind.DEPLOY, owner, version=NEXT_IMAGE).detail
+    assert "client shares a namespace of app" in bench.act(Kind.DEPLOY, owner, version=NEXT_IMAGE).detail
     succeeds(bench.act(Kind.RESTART, owner))
     assert "lost its network when app restarted" in converge(client, bench.see(client)).reason
     succeeds(bench.act(Kind.RESTART, client))

@@ -1,5 +1,6 @@
 """Health checks that the plane runs for containers. The tests enter the engine's network, as a local plane is."""
 
+import json
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
@@ -8,7 +9,7 @@ import pytest
 from fleetwarden.domain.actions import Kind
 from tests.acceptance.cli.world import eventually
 from tests.adapters.substrates.docker.benches import DockerBench, repair
-from tests.docker_rig import NEXT_IMAGE
+from tests.docker_rig import IMAGE, NEXT_IMAGE
 from tests.trial.network import enter
 
 pytestmark = pytest.mark.needs("docker")
@@ -74,3 +75,26 @@ def test_a_deploy_is_judged_by_the_declared_check(bench, rig, inside):
     assert rig.version(name) == "1"
     assert inside(lambda: bench.act(Kind.DEPLOY, service, version=NEXT_IMAGE)).ok
     assert rig.version(name) == "2"
+
+
+@pytest.mark.deep
+def test_a_restart_that_did_not_help_is_not_repeated_while_a_dependency_has_no_check(bench, rig):
+    common = {"image": IMAGE, "network_mode": "none", "stop_grace_period": "1s"}
+    check = {"test": "test ! -e /tmp/broken", "interval": "300ms", "retries": 1}
+    services = {"db": common, "web": {**common, "depends_on": ["db"], "healthcheck": check}}
+    rig.docker("compose", "-p", "web", "-f", "-", "up", "--wait", stdin=json.dumps({"services": services}))
+    service = bench.service()
+    rig.docker("exec", "web-web-1", "touch", "/tmp/broken")
+    eventually(lambda: bench.see(service).status == "down")
+    assert repair(bench, service, replica="web-web-1").ok
+    eventually(lambda: bench.see(service).status == "down")
+    second = repair(bench, service, replica="web-web-1")
+    assert (second.code, "its dependency web-db-1, which has no health check" in second.detail) == (
+        "on_request_only",
+        True,
+    )
+    rig.docker("exec", "web-web-1", "rm", "/tmp/broken")
+    eventually(lambda: bench.see(service).status == "up")
+    rig.docker("exec", "web-web-1", "touch", "/tmp/broken")
+    eventually(lambda: bench.see(service).status == "down")
+    assert repair(bench, service, replica="web-web-1").ok

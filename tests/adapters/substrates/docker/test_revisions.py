@@ -45,7 +45,7 @@ def test_replicas_and_clones_have_one_digest_through_a_rollback_and_an_engine_re
     succeeds(act(bench, Kind.DEPLOY, service, version=NEXT_IMAGE))
     assert first not in definitions(bench, service)
     rollback = act(bench, Kind.ROLLBACK, service, version=IMAGE)
-    assert rollback.detail == "recreated web-web-1, recreated web-web-2"
+    assert rollback.detail == f"rolled back to version {IMAGE} of web; replaced web-web-1, web-web-2"
     succeeds(act(bench, Kind.SCALE, service, replicas=3))
     assert definitions(bench, service) == [first] * 3
     rig.script("stop-engine")
@@ -82,10 +82,21 @@ def test_a_deploy_runs_the_image_that_was_named_although_the_tag_moves_before_th
     assert releases(rig) == ["2"]
 
 
+def test_a_prune_keeps_the_image_that_a_rollback_needs(bench, rig):
+    service = container(bench, image=rig.build(TAG, "ENV VERSION=first"))
+    [first] = definitions(bench, service)
+    succeeds(act(bench, Kind.DEPLOY, service, version=NEXT_IMAGE))
+    rig.docker("tag", IMAGE, TAG)
+    rig.docker("image", "prune", "--force")
+    succeeds(act(bench, Kind.ROLLBACK, service, version=TAG))
+    assert definitions(bench, service) == [first]
+
+
 def test_a_rollback_to_a_removed_image_is_refused_before_anything_stops(bench, rig, proxy):
     service = container(bench, image=rig.build(TAG, "ENV VERSION=pruned"))
     succeeds(act(bench, Kind.DEPLOY, service, version=NEXT_IMAGE))
-    rig.docker("rmi", TAG)
+    kept = rig.docker("images", "--format={{.Repository}}:{{.Tag}}", "localhost/fleetwarden-rollback").split()
+    rig.docker("rmi", TAG, *kept)
     rig.docker("tag", IMAGE, TAG)
     proxy.requests.clear()
     outcome = act(bench, Kind.ROLLBACK, service, version=TAG)

@@ -83,7 +83,7 @@ def test_a_rolling_restart_stops_at_a_replica_that_does_not_recover(bench, rig):
     eventually(lambda: bench.see(service).ready == 2)
     outcome = bench.act(Kind.RESTART, service)
     assert (outcome.code, rig.started(*names[:2])) == ("partial", before[:2])
-    assert f"{names[2]} did not become healthy" in outcome.detail
+    assert f"{names[2]} did not come up" in outcome.detail
 
 
 def test_a_restart_that_cannot_start_the_container_is_not_taken_for_a_manual_stop(bench, rig):

@@ -188,7 +188,7 @@ def test_under_on_delete_only_an_operator_evicts_and_the_outage_lasts_until_a_po
     until(lambda: bench.see(service).ready == 2)
     kube.kubectl("exec", "web-0", "--", "touch", "/data/broken")
     hang(bench, service, "web-0", "web-1")
-    assert "OnDelete" in plan(bench, service).reason
+    assert "OnDelete only an operator replaces pods (restart with --param replica=web-" in plan(bench, service).reason
     before = uids(kube)["web-0"]
     assert bench.act(Kind.RESTART, service, replica="web-0").ok
     until(lambda: uids(kube).get("web-0", before) != before)
@@ -209,3 +209,14 @@ def test_no_pod_is_evicted_where_its_replacement_could_not_run(proxy, bench, kub
     kube.patch({"spec": {"template": {"spec": {"nodeSelector": {"pool": "absent"}}}}})
     until(lambda: "finds no node" in plan(bench, service).reason)
     assert pod in uids(kube)
+
+
+@pytest.mark.deep
+def test_an_eviction_that_the_api_server_would_refuse_for_its_budgets_is_not_tried(bench, kube):
+    kube.create(replicas=1, container=PROBED)
+    service, [pod] = bench.declare(), uids(kube)
+    hang(bench, service, pod)
+    budget(kube, 0, maxUnavailable=1)
+    refused(bench, bench.call(Kind.RESTART, service, replica=pod), "not_drained", "requires 1 ready pods and has 0")
+    kube.apply("PodDisruptionBudget", "other", spec={"selector": {}, "minAvailable": 0})
+    refused(bench, bench.call(Kind.RESTART, service, replica=pod), "not_drained", "both select it")

@@ -94,7 +94,7 @@ def test_a_restart_that_ended_the_old_and_could_not_make_the_new_says_both(yard:
     pid = pid_of(yard.start(service))
     outcome = yard.act(RESTART, service)
     assert (outcome.ok, outcome.code) == (False, "partial")
-    assert f"ended pid {pid}" in outcome.detail
+    assert outcome.evidence["ended"] == [pid]
     assert "could not be started" in outcome.detail
     seen = yard.see(service)
     assert (seen.status, seen.total, seen.presence) == (ServiceStatus.DOWN, 1, Presence.STARTED)

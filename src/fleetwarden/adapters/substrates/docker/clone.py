@@ -163,9 +163,9 @@ def _subtract(body: Json, defaults: Mapping[str, Json], declared: Declared) -> N
     dropped = _inherited(env, of_image) if declared.problem else of_image
     body["Env"] = [entry for entry in env if entry not in dropped or entry.partition("=")[0] in declared.environment]
     published = body["HostConfig"].get("PortBindings") or {}
-    for key in ("Labels", "Volumes", "ExposedPorts", "Healthcheck"):
-        default = {} if key in declared.settings else defaults.get(key) or {}
-        kept = declared.labels if key == "Labels" else published
+    given = {"Labels": declared.labels, "Volumes": (), "ExposedPorts": published, "Healthcheck": declared.health}
+    for key, kept in given.items():
+        default = defaults.get(key) or {}
         body[key] = {
             name: value
             for name, value in (body.get(key) or {}).items()

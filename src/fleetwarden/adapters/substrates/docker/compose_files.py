@@ -6,6 +6,7 @@ The files count only if Compose computes the hash from them that the container c
 from __future__ import annotations
 
 import json
+import re
 import shutil
 import subprocess
 import time
@@ -22,9 +23,10 @@ __all__ = ["ComposeFiles", "Declared", "Hook", "files_of"]
 RUN_S = 4.0
 RETRY_S = 10.0
 KNOWN_MAX = 2_000
+_NO_CLI = "the plane has no docker compose command, or one that is too old"
 _INHERITED = ("PATH", "HOME", "DOCKER_CONFIG")  # the plane's other variables may be secrets
 _KEYS = {"user": "User", "working_dir": "WorkingDir", "stop_signal": "StopSignal", "entrypoint": "Entrypoint"}
-_KEYS |= {"command": "Cmd", "healthcheck": "Healthcheck"}
+_KEYS |= {"command": "Cmd"}
 
 
 class Hook(Record):
@@ -42,10 +44,12 @@ class Declared(Record):
     settings: frozenset[str] = frozenset()  # by the engine's names
     environment: frozenset[str] = frozenset()
     labels: frozenset[str] = frozenset()
+    health: frozenset[str] = frozenset()  # the fields of its health check, by the engine's names
     macs: frozenset[str] = frozenset()
     copied: tuple[str, ...] = ()  # the secrets and configs that Compose copies in, instead of mounting them
     post_start: tuple[Hook, ...] = ()
     pre_stop: tuple[Hook, ...] = ()
+    skips_start_hook: bool = False  # it declares one that does not run
     start_first: bool = False
     overlay: Mapping[str, Any] = {}  # what Compose replaces in the service before it computes the hash
 
@@ -126,7 +130,7 @@ class ComposeFiles:
             where = "its Compose file was piped in" if missing == "-" else f"{missing} is not on the plane's host"
             raise _Unresolved(where)
         if (docker := shutil.which("docker", path=self._environment.get("PATH"))) is None:
-            raise _Unresolved("the plane has no docker compose command")
+            raise _Unresolved(_NO_CLI)
         folder = labels.get(f"{COMPOSE}project.working_dir") or str(Path(files[0]).parent)
         options = [
             f"--project-name={labels.get(f'{COMPOSE}project', '')}",
@@ -157,6 +161,8 @@ class ComposeFiles:
             )
         except (OSError, ValueError, subprocess.TimeoutExpired) as error:
             raise _Unresolved(f"docker compose config could not run ({type(error).__name__})") from error
+        if done.returncode and re.search("unknown (command|flag)|not a docker command", done.stderr):
+            raise _Unresolved(_NO_CLI)
         if done.returncode:  # its message may quote a secret
             raise _Unresolved(f"docker compose config fails in {folder}")
         return done.stdout
@@ -196,10 +202,12 @@ def _declared(
         settings=frozenset(name for key, name in _KEYS.items() if service.get(key) is not None),
         environment=frozenset(service.get("environment") or ()),
         labels=frozenset(service.get("labels") or ()),
+        health=frozenset(key.title().replace("_", "") for key in service.get("healthcheck") or ()),
         macs=frozenset(each["mac_address"].lower() for each in networks if each.get("mac_address")),
         copied=tuple(copied),
         post_start=() if problem else tuple(map(_hook, service.get("post_start") or ())),
         pre_stop=() if problem else tuple(map(_hook, service.get("pre_stop") or ())),
+        skips_start_hook=bool(problem and (service.get("post_start") or service.get("pre_start"))),
         start_first=order == "start-first",
         overlay=overlay,
     )

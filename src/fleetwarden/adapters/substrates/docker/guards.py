@@ -43,6 +43,9 @@ def check_containers(request: ActionRequest, service: Service, endpoint: Endpoin
         container = replica.container
         if int(request.params.get("replicas", 0)) > len(replicas) and replica.leftover is None:
             check_scalable(spec, container)
+            if (declared := endpoint.compose.known(container)) is not None and declared.skips_start_hook:
+                reason = f"a new replica would miss its start hook, because {declared.problem}"
+                raise Refused(f"cannot scale {spec.selector}: {reason}; use docker compose up", code="not_scalable")
         if container.auto_remove and kind not in (Kind.RESTART, Kind.START):
             raise Refused(f"{replica.name} was run with --rm, so stopping it would delete it", code="unsupported")
     clones = kind in ROLLOUTS or int(request.params.get("replicas", 0)) > len(replicas)

@@ -1,0 +1,123 @@
+"""New containers have what their Compose files declare, as the Compose CLI resolves them."""
+
+import json
+import os
+
+import pytest
+
+from fleetwarden.domain.actions import Kind
+from tests.adapters.substrates.docker.test_containers import succeeds
+from tests.docker_rig import IMAGE, NEXT_IMAGE
+
+pytestmark = pytest.mark.needs("docker")
+HOOKED = {"post_start": [{"command": ["sh", "-c", "echo $$VERSION >/tmp/hooked"]}]}
+
+
+def up(rig, folder, web, **more):
+    web = {"image": IMAGE, "network_mode": "none", "stop_grace_period": "1s", **web}
+    file = folder / "compose.yml"
+    file.write_text(json.dumps({**more, "services": {"web": web, **more.get("services", {})}}))
+    rig.docker("compose", "-p", "web", "-f", str(file), "up", "-d")
+    return file
+
+
+def read(rig, name, *files):
+    return rig.docker("exec", name, "sh", "-c", f"for file in {' '.join(files)}; do cat $file; echo; done").split()
+
+
+def test_hooks_copied_files_and_settings_equal_to_the_old_default_survive(bench, rig, tmp_path):
+    (tmp_path / "base.yml").write_text(json.dumps({"services": {"base": HOOKED}}))
+    (tmp_path / ".env").write_text("TOKEN=secret\n")
+    web = {"extends": {"file": "base.yml", "service": "base"}, "environment": {"VERSION": "1"}, "configs": ["site"]}
+    web |= {"secrets": [{"source": "token", "target": "/etc/token"}], "volumes": ["data:/data"]}
+    web |= {"pre_stop": [{"command": ["sh", "-c", "echo drained >/data/drained"]}]}
+    shared = {"configs": {"site": {"content": "text"}}, "secrets": {"token": {"environment": "TOKEN"}}}
+    up(rig, tmp_path, web, volumes={"data": {}}, **shared)
+    succeeds(bench.act(Kind.DEPLOY, bench.service(), version=NEXT_IMAGE))
+    succeeds(bench.act(Kind.SCALE, bench.service(), replicas=2))
+    for name in ("web-web-1", "web-web-2"):
+        assert rig.inspect(".Config.Image", name) == [NEXT_IMAGE]
+        found = read(rig, name, "/tmp/hooked", "/site", "/etc/token", "/data/drained")
+        assert found == ["1", "text", "secret", "drained"]
+    rig.docker("exec", "web-web-1", "rm", "/tmp/hooked")
+    succeeds(bench.act(Kind.RESTART, bench.service(), replica="web-web-1"))
+    assert read(rig, "web-web-1", "/tmp/hooked") == ["1"]
+
+
+@pytest.mark.deep
+def test_a_failing_start_hook_keeps_the_old_container(bench, rig, tmp_path):
+    up(rig, tmp_path, {"post_start": [{"command": ["sh", "-c", "test $$VERSION = 1"]}]})
+    before = rig.inspect(".Id", "web-web-1")
+    outcome = bench.act(Kind.DEPLOY, bench.service(), version=NEXT_IMAGE)
+    assert (outcome.ok, "post_start" in outcome.detail) == (False, True)
+    assert (rig.names(), rig.inspect(".Id", "web-web-1"), rig.version("web-web-1")) == (["web-web-1"], before, "1")
+
+
+@pytest.mark.deep
+def test_only_the_declared_fields_of_a_health_check_are_kept(bench, rig, tmp_path):
+    old, new = (
+        rig.build(f"localhost/checked:{tag}", f"HEALTHCHECK --interval={tag}s --retries={tag} CMD echo {tag}")
+        for tag in "12"
+    )
+    up(rig, tmp_path, {"image": old, "healthcheck": {"interval": "1s"}})
+    succeeds(bench.act(Kind.DEPLOY, bench.service(), version=new))
+    found = json.loads(rig.docker("inspect", "--format={{json .Config.Healthcheck}}", "web-web-1"))
+    assert found == {"Test": ["CMD-SHELL", "echo 2"], "Interval": 10**9, "Retries": 2}
+
+
+@pytest.mark.deep
+def test_no_replica_is_added_without_its_start_hook(bench, rig, tmp_path):
+    file = up(rig, tmp_path, HOOKED)
+    file.write_text(file.read_text().replace('"1s"', '"2s"'))
+    outcome = bench.act(Kind.SCALE, bench.service(), replicas=2)
+    assert (outcome.code, rig.names()) == ("not_scalable", ["web-web-1"])
+    assert "have changed since it was created" in outcome.detail
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize("shared", ["pid", "ipc"])
+def test_an_owner_of_a_shared_namespace_is_not_recreated(bench, rig, tmp_path, shared):
+    sidecar = {"image": IMAGE, "network_mode": "none", "stop_grace_period": "1s", shared: "service:web"}
+    up(rig, tmp_path, {"ipc": "shareable"}, services={"sidecar": sidecar})
+    before = rig.started("web-web-1", "web-sidecar-1")
+    outcome = bench.act(Kind.DEPLOY, bench.service(), version=NEXT_IMAGE)
+    assert (outcome.code, rig.started("web-web-1", "web-sidecar-1")) == ("unsupported", before)
+
+
+@pytest.mark.deep
+def test_the_files_of_a_container_in_a_shared_namespace_are_resolved(bench, rig, tmp_path):
+    owner = {"image": IMAGE, "network_mode": "none", "command": ["sleep", "600"], "stop_grace_period": "1s"}
+    up(rig, tmp_path, {"network_mode": "service:owner", **HOOKED}, services={"owner": owner})
+    succeeds(bench.act(Kind.DEPLOY, bench.service(), version=NEXT_IMAGE))
+    assert read(rig, "web-web-1", "/tmp/hooked") == ["2"]
+
+
+@pytest.mark.deep
+def test_a_fixed_mac_address_of_a_second_network_is_kept(bench, rig, tmp_path):
+    mac = "02:00:00:00:00:09"
+    web = {"network_mode": "", "networks": {"a": {"priority": 2}, "b": {"mac_address": mac}}}
+    up(rig, tmp_path, web, networks={"a": {}, "b": {}})
+    before = mac in read(rig, "web-web-1", "/sys/class/net/*/address")  # an engine before 25 ignores it
+    succeeds(bench.act(Kind.DEPLOY, bench.service(), version=NEXT_IMAGE))
+    assert (mac in read(rig, "web-web-1", "/sys/class/net/*/address")) == before
+
+
+def test_compose_up_keeps_a_deploy_that_the_override_file_names(bench, rig, tmp_path):
+    file, override = up(rig, tmp_path, {}), tmp_path / "deployed.yml"
+    docker = {"compose": {"project": "web", "service": "web"}, "override_file": os.fspath(override)}
+    succeeds(bench.act(Kind.DEPLOY, bench.service(docker=docker), version=NEXT_IMAGE))
+    deployed = rig.inspect(".Id", "web-web-1")
+    rig.docker("compose", "-p", "web", "-f", str(file), "-f", str(override), "up", "-d")
+    assert (rig.inspect(".Id", "web-web-1"), rig.version("web-web-1")) == (deployed, "2")
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize(
+    ("web", "reason"),
+    [({"network_mode": "bridge", "ports": ["8099:8080"]}, "8099"), ({"volumes": ["/data"]}, "share_volumes")],
+)
+def test_start_first_is_refused_where_two_copies_cannot_coexist(bench, rig, tmp_path, web, reason):
+    up(rig, tmp_path, web)
+    before = rig.started("web-web-1")
+    outcome = bench.act(Kind.DEPLOY, bench.service(rollout={"order": "start-first"}), version=NEXT_IMAGE)
+    assert (outcome.code, reason in outcome.detail, rig.started("web-web-1")) == ("start_first_unsafe", True, before)
