@@ -76,7 +76,7 @@ def fleet() -> Schema:
             health={"anyOf": [{"const": "alive"}, probe]},
             stop_grace_s=SECONDS,
             stop_scope=choice(("all", "main")),
-            upstream=block("file", "line", file=TEXT, line=TEXT, reload=COMMAND),
+            upstream=block("file", file=TEXT, line=TEXT, reload=COMMAND),
             versions=named(block(command=COMMAND, irreversible=FLAG)),
         ),
     ) | {"additionalProperties": OBJECT}  # the block of a substrate plug-in

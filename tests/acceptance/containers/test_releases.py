@@ -8,12 +8,17 @@ import pytest
 
 from tests.acceptance.cli.world import eventually
 from tests.acceptance.containers.test_compose_healing import await_passes, web
-from tests.acceptance.containers.test_revisions import POLICY, finished, propose
+from tests.acceptance.containers.test_revisions import finished, propose
 from tests.adapters.substrates.docker.test_compose_files import up
 from tests.docker_proxy import proxy_to
 from tests.docker_rig import IMAGE, NEXT_IMAGE
 
 pytestmark = [pytest.mark.needs("docker"), pytest.mark.deep]
+POLICY = """\
+version: 1
+options: {allow_self_approval: true}
+rules: [{kind: "*_service", target: web, tier: auto, rate_limit: {max: 50, window_s: 3600}}]
+"""
 
 
 @pytest.fixture(autouse=True)
@@ -37,7 +42,7 @@ def test_a_deploy_without_the_compose_files_requires_approval(world, rig):
     assert "piped in" in propose(world, "deploy", "--version", NEXT_IMAGE)
     [approval] = world.ask("/approvals")["items"]
     assert rig.version("web-web-1") == "1"
-    world.run("approvals", "grant", approval["id"])
+    assert (ran := world.run("approvals", "grant", approval["id"])).code == 0, ran
     eventually(lambda: finished(world, "deploy_service") == ["succeeded"])
     assert rig.version("web-web-1") == "2"
 
@@ -66,7 +71,7 @@ def test_a_failed_compose_up_is_rolled_back_after_one_approval(world, rig, tmp_p
     up(rig, tmp_path, {"restart": "always", "image": rig.broken_image()})
     eventually(lambda: world.ask("/approvals")["items"])
     [approval] = world.ask("/approvals")["items"]
-    world.run("approvals", "grant", approval["id"])
+    assert (ran := world.run("approvals", "grant", approval["id"])).code == 0, ran
     eventually(lambda: finished(world, "rollback_service") == ["succeeded"])
     assert (rig.inspect(".Config.Image", "web-web-1"), rig.version("web-web-1")) == ([IMAGE], "1")
 
@@ -91,8 +96,8 @@ def test_a_plane_that_is_killed_at_any_write_of_a_deploy_finishes_it(world, rig,
                 return plane.process.poll() is not None or len(finished(world, "deploy_service")) == count
 
             proxy.fault = kill
-            world.run("action", "propose", "deploy", "web", "--version", image, "--reason", "test")
-            eventually(lambda: _despite_a_kill(ended))
+            asked = propose(world, "deploy", "--version", image)
+            eventually(lambda: _despite_a_kill(ended), asked)
             if plane.process.poll() is not None:
                 proxy.fault, before = lambda *_: None, len(proxy.writes)
                 world.up()

@@ -27,7 +27,8 @@ def may_proceed(request: ActionRequest, running: OutboxRecord) -> bool:
         fresh = (request.evidence.observed_at or 0) > rollout.replaced_at or (
             replica is not None and str(replica) not in rollout.replaced
         )
-        return not touched and fresh and (replica is not None or supersedes(request))
+        repeats = running.request.kind == Kind.RESTART and not (rollout.release or rollout.paused_by)
+        return not touched and fresh and (replica is not None or (supersedes(request) and not repeats))
     if request.kind == Kind.ROLLBACK:
         return request.digest() != running.request_digest
     return supersedes(request) or (request.kind == Kind.SCALE and request.direction == "up")

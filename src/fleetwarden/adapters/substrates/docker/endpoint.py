@@ -44,6 +44,7 @@ class Endpoint:
         self.state = EndpointState(state_file)
         self.checks = ExternalChecks(self.state, clock, environment)
         self.compose = ComposeFiles(environment)
+        self.pruned: dict[str, set[str]] = {}  # by selector, as of its latest read alone
         self.sharers: dict[str, str] = {}  # by selector: a container that shares a namespace with it
         self._rolling: dict[str, float] = {}  # by selector: until when a replacement counts as in progress
         self.inventory = Inventory(engine, self.checks.applied_to)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 
-from fleetwarden.adapters.substrates.docker import configuration, order
+from fleetwarden.adapters.substrates.docker import configuration, images, order
 from fleetwarden.adapters.substrates.docker.container import Container
 from fleetwarden.adapters.substrates.docker.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.labels import replica_name
@@ -77,6 +77,8 @@ def _check_replaceable(
         reason = f"{sharer} shares a namespace of {replicas[0].name}; recreate them together with docker compose up"
         raise Refused(reason, code="unsupported")
     if request.kind == Kind.ROLLBACK and (wanted := revision or _named(request)).definition:
+        if (image := configuration.image_in(wanted.definition)) in endpoint.pruned.get(spec.selector, ()):
+            raise images.removed(image, wanted.version)
         same = all(configuration.image_in(wanted.definition) in each.container.image_id for each in replicas)
         settled = all(each.container.version == wanted.version and each.leftover is None for each in replicas)
         other = next((each.container for each in replicas if not each.container.revision.matches(wanted)), None)

@@ -17,7 +17,18 @@ from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import digest
 
-__all__ = ["container_image", "deployable", "keep", "local_id", "missing", "platform_of", "pull", "swarm_image"]
+__all__ = [
+    "container_image",
+    "deployable",
+    "keep",
+    "local_id",
+    "missing",
+    "platform_of",
+    "pruned",
+    "pull",
+    "removed",
+    "swarm_image",
+]
 
 KEPT = "localhost/fleetwarden-rollback"
 
@@ -100,8 +111,21 @@ def _present(operation: Operation, image: str) -> str:
         raise Refused("invalid definition; expected sha256:IMAGE+CONFIGURATION", code="unknown_version")
     if found := local_id(operation.engine, image):
         return found
+    raise removed(image, operation.version)
+
+
+def removed(image: str, version: str) -> Refused:
     remedy = "load or pull that image again, or deploy a version that is available"
-    raise Refused(f"image {image[:19]} of {operation.version} was removed; {remedy}", code="image_missing")
+    return Refused(f"image {image[:19]} of {version} was removed; {remedy}", code="image_missing")
+
+
+def pruned(endpoint: Endpoint, selector: str, replicas: Sequence[Replica]) -> set[str]:
+    """The short ids of the latest rollback targets that are no longer on the engine."""
+    served = {configuration.image_in(revision.definition) for revision in endpoint.state.revisions(selector)[:2]}
+    unused = served - {configuration.image_in(each.container.revision.definition) for each in replicas}
+    with suppress(EngineError):  # a proxy may hide images
+        return {image for image in unused if not local_id(endpoint.engine, image)}
+    return set()
 
 
 def missing(version: str, reason: str) -> Refused:

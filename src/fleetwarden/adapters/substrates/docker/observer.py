@@ -15,7 +15,7 @@ from fleetwarden.adapters.substrates.docker.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.engine import Engine, EngineError
 from fleetwarden.adapters.substrates.docker.evidence import Capture
 from fleetwarden.adapters.substrates.docker.followers import followers_by_workload
-from fleetwarden.adapters.substrates.docker.images import deployable
+from fleetwarden.adapters.substrates.docker.images import deployable, pruned
 from fleetwarden.adapters.substrates.docker.order import starts_first
 from fleetwarden.adapters.substrates.docker.replicas import Replica, observe_containers, record_stable
 from fleetwarden.adapters.substrates.docker.side_effects import side_effects, unconfirmed
@@ -132,6 +132,7 @@ class DockerFleetObserver:
                 yield self._unknown(service, endpoint.not_found(spec), at)
                 continue
             record_stable(endpoint.state, spec.selector, replicas)
+            endpoint.pruned[spec.selector] = pruned(endpoint, spec.selector, replicas) if len(services) == 1 else set()
             declared = _declared(endpoint, service, replicas, alone=len(services) == 1)
             effects = side_effects(service, replicas, followers.get(spec.selector, ()), declared)
             observed = observe_containers(

@@ -113,7 +113,7 @@ class _Steps:
             stop_grace_s=timeout_s,
             ready_within_s=first.startup_s + hooks.HOOK_S * bool(endpoint.compose.declared(first).post_start) + SLACK_S,
             stable_s=STABLE_S * (self._kind in ROLLOUTS or rollout.start_first),
-            caveat=self._caveat(targets),
+            caveat="" if failure else self._caveat(targets),
         )
 
     def _is_target(self, replica: Found) -> bool:

@@ -83,13 +83,16 @@ class SwarmService:
         task = tasks[0]
         state, image = task["Status"]["State"], image_of(task["Spec"])
         # Swarm creates a successor at once, so a crash loop shows only in the task before.
-        ended = [past for past in tasks[:2] if past["Status"]["State"] in FAILED and past["Spec"] == task["Spec"]]
+        halted = self.update_state == "paused" and template_digest(task["Spec"]) == self.template
+        failed = (*FAILED, "complete") if halted else FAILED  # a task that Swarm stops as unhealthy may exit with 0
+        ended = [past for past in tasks[:2] if past["Status"]["State"] in failed and past["Spec"] == task["Spec"]]
         if _serving(task):
             status, detail = InstanceStatus.UP, ""
         elif state == "complete" and self.on_request_only:
             status, detail = InstanceStatus.UNKNOWN, COMPLETED
         elif ended:
-            status, detail = InstanceStatus.DOWN, ended[0]["Status"].get("Err", "failed")
+            cause = self.body["UpdateStatus"].get("Message") if halted else ""
+            status, detail = InstanceStatus.DOWN, ended[0]["Status"].get("Err") or cause or "failed"
         elif state in _ENDED:
             status, detail = InstanceStatus.UNKNOWN, state
         else:
