@@ -65,6 +65,7 @@ class Rollout(Record):
     replica: str = ""  # the one that is being replaced
     start_first: bool = False  # of that replica
     done_at: Mapping[str, Micros] = {}  # its steps, by name
+    drained_old: bool = False  # a step may have drained its old copy
     stopped_old: bool = False  # a step may have stopped its old copy
     step: Step | None = None  # fenced, and not settled yet
     steps: int = 0  # how many were fenced

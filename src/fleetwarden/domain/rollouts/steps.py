@@ -148,9 +148,8 @@ def next_step(kind: str, rollout: Rollout, view: View, situation: Situation) -> 
         return rollout, Step(verb=Verb.PREPARE)
     replica = min(pending, key=lambda each: (not each.leftover, not view.ordered and _is(each.old, Life.READY)))
     start_first = view.start_first and _is(replica.old, Life.READY, Life.STARTING)
-    rollout = replace(
-        rollout, replica=replica.id, start_first=start_first, promoted=max(rollout.promoted, rollout.updated)
-    )
+    passed = rollout.updated if rollout.replaced else 0  # replicas that an earlier rollout left skip no pause
+    rollout = replace(rollout, replica=replica.id, start_first=start_first, promoted=max(rollout.promoted, passed))
     return _Replacement(kind, rollout, replica, view, situation).next_step()
 
 
@@ -219,11 +218,11 @@ def _wait_between_replicas(
 
 
 def _old_is_leaving(rollout: Rollout) -> bool:
-    return Verb.DRAIN in rollout.done_at or rollout.stopped_old
+    return rollout.drained_old or rollout.stopped_old
 
 
 def _released(rollout: Rollout) -> Rollout:
-    return replace(rollout, replica="", done_at={}, stopped_old=False)
+    return replace(rollout, replica="", done_at={}, drained_old=False, stopped_old=False)
 
 
 class _Replacement:
@@ -331,8 +330,14 @@ class _Replacement:
 def fenced(rollout: Rollout, step: Step, now: Micros) -> Rollout:
     """Once a RESTORE may have begun, the earlier steps say nothing about the copies."""
     done_at = {Verb.RESTORE.value: now} if step.verb is Verb.RESTORE else rollout.done_at
-    stopped_old = rollout.stopped_old or step == Step(verb=Verb.STOP)
-    return replace(rollout, step=step, steps=rollout.steps + 1, done_at=done_at, stopped_old=stopped_old)
+    return replace(
+        rollout,
+        step=step,
+        steps=rollout.steps + 1,
+        done_at=done_at,
+        drained_old=rollout.drained_old or step == Step(verb=Verb.DRAIN),
+        stopped_old=rollout.stopped_old or step == Step(verb=Verb.STOP),
+    )
 
 
 def settled(rollout: Rollout, outcome: Outcome | None, now: Micros) -> Rollout:
@@ -340,13 +345,13 @@ def settled(rollout: Rollout, outcome: Outcome | None, now: Micros) -> Rollout:
     step = rollout.step
     assert step is not None
     rollout = replace(rollout, step=None)
+    if outcome is None or not (outcome.ok or outcome.unknown_outcome):
+        rollout = _without_effect(rollout, step)
     if outcome is None:
         return rollout
     if outcome.unknown_outcome and rollout.unanswered + 1 < UNANSWERED_MAX:
         return replace(rollout, unanswered=rollout.unanswered + 1)
     rollout = replace(rollout, unanswered=0, evidence=_merged(rollout.evidence, outcome.evidence))
-    if not (outcome.ok or outcome.unknown_outcome or Verb.STOP in rollout.done_at) and step.verb is Verb.STOP:
-        rollout = replace(rollout, stopped_old=False)
     if not outcome.ok and rollout.halt is None and step.verb not in (Verb.COMMIT, Verb.RESTORE):
         return halted(rollout, outcome.code, outcome.detail)
     if outcome.detail and outcome.detail not in rollout.notes:
@@ -358,6 +363,17 @@ def settled(rollout: Rollout, outcome: Outcome | None, now: Micros) -> Rollout:
     if step.verb is Verb.RESTORE:
         return _released(rollout)
     return replace(rollout, done_at={**rollout.done_at, step.name: now})
+
+
+def _without_effect(rollout: Rollout, step: Step) -> Rollout:
+    """Take back what `fenced` has assumed, unless an earlier attempt may have had the effect."""
+    if rollout.unanswered or step.new or step.name in rollout.done_at:
+        return rollout
+    return replace(
+        rollout,
+        drained_old=rollout.drained_old and step.verb is not Verb.DRAIN,
+        stopped_old=rollout.stopped_old and step.verb is not Verb.STOP,
+    )
 
 
 def _merged(known: Mapping[str, JsonValue], more: Mapping[str, JsonValue]) -> dict[str, JsonValue]:
