@@ -67,6 +67,7 @@ class Rollout(Record):
     done_at: Mapping[str, Micros] = {}  # its steps, by name
     drained_old: bool = False  # a step may have drained its old copy
     stopped_old: bool = False  # a step may have stopped its old copy
+    reverting: bool = False  # a step may have begun to retire its new copy
     step: Step | None = None  # fenced, and not settled yet
     steps: int = 0  # how many were fenced
     unanswered: int = 0  # consecutive steps with an unknown outcome

@@ -46,6 +46,7 @@ KILL_WAIT: Micros = 30 * SECOND  # after SIGKILL, only an uninterruptible system
 RECOVERY: Micros = 60 * SECOND  # for new replicas, once an outage that they shared is over
 UNANSWERED_MAX = 3
 NOTES_MAX = 6
+TARGET_CHANGED = "target_changed"
 
 
 class Life(StrEnum):
@@ -139,7 +140,7 @@ def next_step(kind: str, rollout: Rollout, view: View, situation: Situation) -> 
     if rollout.replica:
         if (replica := next((each for each in view.replicas if each.id == rollout.replica), None)) is not None:
             return _Replacement(kind, rollout, replica, view, situation).next_step()
-        rollout = _released(halted(rollout, "target_changed", f"{_named(rollout.replica)} was removed"))
+        rollout = _released(halted(rollout, TARGET_CHANGED, f"{_named(rollout.replica)} was removed"))
     if rollout.halt is not None or (view.prepared and not pending):
         return rollout, None
     if waiting := _wait_between_replicas(kind, rollout, pending, view, situation):
@@ -222,7 +223,7 @@ def _old_is_leaving(rollout: Rollout) -> bool:
 
 
 def _released(rollout: Rollout) -> Rollout:
-    return replace(rollout, replica="", done_at={}, drained_old=False, stopped_old=False)
+    return replace(rollout, replica="", done_at={}, drained_old=False, stopped_old=False, reverting=False)
 
 
 class _Replacement:
@@ -254,8 +255,12 @@ class _Replacement:
             self._rollout = replace(self._rollout, done_at={Verb.START: self._situation.now, **done_at})
             self._judge(new)
         leaving = _old_is_leaving(self._rollout) or (started and not self._rollout.start_first)
-        halts = self._rollout.halt is not None and not (leaving and self._is_ready())
-        if old is not None and (halts or (self._situation.held and not leaving)):
+        halt = self._rollout.halt
+        old_failed = not _is(old, Life.READY, Life.STARTING) and (halt is None or halt.code != TARGET_CHANGED)
+        serves_alone = self._is_ready() and (leaving or old_failed)
+        halts = halt is not None and not serves_alone
+        held = self._situation.held and not (leaving or serves_alone)
+        if old is not None and (halts or held or self._rollout.reverting):
             return self._first(
                 None if new is None else (new, True), (old, False) if leaving else None, then=Verb.RESTORE
             )
@@ -276,7 +281,7 @@ class _Replacement:
         )
 
     def _judge(self, new: Copy) -> None:
-        if not self._awaits or self._is_ready() or any(name.endswith(" new") for name in self._rollout.done_at):
+        if not self._awaits or self._is_ready() or self._rollout.reverting:
             return
         within_s = self._view.ready_within_s
         if new.life in (Life.STARTING, Life.READY):
@@ -337,6 +342,7 @@ def fenced(rollout: Rollout, step: Step, now: Micros) -> Rollout:
         done_at=done_at,
         drained_old=rollout.drained_old or step == Step(verb=Verb.DRAIN),
         stopped_old=rollout.stopped_old or step == Step(verb=Verb.STOP),
+        reverting=rollout.reverting or step.new,
     )
 
 
@@ -389,9 +395,10 @@ def _merged(known: Mapping[str, JsonValue], more: Mapping[str, JsonValue]) -> di
 
 def outcome_of(request: ActionRequest, rollout: Rollout, caveat: str = "") -> Outcome:
     """The outcome of a finished rollout. `partial` means that it halted after replacing a replica."""
-    names = [_named(name) for name in rollout.replaced]
-    more = f" and {len(names) - NOTES_MAX} more" if len(names) > NOTES_MAX else ""
-    notes = [f"replaced {', '.join(names[:NOTES_MAX])}{more}"] if names else []
+    names = list(rollout.replaced)
+    unready = [name for name in names if rollout.halt is not None and not rollout.replaced[name]]
+    groups = {"replaced": [name for name in names if name not in unready], "ended the old copy of": unready}
+    notes = [f"{verb} {_listed(group)}" for verb, group in groups.items() if group]
     notes += filter(None, (*rollout.notes, caveat))
     if (halt := rollout.halt) is not None:
         evidence = {**rollout.evidence, "failures": [halt.code]}
@@ -403,6 +410,11 @@ def outcome_of(request: ActionRequest, rollout: Rollout, caveat: str = "") -> Ou
     if (already := rollout.total - len(names)) > 0 and request.kind in ROLLOUTS:
         done += f", {already} of {rollout.total} ran it already"
     return Outcome(ok=True, detail="; ".join([done, *notes]), evidence=rollout.evidence)
+
+
+def _listed(replicas: list[str]) -> str:
+    more = f" and {len(replicas) - NOTES_MAX} more" if len(replicas) > NOTES_MAX else ""
+    return ", ".join(map(_named, replicas[:NOTES_MAX])) + more
 
 
 def _named(replica: str) -> str:

@@ -1,0 +1,11 @@
+from contextlib import closing
+
+import pytest
+
+from tests.simulation.stepped_site import SteppedSite
+
+
+@pytest.fixture
+def site(tmp_path):
+    with closing(SteppedSite(tmp_path)) as made:
+        yield made
