@@ -77,10 +77,12 @@ def _commanded(rollout: Rollout, command: str, why: str, person: str, *, full: b
     if command == "resume":
         if not rollout.paused_by:
             raise Conflict("no operator has paused this rollout", code="not_paused", hint="promote ends a step's pause")
-        return replace(rollout, paused_by=""), "goes on"
+        return replace(rollout, paused_by="", waiting=""), "goes on"
     if not (full or rollout.until or rollout.needs_person):
-        raise Conflict("the rollout is not in a step's pause", code="not_paused", hint="--full skips all later pauses")
-    promoted = replace(rollout, promoted=_EVERY_REPLICA if full else rollout.updated, paused_by="", until=None)
+        hint = "resume ends an operator's pause" if rollout.paused_by else "--full skips all later pauses"
+        raise Conflict("the rollout is not in a step's pause", code="not_paused", hint=hint)
+    count = _EVERY_REPLICA if full else rollout.updated
+    promoted = replace(rollout, promoted=count, paused_by="", waiting="", until=None, needs_person=False)
     return promoted, "goes on without further pauses" if full else "goes on to its next step"
 
 

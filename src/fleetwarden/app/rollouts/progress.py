@@ -19,7 +19,7 @@ from fleetwarden.domain.lifecycles import OPEN_RECORDS, OutboxState
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts import releases, revisions, versions
 from fleetwarden.domain.rollouts.steps import is_rolling
-from fleetwarden.domain.rollouts.watch import DeployWatch, WatchStatus
+from fleetwarden.domain.rollouts.watch import DeployWatch, OnFail, WatchStatus
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Page, Store, Tx
 
@@ -122,7 +122,8 @@ def _latest(tx: Tx, name: str, observed: ObservedService | None) -> _Found:
     if record is not None and record.request.source == Source.DEPLOY_WATCH:
         state = "is being rolled back" if record.state in OPEN_RECORDS else f"its rollback has {record.state}"
         if watch is None or watch.source != releases.EXTERNAL or watch.started < record.prepared_at:
-            return _Found(state=RolloutState.FAILED, message=f"{record.request.reason}; {state}", record=record)
+            message = f"{record.request.reason}; {state}"
+            return _Found(state=RolloutState.FAILED, message=message, record=record, watch=_rolled_back(tx, record))
     if record is not None and record.state in OPEN_RECORDS:
         return _running(record)
     ended_at = 0 if record is None else record.finished_at or 0
@@ -143,8 +144,15 @@ def _latest(tx: Tx, name: str, observed: ObservedService | None) -> _Found:
         )
     if observed is not None and observed.rolling_out:
         return _Found(state=RolloutState.PROGRESSING, message=observed.detail or "rolling out", record=own, watch=watch)
-    message = f"{watch.healthy} of {watch.made} checks passed"
+    message = "its watch has found no failure so far"
     return _Found(state=RolloutState.WATCHING, message=message, record=own, watch=watch, until=watch.deadline)
+
+
+def _rolled_back(tx: Tx, rollback: OutboxRecord) -> DeployWatch | None:
+    """The failed watch that led to this rollback."""
+    watches = tx.watches.of_versions(rollback.request.target, RECORDS_READ)
+    failed = (each for each in watches if each.status is WatchStatus.FAILED and each.on_fail is OnFail.ROLLBACK)
+    return next((each for each in failed if each.started <= rollback.prepared_at), None)
 
 
 def _running(record: OutboxRecord) -> _Found:
@@ -168,7 +176,7 @@ def _commands(found: _Found) -> list[str]:
         promote = ["promote"] if rollout.until or rollout.needs_person else []
         return [] if rollout.halt else ["resume" if rollout.paused_by else "pause", *promote, "abort"]
     running = found.watch is not None and found.watch.status is WatchStatus.RUNNING
-    return ["abort"] if running and found.watch is not None and found.watch.on_fail == "rollback" else []
+    return ["abort"] if running and found.watch is not None and found.watch.on_fail is OnFail.ROLLBACK else []
 
 
 def _by_revision(observed: ObservedService | None) -> list[responses.RevisionCount]:

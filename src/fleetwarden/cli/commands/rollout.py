@@ -61,7 +61,8 @@ def status(
 
 def _line(body: Mapping[str, Any]) -> str:
     version = f" {body['version']}" if body["version"] else ""
-    progress = f", {body['updated']} of {body['total']} updated" if body["total"] else ""
+    updated = f"{body['updated']} of {body['total']} updated"
+    progress = f", {updated}" if body["total"] and updated not in body["message"] else ""
     until = f" (until {shown(body['until'], None)})" if body["until"] else ""
     return f"{body['service']}{version}: {body['state']}{progress}: {body['message']}{until}"
 

@@ -8,10 +8,12 @@ from functools import partial
 from msgspec.structs import replace
 
 from fleetwarden.controllers.admission.drift import BATCH_MAX, is_settled
+from fleetwarden.controllers.admission.gate import withdraw
 from fleetwarden.controllers.state.watch_start import GRACE_S, open_watch
-from fleetwarden.domain.actions import Kind, LeaseFence, OutboxRecord, Outcome
+from fleetwarden.domain.actions import Kind, LeaseFence, OutboxRecord, Outcome, Source
 from fleetwarden.domain.fleet import Fleet, ObservedService
 from fleetwarden.domain.identifiers import SECOND
+from fleetwarden.domain.lifecycles import ApprovalState
 from fleetwarden.domain.rollouts.releases import EXTERNAL, Releases, observed_in
 from fleetwarden.domain.rollouts.versions import ROLLOUTS
 from fleetwarden.domain.rollouts.watch import OnFail
@@ -63,7 +65,10 @@ class ReleaseDetector:
             deadline=tx.now() + int(self._window_s * SECOND),
         )
         watch = open_watch(tx, draft, tx.watches.running(name))
-        change = "a changed configuration" if old == new else f"{new} in place of {old}"
+        for approval in tx.approvals.open_of(name, Kind.ROLLBACK):
+            if approval.status is ApprovalState.PENDING and approval.request.source == Source.DEPLOY_WATCH:
+                withdraw(tx, approval, f"another tool has released {name} since ({watch.id})", None)
+        change = "a changed image or configuration" if old == new else f"{new} in place of {old}"
         undoes = before.own and (after.fails_again or after.current in before.ready)
         consequence = "; that undoes the plane's last change, so update the file that it came from" if undoes else ""
         tx.journal.write(

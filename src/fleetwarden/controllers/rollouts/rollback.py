@@ -114,9 +114,11 @@ class WatchFollowUp:
             return self._escalated(watch, target.reason)
         if key is None:
             return self._escalated(watch, f"gave up after {ATTEMPTS_MAX} rollbacks to {target.version}")
-        reason = (
-            f"version {watch.version or 'unversioned'} failed watch {watch.id} ({watch.reason[:300]}); {target.reason}"
-        )
+        why = target.reason
+        if watch.source == EXTERNAL:
+            earlier = "its earlier revision" if target.version == watch.version else f"version {target.version}"
+            why = f"{earlier} was the last to be fully ready"
+        reason = f"version {watch.version or 'unversioned'} failed watch {watch.id} ({watch.reason[:300]}); {why}"
         need = PlannedAction(kind=Kind.ROLLBACK, params=params, reason=reason)
         request = request_for(
             need,
