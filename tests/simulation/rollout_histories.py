@@ -66,7 +66,8 @@ class Connection:
         if self._history.happens("unobservable", 0.01):
             raise Retryable("no response")
         view = self._history.substrate.view(call, rollout)
-        self._history.crashed.clear()
+        if not (rollout.drained_old or rollout.reverting):  # after that, a crash of the other copy comes too late
+            self._history.crashed.clear()
         self._history.preempt("after the view")
         return view
 

@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import json
+from functools import cached_property
 from unittest.mock import patch
+
+from starlette.testclient import TestClient
 
 from fleetwarden.app.assembly import substrates
 from fleetwarden.app.auth.identity import local_admin
@@ -15,6 +18,7 @@ from fleetwarden.domain.signals.model import Aggregation, Sample, SignalScope
 from fleetwarden.ports.stores import Page
 from fleetwarden.store.factory import open_store
 from fleetwarden.testing import FakeClock, FakeIds
+from fleetwarden.web.application import create_app
 from tests.simulation.stepped_substrate import SteppedSubstrate
 
 PASSES = ("fleet_reconciler", "worker", "action_executor", "deploy_watch")
@@ -102,7 +106,7 @@ class SteppedSite:
             default = {"name": name, "replicas": 4, "version": "1", "process": PROCESS}
             self.services[name] = self.services.get(name, default) | fields
         entries = [{key: value for key, value in each.items() if value is not None} for each in self.services.values()]
-        self.write("fleet.yml", json.dumps({"version": 1, "services": entries}))
+        self.write("fleet.yml", json.dumps({"version": 1, "groups": {"shop": {}, "billing": {}}, "services": entries}))
 
     def write(self, name, text):
         (self.folder / "next").write_text(text)
@@ -154,6 +158,19 @@ class SteppedSite:
         return self.plane.proposing.propose(
             local_admin(), kind=f"{kind}_service", target=name, params=params, reason="test"
         )
+
+    @cached_property
+    def app(self):
+        return create_app(self.plane, on_shutdown=lambda: None)
+
+    def token(self, role):
+        name = role.replace(":", "-")
+        made = self.plane.administration.create_token(local_admin(), name=name, roles=(role,), person=name, for_s=None)
+        return made["secret"]
+
+    def client(self, role):
+        headers = {"Authorization": f"Bearer {self.token(role)}"}
+        return TestClient(self.app, base_url="http://127.0.0.1:8800", headers=headers)
 
     def freeze(self):
         self.plane.administration.freeze(local_admin(), reason="test", for_s=None)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
+from functools import partial
 from typing import Annotated, Any
 
 import typer
@@ -52,7 +53,7 @@ def status(
             raise typer.Exit(1)
         body = call.plane().get(path)
         if last != (last := json.dumps(body) if call.as_json else _line(body)):
-            (call.screen.raw if call.as_json else call.screen.line)(last)
+            (call.screen.raw if call.as_json else partial(call.screen.line, indent=2))(last)
         if body["done"]:
             raise typer.Exit(1 if body["state"] == "failed" else 0)
 

@@ -1,0 +1,77 @@
+"""Releases by other tools are watched, and rolled back only with approval unless the service opts in."""
+
+import math
+from contextlib import closing
+
+import pytest
+
+from fleetwarden.app.auth.identity import local_admin
+from fleetwarden.domain.actions import Revision
+from tests.simulation.stepped_site import POLICY, CoarseClock, SteppedSite
+from tests.simulation.stepped_substrate import Behaviour, SteppedSubstrate
+
+
+@pytest.fixture
+def site(tmp_path):
+    clock = CoarseClock()
+    substrate = SteppedSubstrate(clock, "docker", creates=True)
+    substrate.behaviours["app:bad"] = Behaviour(boot_s=math.inf)
+    with closing(SteppedSite(tmp_path, substrate=substrate, clock=clock, DEPLOY_WATCH_WINDOW="60")) as made:
+        made.write("policy.yml", POLICY + '  - {kind: restart_service, target: "web", tier: forbidden}\n')
+        made.declare("web", process=None, version=None, replicas=None, docker={"container": "web"})
+        compose_up(made, "app:1")
+        yield made
+
+
+def compose_up(site, image):
+    site.substrate.launch("web", 0, Revision(version=image, definition=f"definition of {image}"))
+    site.run(4, step=2)
+
+
+def test_a_good_release_is_watched_and_left_alone(site):
+    assert site.progress()["state"] == "none"
+    compose_up(site, "app:2")
+    assert site.progress()["state"] == "watching"
+    assert site.reaches("succeeded", "failed", step=16)["state"] == "succeeded"
+    assert site.records() == []
+
+
+def test_one_approval_restores_the_stable_revision(site):
+    compose_up(site, "app:bad")
+    site.until(site.pending, step=5)
+    site.run(120, step=30)
+    [approval] = site.pending()
+    assert site.records() == []
+    assert "version app:1 was the last to be fully ready" in approval.request.reason
+    site.plane.approving.answer(local_admin(), approval.id, decision="approved", reason="")
+    site.until(lambda: site.substrate.serving("web") == ["app:1"], within_s=20)
+    site.run(90, step=15)
+    assert (len(site.records()), site.pending()) == (1, [])
+    assert (site.progress()["state"], site.progress()["version"]) == ("failed", "app:bad")
+
+
+def test_a_service_that_opts_in_is_rolled_back_once_without_approval(site):
+    site.declare("web", rollout={"roll_back_external": True})
+    compose_up(site, "app:bad")
+    site.until(lambda: site.substrate.serving("web") == ["app:1"], step=5)
+    site.run(10)
+    assert site.pending() == []
+    compose_up(site, "app:bad")
+    site.until(site.pending, step=5)
+    assert len(site.records("rollback")) == 1
+    assert any("undoes the plane's last change" in notice for notice in site.notices())
+
+
+def test_a_newer_release_withdraws_the_pending_rollback(site):
+    compose_up(site, "app:bad")
+    site.until(site.pending, step=5)
+    compose_up(site, "app:3")
+    assert site.pending() == []
+    assert site.reaches("succeeded", "failed", step=16)["state"] == "succeeded"
+
+
+def test_an_abort_of_a_healthy_release_asks_for_its_rollback(site):
+    compose_up(site, "app:2")
+    site.command("abort")
+    site.until(site.pending, within_s=3)
+    assert site.pending()[0].request.params["version"] == "app:1"

@@ -1,0 +1,92 @@
+import pytest
+
+from fleetwarden.domain.parsing.nodes import Findings, located
+from fleetwarden.domain.specs.rollout import RolloutBlock, read_rollout
+from fleetwarden.domain.specs.watch import SignalCheck, read_watch
+
+PROCESS, CONTAINER = {"stepped": True, "adopts": False}, {"stepped": True, "adopts": True}
+PLATFORM = {"stepped": False, "adopts": True}
+
+
+def read(reader, value, **capabilities):
+    findings = Findings()
+    found = reader(findings, located(value, "fleet.yml", 7), **capabilities)
+    assert all(problem.line == 7 for problem in findings.problems)
+    return found, [problem.reason for problem in findings.problems]
+
+
+@pytest.mark.parametrize(
+    ("value", "substrate", "block"),
+    [
+        ({}, PROCESS, RolloutBlock()),
+        ({"steps": [1, "50%"]}, PROCESS, RolloutBlock(steps=(1, "50%"), pause_s=120)),
+        ({"steps": [1], "pause_s": 0, "drain_s": 0}, PROCESS, RolloutBlock(steps=(1,), pause_s=0, drain_s=0)),
+        (
+            {"order": "start-first", "share_volumes": True},
+            CONTAINER,
+            RolloutBlock(order="start-first", share_volumes=True),
+        ),
+        ({"roll_back_external": True}, PLATFORM, RolloutBlock(roll_back_external=True)),
+    ],
+)
+def test_a_valid_block_is_read_with_its_defaults(value, substrate, block):
+    assert read(read_rollout, value, **substrate) == (block, [])
+
+
+@pytest.mark.parametrize(
+    ("value", "substrate", "reason"),
+    [
+        ("start-first", PROCESS, "expected a block such as {order: start-first}"),
+        ({"step": [1]}, PROCESS, "did you mean 'steps'?"),
+        ({"order": "start_first"}, PROCESS, "start-first"),
+        ({"steps": 1}, PROCESS, "expected a list of 1 to 20"),
+        ({"steps": []}, PROCESS, "expected a list of 1 to 20"),
+        ({"steps": list(range(1, 22))}, PROCESS, "expected a list of 1 to 20"),
+        *(
+            ({"steps": [step]}, PROCESS, "neither a count above 0 nor a share")
+            for step in (0, -1, True, 0.5, "2", "0%", "101%", None, [1], {"weight": 20})
+        ),
+        ({"steps": [2, 2]}, PROCESS, "does not rise"),
+        ({"steps": ["50%", 3, "25%"]}, PROCESS, "does not rise"),
+        ({"pause_s": "soon"}, PROCESS, "expected a number"),
+        ({"pause_s": -1}, PROCESS, "out of range"),
+        ({"drain_s": 301}, PROCESS, "out of range"),
+        ({"share_volumes": "yes"}, CONTAINER, "neither true nor false"),
+        ({"share_volumes": True}, PROCESS, "is for containers"),
+        ({"roll_back_external": True}, PROCESS, "no other tool releases this service"),
+        ({"steps": [1]}, PLATFORM, "set its own update strategy"),
+        ({"order": "start-first"}, PLATFORM, "set its own update strategy"),
+    ],
+)
+def test_a_mistake_is_refused_with_its_reason(value, substrate, reason):
+    found, problems = read(read_rollout, value, **substrate)
+    assert found is None
+    assert len(problems) == 1
+    assert reason in problems[0]
+
+
+@pytest.mark.parametrize(("total", "counts"), [(1, [1, 1, 1]), (5, [1, 1, 3]), (20, [1, 2, 10])])
+def test_a_share_is_rounded_up(total, counts):
+    assert RolloutBlock(steps=(1, "10%", "50%")).counts(total) == counts
+
+
+def test_a_check_takes_a_failure_limit_and_a_comparison():
+    written = {"signal": "errors", "max": 1, "failure_limit": 2, "compare": True}
+    block, problems = read(read_watch, {"checks": [written]})
+    assert (block.checks, problems) == ((SignalCheck(**written),), [])
+
+
+@pytest.mark.parametrize(
+    ("keys", "reason"),
+    [
+        ({"failure_limit": -1}, "out of range"),
+        ({"failure_limit": 1001}, "out of range"),
+        ({"failure_limit": 1.5}, "whole number"),
+        ({"failureLimit": 1}, "did you mean 'failure_limit'?"),
+        ({"compare": "stable"}, "neither true nor false"),
+    ],
+)
+def test_a_mistake_in_a_check_is_refused_with_its_reason(keys, reason):
+    found, [problem] = read(read_watch, {"checks": [{"signal": "errors", "max": 1, **keys}]})
+    assert found is None
+    assert reason in problem
