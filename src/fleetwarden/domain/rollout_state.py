@@ -65,7 +65,9 @@ class Rollout(Record):
     replica: str = ""  # the one that is being replaced
     start_first: bool = False  # of that replica
     done_at: Mapping[str, Micros] = {}  # its steps, by name
+    drained_old: bool = False  # a step may have drained its old copy
     stopped_old: bool = False  # a step may have stopped its old copy
+    reverting: bool = False  # a step may have begun to retire its new copy
     step: Step | None = None  # fenced, and not settled yet
     steps: int = 0  # how many were fenced
     unanswered: int = 0  # consecutive steps with an unknown outcome

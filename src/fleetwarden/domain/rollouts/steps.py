@@ -46,6 +46,7 @@ KILL_WAIT: Micros = 30 * SECOND  # after SIGKILL, only an uninterruptible system
 RECOVERY: Micros = 60 * SECOND  # for new replicas, once an outage that they shared is over
 UNANSWERED_MAX = 3
 NOTES_MAX = 6
+TARGET_CHANGED = "target_changed"
 
 
 class Life(StrEnum):
@@ -139,7 +140,7 @@ def next_step(kind: str, rollout: Rollout, view: View, situation: Situation) -> 
     if rollout.replica:
         if (replica := next((each for each in view.replicas if each.id == rollout.replica), None)) is not None:
             return _Replacement(kind, rollout, replica, view, situation).next_step()
-        rollout = _released(halted(rollout, "target_changed", f"{_named(rollout.replica)} was removed"))
+        rollout = _released(halted(rollout, TARGET_CHANGED, f"{_named(rollout.replica)} was removed"))
     if rollout.halt is not None or (view.prepared and not pending):
         return rollout, None
     if waiting := _wait_between_replicas(kind, rollout, pending, view, situation):
@@ -148,9 +149,8 @@ def next_step(kind: str, rollout: Rollout, view: View, situation: Situation) -> 
         return rollout, Step(verb=Verb.PREPARE)
     replica = min(pending, key=lambda each: (not each.leftover, not view.ordered and _is(each.old, Life.READY)))
     start_first = view.start_first and _is(replica.old, Life.READY, Life.STARTING)
-    rollout = replace(
-        rollout, replica=replica.id, start_first=start_first, promoted=max(rollout.promoted, rollout.updated)
-    )
+    passed = rollout.updated if rollout.replaced else 0  # replicas that an earlier rollout left skip no pause
+    rollout = replace(rollout, replica=replica.id, start_first=start_first, promoted=max(rollout.promoted, passed))
     return _Replacement(kind, rollout, replica, view, situation).next_step()
 
 
@@ -219,11 +219,11 @@ def _wait_between_replicas(
 
 
 def _old_is_leaving(rollout: Rollout) -> bool:
-    return Verb.DRAIN in rollout.done_at or rollout.stopped_old
+    return rollout.drained_old or rollout.stopped_old
 
 
 def _released(rollout: Rollout) -> Rollout:
-    return replace(rollout, replica="", done_at={}, stopped_old=False)
+    return replace(rollout, replica="", done_at={}, drained_old=False, stopped_old=False, reverting=False)
 
 
 class _Replacement:
@@ -255,8 +255,12 @@ class _Replacement:
             self._rollout = replace(self._rollout, done_at={Verb.START: self._situation.now, **done_at})
             self._judge(new)
         leaving = _old_is_leaving(self._rollout) or (started and not self._rollout.start_first)
-        halts = self._rollout.halt is not None and not (leaving and self._is_ready())
-        if old is not None and (halts or (self._situation.held and not leaving)):
+        halt = self._rollout.halt
+        old_failed = not _is(old, Life.READY, Life.STARTING) and (halt is None or halt.code != TARGET_CHANGED)
+        serves_alone = self._is_ready() and (leaving or old_failed)
+        halts = halt is not None and not serves_alone
+        held = self._situation.held and not (leaving or serves_alone)
+        if old is not None and (halts or held or self._rollout.reverting):
             return self._first(
                 None if new is None else (new, True), (old, False) if leaving else None, then=Verb.RESTORE
             )
@@ -277,7 +281,7 @@ class _Replacement:
         )
 
     def _judge(self, new: Copy) -> None:
-        if not self._awaits or self._is_ready() or any(name.endswith(" new") for name in self._rollout.done_at):
+        if not self._awaits or self._is_ready() or self._rollout.reverting:
             return
         within_s = self._view.ready_within_s
         if new.life in (Life.STARTING, Life.READY):
@@ -331,8 +335,15 @@ class _Replacement:
 def fenced(rollout: Rollout, step: Step, now: Micros) -> Rollout:
     """Once a RESTORE may have begun, the earlier steps say nothing about the copies."""
     done_at = {Verb.RESTORE.value: now} if step.verb is Verb.RESTORE else rollout.done_at
-    stopped_old = rollout.stopped_old or step == Step(verb=Verb.STOP)
-    return replace(rollout, step=step, steps=rollout.steps + 1, done_at=done_at, stopped_old=stopped_old)
+    return replace(
+        rollout,
+        step=step,
+        steps=rollout.steps + 1,
+        done_at=done_at,
+        drained_old=rollout.drained_old or step == Step(verb=Verb.DRAIN),
+        stopped_old=rollout.stopped_old or step == Step(verb=Verb.STOP),
+        reverting=rollout.reverting or step.new,
+    )
 
 
 def settled(rollout: Rollout, outcome: Outcome | None, now: Micros) -> Rollout:
@@ -340,13 +351,13 @@ def settled(rollout: Rollout, outcome: Outcome | None, now: Micros) -> Rollout:
     step = rollout.step
     assert step is not None
     rollout = replace(rollout, step=None)
+    if outcome is None or not (outcome.ok or outcome.unknown_outcome):
+        rollout = _without_effect(rollout, step)
     if outcome is None:
         return rollout
     if outcome.unknown_outcome and rollout.unanswered + 1 < UNANSWERED_MAX:
         return replace(rollout, unanswered=rollout.unanswered + 1)
     rollout = replace(rollout, unanswered=0, evidence=_merged(rollout.evidence, outcome.evidence))
-    if not (outcome.ok or outcome.unknown_outcome or Verb.STOP in rollout.done_at) and step.verb is Verb.STOP:
-        rollout = replace(rollout, stopped_old=False)
     if not outcome.ok and rollout.halt is None and step.verb not in (Verb.COMMIT, Verb.RESTORE):
         return halted(rollout, outcome.code, outcome.detail)
     if outcome.detail and outcome.detail not in rollout.notes:
@@ -358,6 +369,17 @@ def settled(rollout: Rollout, outcome: Outcome | None, now: Micros) -> Rollout:
     if step.verb is Verb.RESTORE:
         return _released(rollout)
     return replace(rollout, done_at={**rollout.done_at, step.name: now})
+
+
+def _without_effect(rollout: Rollout, step: Step) -> Rollout:
+    """Take back what `fenced` has assumed, unless an earlier attempt may have had the effect."""
+    if rollout.unanswered or step.new or step.name in rollout.done_at:
+        return rollout
+    return replace(
+        rollout,
+        drained_old=rollout.drained_old and step.verb is not Verb.DRAIN,
+        stopped_old=rollout.stopped_old and step.verb is not Verb.STOP,
+    )
 
 
 def _merged(known: Mapping[str, JsonValue], more: Mapping[str, JsonValue]) -> dict[str, JsonValue]:
@@ -373,9 +395,10 @@ def _merged(known: Mapping[str, JsonValue], more: Mapping[str, JsonValue]) -> di
 
 def outcome_of(request: ActionRequest, rollout: Rollout, caveat: str = "") -> Outcome:
     """The outcome of a finished rollout. `partial` means that it halted after replacing a replica."""
-    names = [_named(name) for name in rollout.replaced]
-    more = f" and {len(names) - NOTES_MAX} more" if len(names) > NOTES_MAX else ""
-    notes = [f"replaced {', '.join(names[:NOTES_MAX])}{more}"] if names else []
+    names = list(rollout.replaced)
+    unready = [name for name in names if rollout.halt is not None and not rollout.replaced[name]]
+    groups = {"replaced": [name for name in names if name not in unready], "ended the old copy of": unready}
+    notes = [f"{verb} {_listed(group)}" for verb, group in groups.items() if group]
     notes += filter(None, (*rollout.notes, caveat))
     if (halt := rollout.halt) is not None:
         evidence = {**rollout.evidence, "failures": [halt.code]}
@@ -387,6 +410,11 @@ def outcome_of(request: ActionRequest, rollout: Rollout, caveat: str = "") -> Ou
     if (already := rollout.total - len(names)) > 0 and request.kind in ROLLOUTS:
         done += f", {already} of {rollout.total} ran it already"
     return Outcome(ok=True, detail="; ".join([done, *notes]), evidence=rollout.evidence)
+
+
+def _listed(replicas: list[str]) -> str:
+    more = f" and {len(replicas) - NOTES_MAX} more" if len(replicas) > NOTES_MAX else ""
+    return ", ".join(map(_named, replicas[:NOTES_MAX])) + more
 
 
 def _named(replica: str) -> str:
