@@ -469,6 +469,7 @@ class ObservedService(Record, gc=False):
     ready_in_rollout: int | None = None  # the fewest replicas that stay ready while all are replaced, where known
     side_effects: Mapping[str, tuple[str, ...]] = {}  # by kind of action: what else it would lose or change
     unconfirmed: str = ""  # what a deploy might lose that the substrate cannot check, so that it requires approval
+    missing: bool = False  # the substrate has answered, and has no such workload
 
     @property
     def follows_dependency(self) -> bool:

@@ -42,3 +42,13 @@ def test_a_server_that_exits_with_code_0_is_notified_and_not_restarted(world, ri
     eventually(lambda: "web is down and its repair has been blocked" in str(world.ask("/journal")))
     assert "exited with code 0" in world.ask("/services/web")["reason"]
     assert actions(world) == []
+
+
+@pytest.mark.deep
+def test_removed_containers_are_no_storm(world, rig):
+    manage(world, rig, {name: [] for name in ("web", "a", "b", "c")})
+    await_passes(world)
+    rig.docker("rm", "--force", "a", "b", "c")
+    await_passes(world)
+    assert world.ask("/services/a")["status"] == "unknown"
+    assert "storm" not in str(world.ask("/journal"))

@@ -76,6 +76,23 @@ def test_a_failed_compose_up_is_rolled_back_after_one_approval(world, rig, tmp_p
     assert (rig.inspect(".Config.Image", "web-web-1"), rig.version("web-web-1")) == ([IMAGE], "1")
 
 
+def test_a_paused_release_is_ended_by_compose_up_or_a_rollback_and_not_quarantined(world, rig, tmp_path):
+    file = up(rig, tmp_path, {"scale": 2})
+    manage(world, rollout={"steps": [1], "pause_s": 600})
+    ends = (
+        lambda: rig.docker("compose", "-p", "web", "-f", str(file), "up", "-d"),
+        lambda: world.run("rollback", "web"),
+    )
+    for count, end in enumerate(ends, 1):
+        propose(world, "deploy", "--version", NEXT_IMAGE)
+        eventually(lambda: world.ask("/services/web/rollout")["state"] == "paused")
+        end()
+        eventually(lambda: finished(world, "deploy_service") == ["failed"] * count)  # noqa: B023
+        eventually(lambda: (web(world)["status"], web(world)["open_action"]) == ("up", None))
+        await_passes(world)
+        assert ([rig.version(name) for name in rig.names()], world.ask("/quarantines")["items"]) == (["1", "1"], [])
+
+
 @pytest.mark.parametrize("order", ["stop-first", "start-first"])
 def test_a_plane_that_is_killed_at_any_write_of_a_deploy_finishes_it(world, rig, tmp_path, order, record_property):
     up(rig, tmp_path, {"restart": "always", "volumes": ["/data"]})

@@ -152,8 +152,8 @@ class ProposalOperations:
     def _stable(self, service: Service) -> Mapping[str, JsonValue]:
         """Return the parameters of the default rollback.
 
-        Raises Refused if there is none or the running version came from a rollback, and Conflict while an action is
-        open.
+        Raises Refused if there is none or the running version came from a rollback, and Conflict while an action other
+        than a deploy's rollout is open.
         """
         seen = self._seen(service)
         known, ran, open_now, released = self._store.read(
@@ -164,6 +164,10 @@ class ProposalOperations:
                 releases.observed_in(tx.releases.of(service.name), seen),
             )
         )
+        if open_now is not None and open_now.rollout and open_now.request.kind == Kind.DEPLOY:
+            began, wanted = open_now.request.evidence.facts, open_now.request.params.get("version")
+            if began.get("status") == "up" and wanted != began.get("version") in versions.running(seen):
+                return {"version": began["version"]}
         if open_now is not None:  # its result determines the version to roll back from
             raise Conflict(
                 f"nothing was decided: {open_now.id} of {service.name} is still open",

@@ -1,8 +1,8 @@
 """Circuit breaker rules: stop automatic actions when too many services fail at once.
 
 A service counts as unhealthy for ten minutes after it went from up to down or unknown.  One that was never up, is meant
-to be stopped, or is in an allowed change does not count, and neither does one whose dependency has failed or
-restarted, or has yet to be ruled out.
+to be stopped, was removed, or is in an allowed change does not count, and neither does one whose dependency has failed
+or restarted, or has yet to be ruled out.
 The breaker opens at max(a number, a share) of the fleet or of a group of three or more.  It closes after five minutes
 below that, or when an operator clears it.
 """
@@ -131,7 +131,7 @@ class BreakerHistory:
         healthy: set[str] = set()
         for service in services:
             name, observed = service.name, seen.get(service.name)
-            if service.desired is DesiredState.STOPPED:
+            if service.desired is DesiredState.STOPPED or (observed is not None and observed.missing):
                 self._up.discard(name)
                 self.fell.pop(name, None)
             elif observed is None:

@@ -121,3 +121,25 @@ def test_start_first_is_refused_where_two_copies_cannot_coexist(bench, rig, tmp_
     before = rig.started("web-web-1")
     outcome = bench.act(Kind.DEPLOY, bench.service(rollout={"order": "start-first"}), version=NEXT_IMAGE)
     assert (outcome.code, reason in outcome.detail, rig.started("web-web-1")) == ("start_first_unsafe", True, before)
+
+
+@pytest.mark.deep
+def test_a_deploy_that_would_skip_a_migration_requires_approval_until_that_has_run(bench, rig, tmp_path):
+    web = {"depends_on": {"migrate": {"condition": "service_completed_successfully"}}}
+    job = {"image": IMAGE, "network_mode": "none", "command": ["true"]}
+    file = up(rig, tmp_path, web, services={"migrate": job})
+    assert "its job web-migrate-1 has the same image" in bench.see(bench.service()).unconfirmed
+    file.write_text(file.read_text().replace(json.dumps(job), json.dumps(job | {"image": NEXT_IMAGE})))
+    rig.docker("compose", "-p", "web", "-f", str(file), "up", "migrate")
+    assert bench.see(bench.service()).unconfirmed == ""
+
+
+@pytest.mark.deep
+def test_a_rollback_leaves_out_only_the_volume_that_the_release_added(bench, rig, tmp_path):
+    old, new = rig.build("localhost/data:1", "VOLUME /kept"), rig.build("localhost/data:2", "VOLUME /added")
+    up(rig, tmp_path, {"image": old})
+    before = rig.inspect("range .Mounts}}{{.Name}}:{{.Destination}} {{end", "web-web-1")
+    bench.see(bench.service())
+    succeeds(bench.act(Kind.DEPLOY, bench.service(), version=new))
+    succeeds(bench.act(Kind.ROLLBACK, bench.service(), version=old))
+    assert rig.inspect("range .Mounts}}{{.Name}}:{{.Destination}} {{end", "web-web-1") == before

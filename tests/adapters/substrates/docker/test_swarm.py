@@ -132,3 +132,11 @@ def test_usage_is_not_reported_if_some_tasks_are_on_other_nodes(bench, rig, prox
     proxy.fault = lambda _, path: task in path and rig.docker("rm", "--force", task)
     usage = bench.substrate.usage([service])["web"]
     assert (usage.replicas, usage.problem[:28]) == ((), "1 of 2 replicas run on nodes")
+
+
+@pytest.mark.deep
+def test_an_update_that_swarm_pauses_is_down_even_if_its_tasks_exit_with_0(bench, rig):
+    rig.swarm("web", replicas=1)
+    service = bench.service()
+    rig.docker("service", "update", "--detach", "--no-resolve-image", "--args=true", "web")
+    eventually(lambda: "update paused" in bench.substrate.observer.observe([service], 1)["web"].detail)

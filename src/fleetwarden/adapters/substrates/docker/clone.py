@@ -19,8 +19,13 @@ _INHERITED = ("User", "WorkingDir", "StopSignal", "Shell")
 _NO_ENTRYPOINT = [""]  # an inspection shows this as null, which in a request selects the image's entrypoint
 
 
-def replacement(source: Json, defaults: Json | None, declared: Declared, *, hold_aliases: bool = False) -> Json:
-    """The same container with its volumes and addresses, less what it inherited from the `defaults` of its image."""
+def replacement(
+    source: Json, defaults: Json | None, declared: Declared, *, hold_aliases: bool = False, back_to: Json | None = None
+) -> Json:
+    """The same container with its volumes and addresses, less what it inherited from the `defaults` of its image.
+
+    A rollback, to an image with the defaults `back_to`, leaves out the volumes that the release's image has added.
+    """
     body = _copy(source, same_replica=True, macs=declared.macs, hold_aliases=hold_aliases)
     if defaults is None and not declared.problem:  # the engine has dropped the image's record
         defaults = source["Config"] | {"Labels": {}}
@@ -32,6 +37,9 @@ def replacement(source: Json, defaults: Json | None, declared: Declared, *, hold
     for mount in host["Mounts"]:
         if volume := volumes.pop(mount["Target"].rstrip("/"), None):
             mount["Source"] = volume["Name"]
+    if back_to is not None and labels.REPLACES in (source["Config"].get("Labels") or {}):
+        wanted = {path.rstrip("/") for path in back_to.get("Volumes") or ()}  # a replacement names all earlier ones
+        volumes = {target: volume for target, volume in volumes.items() if target in wanted}
     host["Mounts"] += [
         {"Type": "volume", "Source": volume["Name"], "Target": target, "ReadOnly": not volume["RW"]}
         for target, volume in volumes.items()

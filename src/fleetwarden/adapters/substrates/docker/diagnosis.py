@@ -50,12 +50,10 @@ def _containers(endpoint: Endpoint, services: Sequence[Service]) -> Iterator[str
                 yield f"{service.name}: {endpoint.not_found(spec)}"
             elif (service.scaling.max if service.scaling else service.replicas) > len(replicas):
                 guards.check_scalable(spec, replicas[0].container)
-            if (
-                replicas
-                and service.version
-                and (risk := unconfirmed(service, replicas, endpoint.compose.declared(replicas[0].container)))
-            ):
-                yield Advice(f"{service.name}: every deploy requires approval: {risk}")
+            for first in (each.container for each in replicas[:1] if service.version):
+                declared, jobs = endpoint.compose.declared(first), endpoint.jobs_with_image_of(first)
+                if risk := unconfirmed(service, replicas, declared, jobs):
+                    yield Advice(f"{service.name}: a deploy requires approval: {risk}")
             if service.mode is Mode.LIVE:
                 guards.check_other_healer(endpoint, replicas)
         except Refused as error:

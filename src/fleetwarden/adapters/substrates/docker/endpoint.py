@@ -212,6 +212,14 @@ class Endpoint:
         others = (entry for entry in self.listed if project and (entry.labels or {}).get(key) == project)
         return any(other and other.restarts for other in map(self.inventory.details, others))
 
+    def jobs_with_image_of(self, container: Container) -> list[str]:
+        """The jobs that it awaits and that run its image, such as a migration. Compose would run them again first."""
+        awaited = (
+            spec for spec, condition in labels.dependencies(container.labels).items() if condition == labels.COMPLETED
+        )
+        jobs = (each for spec in awaited for each in self._containers_of(spec))
+        return [each.name for each in jobs if container.version == each.version or container.image_id == each.image_id]
+
     def _containers_of(self, spec: DockerSpec) -> list[Container]:
         service = f"{labels.COMPOSE}service"
         named = (entry for entry in self.listed if (entry.labels or {}).get(service) == spec.service)

@@ -74,7 +74,7 @@ def jobs_among(listed: Iterable[Listed]) -> set[DockerSpec]:
     for entry in listed:
         found = entry.labels or {}
         needs = labels.dependencies(found)
-        jobs.update(spec for spec, condition in needs.items() if condition == "service_completed_successfully")
+        jobs.update(spec for spec, condition in needs.items() if condition == labels.COMPLETED)
         if found.get(labels.JOB) == "true":
             jobs.update(labels.specs_of(entry.name, found))
     return jobs

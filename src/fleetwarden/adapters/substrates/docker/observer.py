@@ -129,7 +129,7 @@ class DockerFleetObserver:
         for service in services:
             spec = spec_of(service)
             if not (replicas := found[spec.selector]):
-                yield self._unknown(service, endpoint.not_found(spec), at)
+                yield replace(self._unknown(service, endpoint.not_found(spec), at), missing=True)
                 continue
             record_stable(endpoint.state, spec.selector, replicas)
             endpoint.pruned[spec.selector] = pruned(endpoint, spec.selector, replicas) if len(services) == 1 else set()
@@ -138,7 +138,7 @@ class DockerFleetObserver:
             observed = observe_containers(
                 service, replicas, endpoint.state, deployable(endpoint, service, replicas), effects, at
             )
-            if risk := unconfirmed(service, replicas, declared):
+            if risk := unconfirmed(service, replicas, declared, endpoint.jobs_with_image_of(replicas[0].container)):
                 observed = replace(observed, unconfirmed=risk)
             if starts_first(service, replicas[0].container, declared):
                 observed = replace(observed, ready_in_rollout=observed.ready)
@@ -149,7 +149,7 @@ class DockerFleetObserver:
         for service in services:
             spec = spec_of(service)
             if (swarm := found.get(spec.swarm)) is None:
-                yield self._unknown(service, endpoint.not_found(spec), at)
+                yield replace(self._unknown(service, endpoint.not_found(spec), at), missing=True)
                 continue
             self.swarm_services[service.name] = swarm
             self._record_image(endpoint, service, swarm)

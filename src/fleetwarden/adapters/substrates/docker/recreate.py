@@ -15,6 +15,7 @@ from fleetwarden.adapters.substrates.docker.engine import Json
 from fleetwarden.adapters.substrates.docker.images import local_id, platform_of
 from fleetwarden.adapters.substrates.docker.operation import Operation
 from fleetwarden.adapters.substrates.docker.replicas import Replica
+from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.fleet import InstanceStatus
 
@@ -59,7 +60,8 @@ def create_replacement(
     compose, source = operation.endpoint.compose, _inspect(operation, old.id)
     declared = compose.declared(old)
     old_image, new_image = (operation.engine.find(f"/images/{each}/json") or {} for each in (old.image_id, image_id))
-    body = clone.replacement(source, old_image.get("Config"), declared, hold_aliases=hold_aliases)
+    back_to = new_image.get("Config") if operation.call.request.kind == Kind.ROLLBACK else None
+    body = clone.replacement(source, old_image.get("Config"), declared, hold_aliases=hold_aliases, back_to=back_to)
     if labels.CONFIG_HASH in old.labels and version != old.version:
         body["Labels"][labels.CONFIG_HASH] = compose.hash_with(old, version)
     platform = platform_of(new_image)

@@ -45,8 +45,15 @@ def side_effects(
     return effects | {kind: (*effects.get(kind, ()), *notes) for kind in kinds}
 
 
-def unconfirmed(service: Service, replicas: Sequence[Replica], declared: Declared | None) -> str:
-    """What a clone of a Compose container might lose, if its files cannot confirm it. Otherwise ""."""
+def unconfirmed(service: Service, replicas: Sequence[Replica], declared: Declared | None, jobs: Sequence[str]) -> str:
+    """What a deploy might miss that `docker compose up` would do, or "". `jobs` are awaited, and share its image."""
+    skipped = (
+        f"its job {', '.join(jobs[:3])} has the same image, and only docker compose up would run the new one first"
+    )
+    return "; and ".join(filter(None, (skipped if jobs else "", _lost_in_clone(service, replicas, declared))))
+
+
+def _lost_in_clone(service: Service, replicas: Sequence[Replica], declared: Declared | None) -> str:
     if (
         declared is None
         or not declared.problem

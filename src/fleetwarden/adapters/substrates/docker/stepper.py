@@ -31,7 +31,7 @@ from fleetwarden.domain.fleet import InstanceStatus
 from fleetwarden.domain.rollout_state import Halt, Rollout, Verb
 from fleetwarden.domain.rollouts.revisions import DEFINITION
 from fleetwarden.domain.rollouts.steps import Copy, Life, Replica, View
-from fleetwarden.domain.rollouts.versions import NOT_UP, ROLLOUTS
+from fleetwarden.domain.rollouts.versions import NOT_UP, ROLLOUTS, SUPERSEDED
 from fleetwarden.ports.actuation import ActuationCall
 
 __all__ = ["DockerStepper"]
@@ -148,6 +148,11 @@ class _Steps:
         return image
 
     def _failure(self, targets: Sequence[Found]) -> Halt | None:
+        for replica in (each for each in targets if each.name != self._rollout.replica):
+            other = self._kind in ROLLOUTS and replica.container.labels.get(labels.ACTION) != self._key
+            if replica.name in self._rollout.replaced and (other or replica.stopped_by_other):
+                reason = f"{replica.name} was stopped or recreated outside fleetwarden, as by docker compose up"
+                return Halt(code=SUPERSEDED, reason=reason)
         for replica in (each for each in targets if each.name == self._rollout.replica):
             for container in filter(None, (replica.container, replica.leftover)):
                 if self._endpoint.replica(container).stopped_by_other:
