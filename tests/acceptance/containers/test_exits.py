@@ -46,9 +46,9 @@ def test_a_server_that_exits_with_code_0_is_notified_and_not_restarted(world, ri
 
 @pytest.mark.deep
 def test_removed_containers_are_no_storm(world, rig):
-    manage(world, rig, {name: [] for name in ("web", "a", "b", "c")})
+    manage(world, rig, {name: [] for name in ("web", "one", "two", "three")})
     await_passes(world)
-    rig.docker("rm", "--force", "a", "b", "c")
+    rig.docker("rm", "--force", "one", "two", "three")
     await_passes(world)
-    assert world.ask("/services/a")["status"] == "unknown"
+    assert world.ask("/services/one")["status"] == "unknown"
     assert "storm" not in str(world.ask("/journal"))

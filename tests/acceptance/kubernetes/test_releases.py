@@ -10,7 +10,7 @@ from tests.kubernetes_rig.cluster import V1, V2, workload_spec
 from tests.kubernetes_rig.plane import plane_for
 
 pytestmark = pytest.mark.needs("kubernetes")
-NEEDS_MODE = ["sh", "-c", 'test "$MODE" = good && echo ok >/tmp/index.html && exec httpd -f -p 8080 -h /tmp']
+NEEDS_MODE = ["sh", "-c", 'test "$MODE" != typo && echo ok >/tmp/index.html && exec httpd -f -p 8080 -h /tmp']
 RECREATE = {"strategy": {"type": "Recreate"}}
 
 
@@ -54,6 +54,8 @@ def test_a_helm_upgrade_that_breaks_a_variable_is_noticed_and_one_approval_resto
     assert plane.run("approvals", "grant", approval["id"]).code == 0
     assert plane.until(lambda: answer(kube)) == "ok"
     assert [each["kind"] for each in plane.items("/executions")] == ["rollback_service"]
+    kube.helm("upgrade", "web", tmp_path / "chart", "--set=mode=good-again", "--wait")
+    assert kube.get()["spec"]["template"]["spec"]["containers"][0]["env"] == [{"name": "MODE", "value": "good-again"}]
 
 
 @pytest.mark.deep

@@ -136,7 +136,6 @@ def test_usage_is_not_reported_if_some_tasks_are_on_other_nodes(bench, rig, prox
 
 @pytest.mark.deep
 def test_an_update_that_swarm_pauses_is_down_even_if_its_tasks_exit_with_0(bench, rig):
-    rig.swarm("web", replicas=1)
-    service = bench.service()
+    service = swarm(bench, replicas=1)
     rig.docker("service", "update", "--detach", "--no-resolve-image", "--args=true", "web")
-    eventually(lambda: "update paused" in bench.substrate.observer.observe([service], 1)["web"].detail)
+    eventually(lambda: "update paused" in bench.see(service).detail)

@@ -14,7 +14,7 @@ from typing import Any
 
 import msgspec
 
-from fleetwarden.adapters.substrates.kubernetes import disruption, drain, events, repair
+from fleetwarden.adapters.substrates.kubernetes import disruption, drain, events, field_owners, repair
 from fleetwarden.adapters.substrates.kubernetes.api import WRITE_TIMEOUT_S
 from fleetwarden.adapters.substrates.kubernetes.history import template_patch
 from fleetwarden.adapters.substrates.kubernetes.objects import (
@@ -158,6 +158,8 @@ class KubernetesActuator:
         self._check_deadline(call)
         written = reader.api.patch(WORKLOADS[spec.workload_kind], spec.namespace, spec.name, patch)
         self._clusters.written[spec] = time.monotonic(), written
+        if request.kind == Kind.ROLLBACK:
+            detail += self._return_template(reader, spec, written)
         if spec.workload_kind == STATEFUL_SET and _count(request, call.service) is None:
             try:
                 detail += self._unblock(call, reader, written)
@@ -167,6 +169,19 @@ class KubernetesActuator:
         if drained is not None:
             evidence["drain"] = msgspec.to_builtins(drained)
         return Outcome(ok=True, detail=detail, evidence=evidence)
+
+    def _return_template(self, reader: Reader, spec: KubernetesSpec, written: Workload) -> str:
+        """The rollback has succeeded, whatever happens here."""
+        for attempt in range(ATTEMPTS_MAX):
+            try:
+                manager = field_owners.return_template(reader.api, spec, written.metadata.generation)
+            except Conflict:
+                self._clock.wait(Event(), 0.01 * 2**attempt)
+            except FleetError:
+                break
+            else:
+                return f"; {manager} still declares the other revision, so correct it there" if manager else ""
+        return "; the next server-side apply, as by helm upgrade, may need --force-conflicts"
 
     def _check_deadline(self, call: ActuationCall) -> None:
         if self._clock.monotonic() >= call.deadline:
