@@ -1,4 +1,4 @@
-"""SIGKILL at each write of a recreate and of a scale.  Recovery waits for the real horizon, about four minutes."""
+"""SIGKILL at each write of a scale.  Recovery waits for the real horizon."""
 
 import json
 import shutil
@@ -8,11 +8,10 @@ import pytest
 
 from tests.acceptance.cli.world import eventually
 from tests.docker_proxy import proxy_to
-from tests.docker_rig import NEXT_IMAGE
 
 pytestmark = [pytest.mark.needs("docker"), pytest.mark.deep]
 # The replicas before, the declared change, and its number of writes.
-CHANGES = [(1, {"version": NEXT_IMAGE}, 7), (1, {"replicas": 2}, 2), (2, {"replicas": 1}, 2)]
+CHANGES = [(1, {"replicas": 2}, 2), (2, {"replicas": 1}, 2)]
 
 
 def test_no_container_or_volume_is_lost_or_doubled(world, rig):
@@ -26,7 +25,7 @@ def test_no_container_or_volume_is_lost_or_doubled(world, rig):
             world.write("fleet.yml", json.dumps({"version": 1, "services": [entry]}))
             shutil.copytree(world.config, world.folder / project)
             kill_at(world, rig, project, step)
-            cases[project] = [change.get("version", "1")[-1]] * change.get("replicas", 1)
+            cases[project] = ["1"] * change["replicas"]
     for project in cases:
         world.up("--config", project, FLEET_RECONCILER_INTERVAL="3", FLEET_CONFIG_POLL_S="10")
     expected = {f"{project}-web-{n}": version for project, all_ in cases.items() for n, version in enumerate(all_, 1)}

@@ -68,7 +68,7 @@ class ComposeStage(DockerStage):
     def create(self, service, replicas):
         fields = {"image": self.version("1"), "network_mode": "bridge", "volumes": [f"{self.faults(service)}:/faults"]}
         self.rig.compose(service, replicas=replicas, probe=False, **fields)
-        return {"docker": {"compose": {"project": service, "service": "web"}}}
+        return {"docker": {"compose": {"project": service, "service": "web"}, "trust_clone": True}}
 
 
 class SwarmStage(DockerStage):

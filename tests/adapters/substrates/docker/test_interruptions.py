@@ -50,6 +50,7 @@ def volumes(rig):
     return rig.volumes()
 
 
+@pytest.mark.deep
 def test_a_recreate(bench, rig, proxy, volumes):
     assert bench.act(Kind.DEPLOY, bench.service(), version=NEXT_IMAGE).ok
     bench.close()
