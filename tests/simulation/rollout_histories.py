@@ -209,16 +209,26 @@ class RolloutHistory(SteppedSite):
         return outcome
 
     def _disturb(self):
-        choices = {"crash": 4, "scale": 2, "freeze": 2, "command": 5, "release": 1, "restart": 1, "rollback": 1}
+        choices = {
+            "crash": 4,
+            "scale": 2,
+            "freeze": 2,
+            "command": 5,
+            "release": 1,
+            "restart": 1,
+            "rollback": 1,
+            "stop": 0.5,
+        }
         [what] = self.random.choices(list(choices), list(choices.values()))
         self.note(f"-- {what}")
         with suppress(Conflict, Refused):
             getattr(self, f"_{what}")()
 
     def _crash(self):
-        index, slot = self.random.choice(sorted(self.substrate.slots["web"].items()))
-        self.substrate.crash(self.random.choice(slot.copies))
-        self.crashed.add(index)
+        if slots := sorted(self.substrate.slots["web"].items()):
+            index, slot = self.random.choice(slots)
+            self.substrate.crash(self.random.choice(slot.copies))
+            self.crashed.add(index)
 
     def _scale(self):
         self.declare("web", replicas=max(1, self.services["web"]["replicas"] + self.random.choice((1, 1, -1))))
@@ -248,13 +258,19 @@ class RolloutHistory(SteppedSite):
     def _rollback(self):
         self.propose("rollback", version="1")
 
+    def _stop(self):
+        self.declare("web", desired="stopped")
+        self.holds["stopped"] = self.clock.monotonic()
+
     def _lift_holds(self, after_s):
         for hold, since in list(self.holds.items()):
             if self.clock.monotonic() >= since + after_s:
                 del self.holds[hold]
-                self.note("-- thaw" if hold == "frozen" else "-- resume")
+                self.note(f"-- no longer {hold[:7]}")
                 if hold == "frozen":
                     self.thaw()
+                elif hold == "stopped":
+                    self.declare("web", desired=None)
                 elif (record := self.store.read(lambda tx: tx.outbox.rollout_of("web"))) and record.key == hold:
                     with suppress(Conflict):
                         self.command("resume")
@@ -266,7 +282,9 @@ class RolloutHistory(SteppedSite):
         missing = self.services["web"]["replicas"] - len(slots)
         return (
             single
-            and (not missing or (missing > 0 and set(self.substrate.serving("web")) <= set(self.quarantined())))
+            and (
+                not missing or (slots and missing > 0 and set(self.substrate.serving("web")) <= set(self.quarantined()))
+            )
             and not any(each.state in OPEN_RECORDS for each in self.records())
             and self.store.read(lambda tx: tx.watches.running("web")) is None
         )

@@ -117,7 +117,8 @@ class SteppedSite:
     def reread(self):
         self.plane.tick("configuration")
         fleet = self.plane.configuration.current().fleet
-        assert not (fleet.error or fleet.rejected), (fleet.error, fleet.rejected)
+        assert not fleet.error, fleet.error
+        assert not fleet.rejected, fleet.rejected
 
     def running(self, name="web", **fields):
         """Declare the service, and wait until it serves."""

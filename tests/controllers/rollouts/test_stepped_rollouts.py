@@ -147,6 +147,29 @@ def test_another_declared_version_takes_over(paused):
     assert paused.quarantined() == []
 
 
+def test_a_replica_that_another_tool_has_replaced_ends_a_release_without_condemning_it(paused):
+    paused.substrate.launch("web", 0, paused.substrate.slots["web"][1].main.revision)
+    paused.until(lambda: paused.records("deploy")[0].outcome, within_s=5)
+    assert "another tool has given #0 a different revision" in paused.records("deploy")[0].outcome.detail
+    assert paused.quarantined() == []
+
+
+def test_an_operators_rollback_ends_a_release(paused):
+    paused.propose("rollback", version="1")
+    paused.until(lambda: paused.substrate.serving("web") == ["1"] * 3, within_s=30)
+    assert "superseded" in paused.records("deploy")[0].outcome.detail
+
+
+def test_declaring_a_quarantined_version_is_no_success(paused):
+    paused.command("abort")
+    paused.until(lambda: paused.substrate.serving("web") == ["1"] * 3, step=2)
+    paused.declare("web", version="3", rollout=None)
+    paused.reaches("succeeded", step=100)
+    paused.declare("web", version="2")
+    assert paused.progress()["state"] == "failed"
+    assert "quarantine clear web" in paused.progress()["message"]
+
+
 def test_an_operators_pause_outlasts_the_steps_pause(paused):
     with pytest.raises(Conflict, match="no operator has paused"):
         paused.command("resume")

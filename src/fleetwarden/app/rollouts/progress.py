@@ -67,6 +67,7 @@ class RolloutProgress:
             raise NotFound(f"no service {name!r} in the registry")
         observed = self._observations.seen(service) if fresh else self._observations.last_of(name)
         found = self._store.read(lambda tx: self._upcoming(tx, service, observed) or _latest(tx, name, observed))
+        found = _unless_quarantined(found, revisions.as_rebuilt(service, observed))
         record, watch = found.record, found.watch
         version = watch.version if watch is not None else "" if record is None else record.request.params.get("version")
         rollout = None if record is None or record.state is not OutboxState.RUNNING else record.rollout
@@ -146,6 +147,14 @@ def _latest(tx: Tx, name: str, observed: ObservedService | None) -> _Found:
         return _Found(state=RolloutState.PROGRESSING, message=observed.detail or "rolling out", record=own, watch=watch)
     message = "its watch has found no failure so far"
     return _Found(state=RolloutState.WATCHING, message=message, record=own, watch=watch, until=watch.deadline)
+
+
+def _unless_quarantined(found: _Found, service: Service) -> _Found:
+    """A declared version that will not be deployed has failed, however the rollout before it ended."""
+    by_hand = found.record is not None and found.record.request.is_manual
+    if service.quarantined and found.state.is_final and found.state is not RolloutState.FAILED and not by_hand:
+        return _Found(state=RolloutState.FAILED, message=service.quarantined)
+    return found
 
 
 def _rolled_back(tx: Tx, rollback: OutboxRecord) -> DeployWatch | None:

@@ -21,7 +21,7 @@ from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollout_state import Halt, Rollout, Step, Verb
 from fleetwarden.domain.rollouts.revisions import releases_edit
-from fleetwarden.domain.rollouts.versions import NOT_UP, ROLLOUTS, SHARED_OUTAGE
+from fleetwarden.domain.rollouts.versions import NOT_UP, ROLLOUTS, SHARED_OUTAGE, SUPERSEDED
 from fleetwarden.domain.specs.rollout import RolloutBlock
 
 __all__ = [
@@ -175,8 +175,10 @@ def _shared_outage(rollout: Rollout, view: View, situation: Situation) -> str:
 
 def _after_failures(rollout: Rollout, view: View, situation: Situation) -> Rollout:
     """Halt if a replaced replica has crashed or lost its health, unless a shared outage explains it."""
-    copies = {each.id: each.new or each.old for each in view.replicas if rollout.replaced.get(each.id)}
-    for name, copy in copies.items():
+    replaced = [each for each in view.replicas if rollout.replaced.get(each.id)]
+    if undone := next((each for each in replaced if rollout.release and not each.current), None):
+        return halted(rollout, SUPERSEDED, f"another tool has given {_named(undone.id)} a different revision")
+    for name, copy in ((each.id, each.new or each.old) for each in replaced):
         if copy is None or (copy.life is Life.READY and copy.identity == rollout.replaced[name]):
             continue
         if outage := _shared_outage(rollout, view, situation):
