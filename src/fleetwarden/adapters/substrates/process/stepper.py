@@ -154,9 +154,17 @@ class ProcessStepper:
         return Outcome(ok=True, detail=note, evidence=evidence)
 
     def _drain(self, service: Service, slot: SlotView, *, spare: bool) -> Outcome:
+        """If the proxy does not let go of an old process, that stays in service. A rejected spare ends regardless."""
         if (record := (slot.spare.record if spare and slot.spare else slot.record)) is not None:
             self._supervisor.slots.write(replace(record, draining=True), spare=spare)
-        self._observer.sync_upstream(service)
+        if spare:
+            return self._synced(service)
+        try:
+            self._observer.sync_upstream(service)
+        except Refused:
+            if record is not None:
+                self._supervisor.slots.write(replace(record, draining=False))
+            raise
         return _DONE
 
     def _signal(self, service: Service, slot: SlotView, verb: Verb, *, spare: bool) -> Outcome:
@@ -193,7 +201,7 @@ class ProcessStepper:
         return self._synced(service)
 
     def _synced(self, service: Service) -> Outcome:
-        """The replica is complete, and every observation tries the reload again."""
+        """For a step that a failed reload must not stop. Every observation tries the reload again."""
         try:
             self._observer.sync_upstream(service)
         except Refused as error:

@@ -68,6 +68,7 @@ class Upstreams:
             text = HEADER + _lines(service, upstream, self._supervisor.inventory(service.name), is_ready, written)
             if text == written and self._loaded.get(service.name) == (upstream, text):
                 return
+            self._loaded.pop(service.name, None)  # a reload that fails may still take effect
             try:
                 fresh = path.with_name(f".{path.name}.new")
                 fresh.write_text(text, encoding="utf-8")
