@@ -15,10 +15,12 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
+CONDA = Path(sys.prefix) / "conda"  # one environment for each program that Debian lacks
+
 
 @dataclass(frozen=True, slots=True)
 class Component:
-    """One component, its Debian packages, and how to detect it without starting it."""
+    """One component, its Debian or conda-forge packages, and how to detect it without starting it."""
 
     name: str
     used_for: str
@@ -26,10 +28,18 @@ class Component:
     elsewhere: str
     find: Callable[[], Path | None]
     usable: Callable[[], bool] = lambda: True  # false where installing the packages would not help
+    conda: bool = False  # its packages come from conda-forge
+
+    @property
+    def conda_command(self) -> list[str]:
+        """Return the command that installs it from conda-forge."""
+        return ["micromamba", "create", "-q", "-y", "-p", str(CONDA / self.name), "-c", "conda-forge", *self.packages]
 
     @property
     def how_to_get(self) -> str:
         """Return one line of install instructions."""
+        if self.conda:
+            return f"{' '.join(self.conda_command)}; or: {self.elsewhere}"
         return f"apt-get install {' '.join(self.packages)} (Debian, Ubuntu); elsewhere: {self.elsewhere}"
 
 
@@ -149,10 +159,19 @@ COMPONENTS = {
         ),
         Component(
             name="nginx",
-            used_for="healing a forking server",
+            used_for="healing a forking server, and releases of processes under load",
             packages=("nginx",),
             elsewhere="nginx 1.20 or newer on PATH",
             find=lambda: _on_path("nginx"),
+        ),
+        Component(
+            name="traefik",
+            used_for="releases of Compose services under load",
+            packages=("traefik",),
+            elsewhere="traefik 3 on PATH",
+            find=lambda: _on_path(str(CONDA / "traefik/bin/traefik")) or _on_path("traefik"),
+            usable=rigs_usable,
+            conda=True,
         ),
         Component(
             name="debootstrap",
@@ -203,8 +222,16 @@ def may_install() -> bool:
 
 
 def install(components: Iterable[Component]) -> None:
-    """Install with apt-get, non-interactively. A failure shows up in the subsequent check."""
-    packages = [package for component in components for package in component.packages]
+    """Install non-interactively. A failure shows up in the subsequent check."""
+    packages: list[str] = []
+    for component in components:
+        if component.conda:
+            print(f"Installing from conda-forge: {component.name}", flush=True)
+            subprocess.run(component.conda_command, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, check=False)
+        else:
+            packages += component.packages
+    if not packages:
+        return
     quiet = {**os.environ, "DEBIAN_FRONTEND": "noninteractive"}
     print(f"Installing: {' '.join(packages)}", flush=True)
     for command in (

@@ -8,19 +8,23 @@ import sys
 import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import ExitStack, nullcontext
 from fnmatch import fnmatch
 from pathlib import Path
 
-from scripts.components import COMPONENTS
+from scripts.components import COMPONENTS, in_ci
 from tests.docker_rig import ROOT, private_engine
 from tests.kubernetes_rig.cluster import running_cluster
-from tests.trial import table
+from tests.trial import release, table
 from tests.trial.runner import CASES, run_cases
-from tests.trial.sites import docker_site, kubernetes_site
+from tests.trial.sites import docker_site, host_site, kubernetes_site
 from tests.trial.waiting import INTERRUPTED
 
-ENGINES = {"docker": (private_engine, docker_site), "kubernetes": (running_cluster, kubernetes_site)}
+ENGINES = {
+    "docker": (private_engine, docker_site),
+    "kubernetes": (running_cluster, kubernetes_site),
+    "nginx": (nullcontext, host_site),
+}
 
 
 def arguments():
@@ -42,12 +46,28 @@ def arguments():
     return options
 
 
-def run_engine(engine, options, folder):
-    cases = [case for case in options.cases if case.engine == engine]
+def runnable(cases):
+    """Exit if an engine is missing.  A missing proxy skips its cases, except in CI."""
+    for engine in sorted({case.engine for case in cases} - {"nginx"}):
+        if COMPONENTS[engine].find() is None:
+            sys.exit(f"{engine} is missing. Get it: {COMPONENTS[engine].how_to_get}")
+    for proxy in sorted({case.proxy for case in cases if case in release.CASES}):
+        if COMPONENTS[proxy].find() is None:
+            reason = f"{proxy} is missing. Get it: {COMPONENTS[proxy].how_to_get}"
+            cases = [case for case in cases if case not in release.CASES or case.proxy != proxy]
+            if in_ci() or not cases:
+                sys.exit(reason)
+            print(f"Skipping release/{proxy}: {reason}")
+    return cases
+
+
+def run_engine(engine, cases, checkout, folder, jobs):
+    if not (cases := [case for case in cases if case.engine == engine]):
+        return {}
     start, site = ENGINES[engine]
     with ExitStack() as stack:
         shared = stack.enter_context(site(stack.enter_context(start())))
-        return run_cases(cases, shared, options.checkout, folder, options.jobs)
+        return run_cases(cases, shared, checkout, folder, jobs)
 
 
 def main():
@@ -56,16 +76,19 @@ def main():
         print("\n".join(case.name for case in options.cases))
         return 0
     os.environ.pop("FLEETWARDEN_TEST_KUBECONFIG", None)  # the trial needs the private cluster's network and node
-    engines = sorted({case.engine for case in options.cases})
-    for engine in engines:
-        if COMPONENTS[engine].find() is None:
-            sys.exit(f"{engine} is missing. Get it: {COMPONENTS[engine].how_to_get}")
+    options.cases = runnable(options.cases)
+    releases = [case for case in options.cases if case in release.CASES]
+    others = [case for case in options.cases if case not in releases]
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda *_: INTERRUPTED.set())
     folder, found = Path(tempfile.mkdtemp(prefix="fw-trial-", dir="/tmp")), {}  # the rigs see /tmp
     with ThreadPoolExecutor() as pool:
-        for results in pool.map(lambda engine: run_engine(engine, options, folder), engines):
+        for results in pool.map(
+            lambda engine: run_engine(engine, others, options.checkout, folder, options.jobs), ENGINES
+        ):
             found |= results
+    for engine in ENGINES:  # their load needs the machine to itself
+        found |= run_engine(engine, releases, options.checkout, folder, jobs=1)
     text = table.render({case.name: found[case.name] for case in options.cases})
     options.output.parent.mkdir(parents=True, exist_ok=True)
     options.output.write_text(text)

@@ -24,22 +24,28 @@ def enter(rig_folder):
 class Network:
     """A socket stays in the namespace where it was made, so one thread there makes them for all others."""
 
-    def __init__(self, rig_folder):
-        self.inside = ThreadPoolExecutor(1, initializer=enter, initargs=[rig_folder])
+    def __init__(self, rig_folder=None):
+        """Without a rig, it is the host's own network."""
+        self.inside = ThreadPoolExecutor(1, initializer=rig_folder and enter, initargs=[rig_folder])
 
     def get(self, address, port, path):
         """The body of a successful response, else None."""
+        status, body = self.request(address, port, "GET", path, {})
+        return body if status == 200 else None
+
+    def request(self, address, port, method, path, headers):
+        """The status and the body, or else the error's name and text."""
         with closing(http.client.HTTPConnection(address, port)) as connection:
             connection.sock = self.inside.submit(socket.socket).result()
             try:
                 connection.sock.settimeout(CONNECT_TIMEOUT_S)
                 connection.sock.connect((address, port))
                 connection.sock.settimeout(RESPONSE_TIMEOUT_S)
-                connection.request("GET", path)
+                connection.request(method, path, headers=headers)
                 with connection.getresponse() as response:
-                    return response.read().decode() if response.status == 200 else None
-            except (OSError, http.client.HTTPException):
-                return None
+                    return response.status, response.read().decode()
+            except (OSError, http.client.HTTPException) as error:
+                return type(error).__name__, str(error)
 
     def close(self):
         self.inside.shutdown()

@@ -35,7 +35,7 @@ class Plane(World):
         environment, self.source, self.options = arm.adoption()
         self.env |= {"PATH": f"{self.programs}:{self.env['PATH']}", **environment}
         self.env.pop("PYTHONPATH", None)  # it could put another checkout's source first
-        self.prefix = within_cpu_share(arm.site.folder)
+        self.prefix = within_cpu_share(arm.site.folder) if arm.site.folder else []
         self.registry = self.policy = None
 
     def command(self, *words):
@@ -45,14 +45,22 @@ class Plane(World):
         assert ran.returncode == 0, ran
         return ran.stdout
 
-    def adopt(self):
-        self.command("init", "--from", self.source, *(f"--{name}={value}" for name, value in self.options.items()))
+    def initialize(self, *flags):
+        self.command("init", *flags)
         self.registry, self.policy = (
             yaml.safe_load((self.config / name).read_text()) for name in ("fleet.yml", "policy.yml")
         )
         self.registry["groups"]["default"]["mode"] = "live"
         others = [rule for rule in self.policy["rules"] if rule["kind"] != "*_service"]
         self.policy["rules"] = [*others, AUTO]
+
+    def declare(self, entry):
+        """For a service that the plane starts itself."""
+        self.initialize()
+        self.registry["services"] = [entry | {"group": "default"}]
+
+    def adopt(self):
+        self.initialize("--from", self.source, *(f"--{name}={value}" for name, value in self.options.items()))
         if self.arm.shape.selector:
             self.registry |= {"services": [], "discover": [{"from": self.source, "group": "default", **self.options}]}
         for entry in self.registry["services"]:

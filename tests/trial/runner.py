@@ -4,11 +4,11 @@ import traceback
 from concurrent.futures import ThreadPoolExecutor
 
 from tests.docker_rig import private_engine
-from tests.trial import parity, repair, table
+from tests.trial import parity, release, repair, table
 from tests.trial.sites import docker_site
 from tests.trial.waiting import check_interrupted
 
-CASES = (*repair.CASES, *parity.CASES)
+CASES = (*repair.CASES, *parity.CASES, *release.CASES)
 
 
 def run_case(case, site, checkout, folder):

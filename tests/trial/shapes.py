@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass, field, replace
 
-COMPOSE, SWARM, KUBERNETES = "compose", "swarm", "kubernetes"
+COMPOSE, SWARM, KUBERNETES, PROCESS = "compose", "swarm", "kubernetes", "process"
 
 
 @dataclass(frozen=True)

@@ -29,6 +29,21 @@ class KubernetesSite:
         self.metrics = {}  # PodMetrics by namespace
 
 
+class HostSite:
+    """For processes, which need no rig."""
+
+    folder = None
+
+    def __init__(self, network):
+        self.network = network
+
+
+@contextmanager
+def host_site(_engine=None):
+    with closing(Network()) as network:
+        yield HostSite(network)
+
+
 @contextmanager
 def docker_site(rig):
     for version in ("3", "bad"):

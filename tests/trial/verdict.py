@@ -65,6 +65,12 @@ def repair_harms(alone, managed, *, hang, collateral=0):
     return harms
 
 
+def release_harms(responses):
+    """Of the managed arm.  There is no tolerance."""
+    assert any(response.slow for response in responses), "no slow request was sent"
+    return [] if all(response.ok for response in responses) else ["failed requests"]
+
+
 class Count(NamedTuple):
     needed: int
     desired: int  # the workload's `spec.replicas`

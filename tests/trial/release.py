@@ -1,0 +1,154 @@
+"""A release case: one change to a service behind a proxy, under load.  With the plane, no request may fail."""
+
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing
+from dataclasses import dataclass
+
+from tests.trial.arms.arm import image
+from tests.trial.arms.proxied import NginxArm, TraefikArm
+from tests.trial.experiment import in_both
+from tests.trial.load import Load
+from tests.trial.plane import Plane
+from tests.trial.shapes import COMPOSE, PROCESS, Service, Shape
+from tests.trial.verdict import Result, release_harms
+from tests.trial.waiting import wait_for
+
+NEXT = {PROCESS: "1.1", COMPOSE: "2"}
+AFTERWARDS = 100  # responses, in which a rollback would begin
+
+
+@dataclass(frozen=True)
+class Change:
+    name: str
+    kind: str  # of the plane's action
+    sizes: tuple[int, ...]  # replicas before it
+    done: Callable  # whether it shows, given the replicas that responded before and that respond now
+    bad: bool = False
+
+
+def versions(replicas):
+    return {version for version, _ in replicas}
+
+
+def all_replaced(before, now):
+    return len(now) == len(before) and now.isdisjoint(before)
+
+
+CHANGES = (
+    Change("deploy", "deploy", (1, 4), lambda old, new: all_replaced(old, new) and not versions(old) & versions(new)),
+    Change("restart", "restart", (1, 4), all_replaced),
+    Change("scale-down", "scale", (2, 4), lambda old, new: new < old and len(new) == len(old) - 1),
+    Change("cannot-start", "deploy", (1, 4), lambda old, new: new == old, bad=True),
+)
+
+
+@dataclass(frozen=True)
+class ReleaseCase:
+    shape: Shape
+    change: Change
+    engine_wide = quick = False
+
+    @property
+    def name(self):
+        return f"release/{self.proxy}/{self.change.name}-{self.shape.size}"
+
+    @property
+    def engine(self):
+        return "docker" if self.shape.platform == COMPOSE else "nginx"
+
+    @property
+    def proxy(self):
+        return self.shape.name
+
+    @property
+    def version(self):
+        return "bad" if self.change.bad else NEXT[self.shape.platform]
+
+    def run(self, site, checkout, folder):
+        with ExitStack() as stack:
+            arms, plane = self.set_up(stack, site, checkout, folder)
+            with ExitStack() as loaded:
+                loads = [loaded.enter_context(Load(arm)) for arm in arms]
+                wait_for(lambda: all(len(load.replicas()) == self.shape.size for load in loads), lambda: "not serving")
+                with ThreadPoolExecutor(1) as pool:
+                    alone = [pool.submit(self.with_compose, load) for load in loads[:-1]]
+                    self.with_plane(loads[-1], plane)
+                for finished in alone:
+                    finished.result()
+            actions = plane.actions()
+            plane.save_histories()
+        (folder / "failed.txt").write_text("".join(f"{load.failed()}\n" for load in loads))
+        failed = [str(len(load.failed())) for load in loads]
+        figures = {
+            "Failed requests": " / ".join(failed if alone else ["-", *failed]),
+            "Requests": str(len(loads[-1].responses)),
+            "Actions": str(actions),
+        }
+        return Result(figures, release_harms(loads[-1].responses))
+
+    def set_up(self, stack, site, checkout, folder):
+        """The arms, with the managed one last, and its plane."""
+        if self.shape.platform == COMPOSE:
+            arms = [TraefikArm(self.shape, site, folder / name) for name in ("alone", "managed")]
+        else:
+            arms = [NginxArm(self.shape, site, folder / "managed")]
+        stack.callback(in_both, arms, lambda arm: arm.remove())
+        plane = stack.enter_context(closing(Plane(folder, checkout, arms[-1])))
+        if self.shape.platform == COMPOSE:
+            in_both(arms, lambda arm: (arm.create(), arm.wait_until_serving()))
+            plane.adopt()
+            plane.launch()
+        else:
+            plane.declare(arms[0].entry())
+            plane.launch()
+            arms[0].create()
+            arms[0].wait_until_serving()
+        return arms, plane
+
+    def with_compose(self, load):
+        arm, before = load.arm, load.replicas()
+        match self.change.kind:
+            case "deploy":
+                arm.up(version=self.version)
+            case "restart":
+                arm.up("--force-recreate")
+            case _:
+                arm.up(replicas=self.shape.size - 1)
+        if self.change.bad:
+            arm.up()  # an operator's immediate undo
+        done = all_replaced if self.change.bad else self.change.done
+        wait_for(lambda: done(before, load.replicas()), lambda: f"Compose left {load.replicas()}")
+
+    def with_plane(self, load, plane):
+        before, [entry] = load.replicas(), plane.registry["services"]
+        kind = self.change.kind
+        if kind == "deploy" and self.shape.platform == PROCESS:
+            entry["version"] = self.version
+            plane.save()
+        else:
+            flags = {"deploy": [f"--version={image(self.version)}"], "scale": [f"--replicas={self.shape.size - 1}"]}
+            plane.command("action", "propose", kind, entry["name"], "--reason=trial", *flags.get(kind, ()))
+
+        def ended():
+            executions = plane.ask("/executions?limit=200")["items"]
+            idle = plane.ask(f"/services/{entry['name']}")["open_action"] is None
+            own = [each for each in executions if each["kind"] == f"{kind}_service" and each["finished_at"]]
+            return idle and own and own[-1]
+
+        execution = wait_for(ended, lambda: plane.run("status").out)
+        assert execution["ok"] is not self.change.bad, execution["detail"]
+        assert not self.change.bad or "did not come up" in execution["detail"], execution["detail"]
+        sent = len(load.responses)
+        wait_for(
+            lambda: len(load.responses) > sent + AFTERWARDS and self.change.done(before, load.replicas()) and ended(),
+            lambda: f"the plane went from {before} to {load.replicas()}",
+        )
+
+
+CASES = tuple(
+    ReleaseCase(Shape(platform, proxy, (Service("shop", replicas=size),)), change)
+    for platform, proxy in ((PROCESS, "nginx"), (COMPOSE, "traefik"))
+    for change in CHANGES
+    for size in change.sizes
+)
