@@ -40,7 +40,7 @@ class Plane(World):
 
     def command(self, *words):
         command = [*self.prefix, self.programs / "fleetwarden", *words]
-        options = {"cwd": self.folder, "env": self.env, "timeout": PATIENCE_S}
+        options = {"cwd": self.folder, "env": self.env | SHARING, "timeout": PATIENCE_S}
         ran = subprocess.run(command, capture_output=True, text=True, check=False, **options)
         assert ran.returncode == 0, ran
         return ran.stdout

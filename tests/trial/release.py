@@ -136,7 +136,7 @@ class ReleaseCase:
             own = [each for each in executions if each["kind"] == f"{kind}_service" and each["finished_at"]]
             return idle and own and own[-1]
 
-        execution = wait_for(ended, lambda: plane.run("status").out)
+        execution = wait_for(ended, lambda: plane.command("status"))
         assert execution["ok"] is not self.change.bad, execution["detail"]
         assert not self.change.bad or "did not come up" in execution["detail"], execution["detail"]
         sent = len(load.responses)

@@ -7,7 +7,7 @@ cp index.html healthz
 cat >cgi-bin/slow <<'END'
 #!/bin/sh
 sleep 5
-printf 'Content-Length: %s\r\n\r\n' "$(wc -c </tmp/www/index.html)"
+printf 'Connection: close\r\nContent-Length: %s\r\n\r\n' "$(wc -c </tmp/www/index.html)"
 cat /tmp/www/index.html
 END
 chmod +x cgi-bin/slow

@@ -14,6 +14,7 @@ from scripts.components import COMPONENTS
 from tests.adapters.substrates.process.yard import free_ports
 from tests.docker_rig import ROOT, SCRIPT
 from tests.trial.arms.arm import APP, image
+from tests.trial.plane import within_cpu_share
 from tests.trial.waiting import PATIENCE_S, wait_for
 
 MANUAL = ROOT / "docs/how-to/release-without-downtime.md"
@@ -119,7 +120,7 @@ class TraefikArm(ProxiedArm):
 
     def create(self):
         self.cleanup.callback(self.remove_project)
-        self.up()
+        self.up("--wait")  # Traefik can miss a change of health while it starts
         provider = {"endpoint": self.site.rig.address}
         provider["constraints"] = f"Label(`com.docker.compose.project`, `{self.name}`)"
         settings = {
@@ -128,7 +129,8 @@ class TraefikArm(ProxiedArm):
             "providers": {"docker": provider},
         }
         (self.folder / "traefik.yml").write_text(yaml.safe_dump(settings))
-        self.start_proxy(SCRIPT, "run", self.site.folder, COMPONENTS["traefik"].find(), "--configFile=traefik.yml")
+        in_rig = [*within_cpu_share(self.site.folder), SCRIPT, "run", self.site.folder]
+        self.start_proxy(*in_rig, COMPONENTS["traefik"].find(), "--configFile=traefik.yml")
 
     def containers(self):
         filters = json.dumps({"label": [f"com.docker.compose.project={self.name}"]})
