@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 
-from fleetwarden.adapters.substrates.docker import configuration, order
+from fleetwarden.adapters.substrates.docker import configuration, images, order
 from fleetwarden.adapters.substrates.docker.container import Container
 from fleetwarden.adapters.substrates.docker.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.labels import replica_name
@@ -43,6 +43,9 @@ def check_containers(request: ActionRequest, service: Service, endpoint: Endpoin
         container = replica.container
         if int(request.params.get("replicas", 0)) > len(replicas) and replica.leftover is None:
             check_scalable(spec, container)
+            if (declared := endpoint.compose.known(container)) is not None and declared.skips_start_hook:
+                reason = f"a new replica would miss its start hook, because {declared.problem}"
+                raise Refused(f"cannot scale {spec.selector}: {reason}; use docker compose up", code="not_scalable")
         if container.auto_remove and kind not in (Kind.RESTART, Kind.START):
             raise Refused(f"{replica.name} was run with --rm, so stopping it would delete it", code="unsupported")
     clones = kind in ROLLOUTS or int(request.params.get("replicas", 0)) > len(replicas)
@@ -74,6 +77,8 @@ def _check_replaceable(
         reason = f"{sharer} shares a namespace of {replicas[0].name}; recreate them together with docker compose up"
         raise Refused(reason, code="unsupported")
     if request.kind == Kind.ROLLBACK and (wanted := revision or _named(request)).definition:
+        if (image := configuration.image_in(wanted.definition)) in endpoint.pruned.get(spec.selector, ()):
+            raise images.removed(image, wanted.version)
         same = all(configuration.image_in(wanted.definition) in each.container.image_id for each in replicas)
         settled = all(each.container.version == wanted.version and each.leftover is None for each in replicas)
         other = next((each.container for each in replicas if not each.container.revision.matches(wanted)), None)
