@@ -5,9 +5,10 @@ import pytest
 from tests.trial import repair, table
 from tests.trial.faults import FAULTS
 from tests.trial.known_failures import KNOWN_FAILURES
+from tests.trial.load import Response
 from tests.trial.runner import CASES
 from tests.trial.shapes import SHAPES
-from tests.trial.verdict import Count, Outcome, Result, Sample, repair_harms, scaling_harms
+from tests.trial.verdict import Count, Outcome, Result, Sample, release_harms, repair_harms, scaling_harms
 
 
 def outcome(ready, *, failed=0, disruptions=0):
@@ -70,6 +71,19 @@ def test_a_hang_must_be_repaired_although_the_platform_leaves_it():
 )
 def test_the_plane_may_trail_the_hpa_by_two_periods(plane, harms):
     assert scaling_harms(counts(6, (2, 10), (6, 90)), plane) == harms
+
+
+@pytest.mark.parametrize(
+    ("status", "body", "harms"),
+    [
+        (200, "1 7\n", []),
+        (200, "", ["failed requests"]),
+        (502, "Bad Gateway\n", ["failed requests"]),
+        ("TimeoutError", "timed out", ["failed requests"]),
+    ],
+)
+def test_one_failed_or_truncated_response_fails_a_release(status, body, harms):
+    assert release_harms([Response(0, False, 200, "1 7\n")] * 999 + [Response(1, True, status, body)]) == harms
 
 
 def test_the_table_tells_known_failures_from_new_ones_and_errors(monkeypatch):
