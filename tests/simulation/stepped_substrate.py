@@ -64,6 +64,7 @@ class SteppedSubstrate:
         self.behaviours = defaultdict(Behaviour)
         self.slots = defaultdict(dict)
         self.started = []
+        self.pull_s = 2.0
         self.healthy = True  # false in an outage that fails every health check
         self._stored = defaultdict(list)
         self._stop_keys = {}
@@ -233,7 +234,7 @@ class SteppedSubstrate:
     def perform(self, call, rollout):
         with self._lock:
             if rollout.step.verb is Verb.PREPARE:
-                self._prepared.setdefault(call.key, self.clock.monotonic() + 2.0)
+                self._prepared.setdefault(call.key, self.clock.monotonic() + self.pull_s)
             elif (slot := self.slots[call.service.name].get(int(rollout.replica))) is None:
                 return Outcome(ok=False, code="target_changed", detail="the replica was removed")
             else:

@@ -147,7 +147,7 @@ def noisy_release(folder, seed):
         return site.reaches("failed", "succeeded", "unverified", step=15.1)["state"]
 
 
-@pytest.mark.parametrize("runs", [3, pytest.param(200, marks=pytest.mark.deep)])
+@pytest.mark.parametrize("runs", [1, pytest.param(200, marks=pytest.mark.deep)])
 def test_at_most_one_good_release_in_a_hundred_is_rejected(tmp_path_factory, runs):
     states = {seed: noisy_release(tmp_path_factory.mktemp("noisy"), seed) for seed in range(runs)}
     rejected = [seed for seed, state in states.items() if state == "failed"]

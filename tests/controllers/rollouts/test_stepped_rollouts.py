@@ -114,6 +114,16 @@ def test_a_freeze_keeps_a_ready_new_copy_whose_old_one_has_crashed(site):
     assert site.substrate.serving("web") == ["2"]
 
 
+def test_a_deploy_waits_for_a_pull_of_half_an_hour(site):
+    site.running(replicas=1)
+    site.substrate.creates, site.substrate.pull_s = True, 1800
+    site.declare("web", version="2")
+    site.run(1700, step=300)
+    assert (site.progress()["message"], site.substrate.serving("web")) == ("pulling", ["1"])
+    site.until(lambda: site.substrate.serving("web") == ["2"], step=100)
+    assert len(site.records("deploy")) == 1
+
+
 def test_a_repair_and_a_scale_up_in_a_pause_run_the_stable_version(paused):
     paused.substrate.crash(paused.substrate.slots["web"][2].main)
     paused.declare("web", replicas=4)
