@@ -222,3 +222,16 @@ def test_a_rule_still_applies_to_a_selected_workload_after_a_namesake_appears(pl
     uid = kube.get("ledger", "StatefulSet")["metadata"]["uid"]
     plane.until(lambda: (plane.ask("/services/ledger")["observed"] or {}).get("uid") == uid)
     assert "forbidden" in plane.post("/actions", kind="start_service", target="ledger", reason="test").text
+
+
+@pytest.mark.deep
+def test_init_and_doctor_name_what_the_plane_cannot_see(plane, kube):
+    kube.create(replicas=1)
+    kube.create("probed", replicas=1, container=PROBED)
+    found = plane.run("discover", "kubernetes", "--namespace", kube.name)
+    assert "add a readinessProbe to: web" in " ".join((found.out + found.err).split())
+    plane.declare({"name": "web", "kubernetes": kube.block()})
+    kube.delete(f"plane.{kube.name}.nodes", "ClusterRoleBinding")
+    until(lambda: "rbac.readNodes" in plane.run("doctor").out)
+    plane.up()
+    assert "rbac.readNodes" in plane.run("doctor").out

@@ -37,7 +37,8 @@ def answer(kube):
 
 
 def test_a_helm_upgrade_that_breaks_a_variable_is_noticed_and_one_approval_restores_service(plane, kube, tmp_path):
-    container = {"command": NEEDS_MODE, "env": [{"name": "MODE", "value": "{{ .Values.mode }}"}], **PROBED}
+    env = [{"name": "MODE", "value": "{{ .Values.mode }}"}, {"name": "REVISION_{{ .Release.Revision }}", "value": "1"}]
+    container = {"command": NEEDS_MODE, "env": env, **PROBED}
     deployment = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"}}
     deployment["spec"] = workload_spec("web", 1, container) | RECREATE
     (tmp_path / "chart/templates").mkdir(parents=True)
@@ -55,7 +56,8 @@ def test_a_helm_upgrade_that_breaks_a_variable_is_noticed_and_one_approval_resto
     assert plane.until(lambda: answer(kube)) == "ok"
     assert [each["kind"] for each in plane.items("/executions")] == ["rollback_service"]
     kube.helm("upgrade", "web", tmp_path / "chart", "--set=mode=good-again", "--wait")
-    assert kube.get()["spec"]["template"]["spec"]["containers"][0]["env"] == [{"name": "MODE", "value": "good-again"}]
+    [applied] = kube.get()["spec"]["template"]["spec"]["containers"]
+    assert {each["name"]: each["value"] for each in applied["env"]} == {"MODE": "good-again", "REVISION_3": "1"}
 
 
 @pytest.mark.deep
