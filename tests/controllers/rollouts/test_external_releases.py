@@ -74,4 +74,16 @@ def test_an_abort_of_a_healthy_release_asks_for_its_rollback(site):
     compose_up(site, "app:2")
     site.command("abort")
     site.until(site.pending, within_s=3)
-    assert site.pending()[0].request.params["version"] == "app:1"
+    [approval] = site.pending()
+    assert approval.request.params["version"] == "app:1"
+    assert f"waits for approval {approval.id}" in site.progress()["message"]
+    site.plane.approving.answer(local_admin(), approval.id, decision="denied", reason="it is fine")
+    assert "was rejected" in site.progress()["message"]
+
+
+def test_the_status_says_when_a_rollback_did_not_help(site):
+    site.declare("web", rollout={"roll_back_external": True})
+    compose_up(site, "app:bad")
+    site.substrate.behaviours["app:1"] = Behaviour(crash_s=20)
+    site.until(lambda: "its rollback did not help" in site.progress()["message"], within_s=120, step=8)
+    assert site.progress()["version"] == "app:bad"

@@ -10,7 +10,9 @@ from fleetwarden.app.responses import rollouts as responses
 from fleetwarden.app.responses.rollouts import RolloutState
 from fleetwarden.controllers.observation.collector import ObservationCollector
 from fleetwarden.controllers.reconciler.controller import ReconcileStatus
+from fleetwarden.controllers.rollouts.rollback import AWAITS
 from fleetwarden.controllers.state.desired import effective_configuration
+from fleetwarden.controllers.state.watch_finish import PENDING
 from fleetwarden.domain.actions import Kind, OutboxRecord, Source
 from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.fleet import InstanceStatus, ObservedService, Service
@@ -122,6 +124,8 @@ def _latest(tx: Tx, name: str, observed: ObservedService | None) -> _Found:
     watch = tx.watches.newest_change(name)
     if record is not None and record.request.source == Source.DEPLOY_WATCH:
         state = "is being rolled back" if record.state in OPEN_RECORDS else f"its rollback has {record.state}"
+        if (after := tx.watches.of_action(record.seq)) is not None and after.status is WatchStatus.FAILED:
+            state = f"its rollback did not help ({after.reason})"
         if watch is None or watch.source != releases.EXTERNAL or watch.started < record.prepared_at:
             message = f"{record.request.reason}; {state}"
             return _Found(state=RolloutState.FAILED, message=message, record=record, watch=_rolled_back(tx, record))
@@ -139,7 +143,7 @@ def _latest(tx: Tx, name: str, observed: ObservedService | None) -> _Found:
         return _Found(state=RolloutState.NONE, message="no rollout is recorded")
     own = None if watch.source == releases.EXTERNAL else record
     if watch.status is not WatchStatus.RUNNING:
-        message = "; ".join(filter(None, (watch.reason, watch.follow_up)))
+        message = "; ".join(filter(None, (watch.reason, _follow_up(tx, watch))))
         return _Found(
             state=_BY_WATCH.get(watch.status, RolloutState.UNVERIFIED), message=message, record=own, watch=watch
         )
@@ -155,6 +159,15 @@ def _unless_quarantined(found: _Found, service: Service) -> _Found:
     if service.quarantined and found.state.is_final and found.state is not RolloutState.FAILED and not by_hand:
         return _Found(state=RolloutState.FAILED, message=service.quarantined)
     return found
+
+
+def _follow_up(tx: Tx, watch: DeployWatch) -> str:
+    """The stored text, unless it is out of date."""
+    if watch.follow_up == PENDING:
+        return "its rollback is about to be proposed"
+    if AWAITS in watch.follow_up and not tx.approvals.open_of(watch.service, Kind.ROLLBACK):
+        return "the approval of its rollback was rejected, withdrawn or has expired"
+    return watch.follow_up
 
 
 def _rolled_back(tx: Tx, rollback: OutboxRecord) -> DeployWatch | None:

@@ -38,8 +38,9 @@ from fleetwarden.domain.rollouts.watch import DeployWatch, OnFail
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store
 
-__all__ = ["AGAIN_S", "PATIENCE_S", "Refusal", "WatchFollowUp"]
+__all__ = ["AGAIN_S", "AWAITS", "PATIENCE_S", "Refusal", "WatchFollowUp"]
 
+AWAITS = "waits for approval"  # in the follow-up of a watch
 AGAIN_S = 5.0  # retry delay when a proposal is not yet possible
 BUSY_S = 1.0  # shorter for a busy target, which may be under continual repair
 PATIENCE_S = 3_600.0  # time from the verdict until the follow-up is left to operators
@@ -164,7 +165,7 @@ class WatchFollowUp:
         if answer.answer in (AdmissionResult.DENIED, AdmissionResult.REPEATED):
             return self._escalated(watch, f"{description} was not allowed: {answer.reason}")
         if answer.approval is not None:
-            return self._result_with_notice(watch, "warning", f"{description} waits for approval {answer.approval.id}")
+            return self._result_with_notice(watch, "warning", f"{description} {AWAITS} {answer.approval.id}")
         if answer.record is None:
             return self._result_with_notice(watch, "warning", f"{description} goes ahead (simulated)")
         return self._result_with_notice(
