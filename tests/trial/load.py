@@ -34,12 +34,12 @@ class Load:
         self.sender.start()
         return self
 
-    def __exit__(self, *_):
+    def __exit__(self, error, *_):
         """Wait for the open requests."""
         self.stopped.set()
         self.sender.join()
-        self.clients.shutdown()
-        for request in self.sent:
+        self.clients.shutdown(cancel_futures=error is not None)
+        for request in () if error else self.sent:
             request.result()
 
     def send(self):
@@ -55,6 +55,9 @@ class Load:
 
     def failed(self):
         return [response for response in self.responses if not response.ok]
+
+    def summary(self):
+        return f"{len(self.failed())} of {len(self.responses)}"
 
     def replicas(self):
         """The (version, identity) of those that gave the recent responses.  Empty unless all of them succeeded."""

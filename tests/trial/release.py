@@ -1,19 +1,18 @@
 """A release case: one change to a service behind a proxy, under load.  With the plane, no request may fail."""
 
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, closing
+from contextlib import closing, contextmanager
 from dataclasses import dataclass
 
 from tests.trial.arms.arm import image
 from tests.trial.arms.proxied import NginxArm, TraefikArm
-from tests.trial.experiment import in_both
 from tests.trial.load import Load
 from tests.trial.plane import Plane
 from tests.trial.shapes import COMPOSE, PROCESS, Service, Shape
 from tests.trial.verdict import Result, release_harms
 from tests.trial.waiting import wait_for
 
+ARMS = {PROCESS: NginxArm, COMPOSE: TraefikArm}
 NEXT = {PROCESS: "1.1", COMPOSE: "2"}
 AFTERWARDS = 100  # responses, in which a rollback would begin
 
@@ -66,45 +65,36 @@ class ReleaseCase:
         return "bad" if self.change.bad else NEXT[self.shape.platform]
 
     def run(self, site, checkout, folder):
-        with ExitStack() as stack:
-            arms, plane = self.set_up(stack, site, checkout, folder)
-            with ExitStack() as loaded:
-                loads = [loaded.enter_context(Load(arm)) for arm in arms]
-                wait_for(lambda: all(len(load.replicas()) == self.shape.size for load in loads), lambda: "not serving")
-                with ThreadPoolExecutor(1) as pool:
-                    alone = [pool.submit(self.with_compose, load) for load in loads[:-1]]
-                    self.with_plane(loads[-1], plane)
-                for finished in alone:
-                    finished.result()
+        """One arm after the other, since two loads at once can saturate a small machine."""
+        loads = [self.run_alone(site, folder / "alone")] if self.shape.platform == COMPOSE else []
+        arm = ARMS[self.shape.platform](self.shape, site, folder / "managed")
+        with closing(arm), closing(Plane(folder, checkout, arm)) as plane:
+            arm.start_under(plane)
+            with self.loaded(arm) as managed:
+                self.with_plane(managed, plane)
             actions = plane.actions()
             plane.save_histories()
-        (folder / "failed.txt").write_text("".join(f"{load.failed()}\n" for load in loads))
-        failed = [str(len(load.failed())) for load in loads]
+        (folder / "failed.txt").write_text("".join(f"{load.failed()}\n" for load in (*loads, managed)))
         figures = {
-            "Failed requests": " / ".join(failed if alone else ["-", *failed]),
-            "Requests": str(len(loads[-1].responses)),
+            "Failed alone": loads[0].summary() if loads else "-",
+            "Failed with the plane": managed.summary(),
             "Actions": str(actions),
         }
-        return Result(figures, release_harms(loads[-1].responses))
+        return Result(figures, release_harms(managed.responses))
 
-    def set_up(self, stack, site, checkout, folder):
-        """The arms, with the managed one last, and its plane."""
-        if self.shape.platform == COMPOSE:
-            arms = [TraefikArm(self.shape, site, folder / name) for name in ("alone", "managed")]
-        else:
-            arms = [NginxArm(self.shape, site, folder / "managed")]
-        stack.callback(in_both, arms, lambda arm: arm.remove())
-        plane = stack.enter_context(closing(Plane(folder, checkout, arms[-1])))
-        if self.shape.platform == COMPOSE:
-            in_both(arms, lambda arm: (arm.create(), arm.wait_until_serving()))
-            plane.adopt()
-            plane.launch()
-        else:
-            plane.declare(arms[0].entry())
-            plane.launch()
-            arms[0].create()
-            arms[0].wait_until_serving()
-        return arms, plane
+    def run_alone(self, site, folder):
+        with closing(TraefikArm(self.shape, site, folder)) as arm:
+            arm.create()
+            with self.loaded(arm) as load:
+                self.with_compose(load)
+        return load
+
+    @contextmanager
+    def loaded(self, arm):
+        arm.wait_until_serving()
+        with Load(arm) as load:
+            wait_for(lambda: len(load.replicas()) == self.shape.size, lambda: f"not serving: {load.failed()[-5:]}")
+            yield load
 
     def with_compose(self, load):
         arm, before = load.arm, load.replicas()

@@ -41,7 +41,7 @@ class ProxiedArm:
         self.cleanup = ExitStack()
         shutil.copytree(APP, folder)
 
-    def remove(self):
+    def close(self):
         self.cleanup.close()
 
     def start_proxy(self, *command):
@@ -84,6 +84,11 @@ class NginxArm(ProxiedArm):
         process |= {"port": self.port + 1, "cwd": str(self.folder)}
         upstream |= {"file": str(self.upstream), "reload": [*self.nginx, *upstream["reload"][1:]]}
         return entry | {"replicas": self.shape.size}
+
+    def start_under(self, plane):
+        plane.declare(self.entry())
+        plane.launch()
+        self.create()
 
     def create(self):
         """Start nginx, once the plane has written the file."""
@@ -131,6 +136,11 @@ class TraefikArm(ProxiedArm):
         (self.folder / "traefik.yml").write_text(yaml.safe_dump(settings))
         in_rig = [*within_cpu_share(self.site.folder), SCRIPT, "run", self.site.folder]
         self.start_proxy(*in_rig, COMPONENTS["traefik"].find(), "--configFile=traefik.yml")
+
+    def start_under(self, plane):
+        self.create()
+        plane.adopt()
+        plane.launch()
 
     def containers(self):
         filters = json.dumps({"label": [f"com.docker.compose.project={self.name}"]})
