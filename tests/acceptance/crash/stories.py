@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any
 
-from tests.acceptance.crash.scenarios import CALLED, SPAWNED, Scenario, Steps
+from tests.acceptance.crash.scenarios import SPAWNED, STEPPED, STOPPED, Scenario, Steps
 from tests.acceptance.crash.world import AUTO, Service, World, registry
 
 __all__ = ["STORIES", "Story"]
@@ -109,11 +109,11 @@ STORIES = (
         steps=_failing_deploy,
         stage=(Service("shop", 2, version="1.0"),),
         declared={"shop": 2},
-        passes=(*CALLED, "sigterm", *SPAWNED, *WATCH, "watch_followed"),
+        passes=(*STEPPED, *STOPPED, *SPAWNED, *WATCH, "watch_followed"),
         expects={"succeeded": 3},
         settings=WATCHING,
         facts={"watch_window_s": WINDOW_S},
-        deaths=("watch_steps#1", "admit", "watch_followed", "call", "commit_2"),
+        deaths=("watch_steps#1", "admit", "watch_followed", "step_start", "step_commit#2"),
     ),
     Story(
         name="outside action",

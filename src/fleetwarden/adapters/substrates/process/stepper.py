@@ -173,7 +173,8 @@ class ProcessStepper:
         main_only = verb is Verb.STOP and service.process.stop_scope == "main"
         pids = self._terminator.signal(service.name, slot, number, spare=spare, main_only=main_only)
         killed = verb is Verb.KILL and pids
-        detail = f"pid {', '.join(map(str, pids))} needed SIGKILL" if killed else ""
+        doubles = (f"pid {other.stat.pid} was a second live process of #{slot.index}" for other in slot.others)
+        detail = f"pid {', '.join(map(str, pids))} needed SIGKILL" if killed else "" if spare else "; ".join(doubles)
         return Outcome(ok=True, detail=detail, evidence={"ended": pids, **({"killed": pids} if killed else {})})
 
     def _commit(self, service: Service, slot: SlotView) -> Outcome:
