@@ -152,7 +152,7 @@ class SteppedSubstrate:
         down = all(each.status is InstanceStatus.DOWN for each in instances)
         partly = ServiceStatus.UP if ready == len(instances) else ServiceStatus.DEGRADED
         idle = Presence.STOPPED_BY_US if name in self._stop_keys else Presence.NEVER_STARTED
-        versions = {each.version for each in instances}
+        versions = {each.version for each in instances or self._stored[name][:1]}
         return ObservedService(
             name=name,
             observed_at=at,
@@ -190,6 +190,8 @@ class SteppedSubstrate:
             for index in [index for index in slots if index >= wanted]:
                 del slots[index]
                 self._stop_keys[name] = call.key
+            if not wanted and request.revision is not None:  # the one that it comes back in
+                self._stored[name] = list(dict.fromkeys([request.revision, *self._stored[name]]))
         return Outcome(ok=True)
 
     def copies_of(self, slot, key):
