@@ -52,7 +52,7 @@ BEGIN_AT = {
     "WindowRestarts": 9,
     "SuccessBeforeDeadline": 9,
     "UnobservedIsSuccess": 125,
-    "BackToAnotherCount": 824,
+    "BackToAnotherCount": 1194,
     "StormNotRechecked": 210,
     "StormNeverOpens": 15,
     "UnknownIsHandedOut": 12,

@@ -27,8 +27,10 @@ def may_proceed(request: ActionRequest, running: OutboxRecord) -> bool:
         fresh = (request.evidence.observed_at or 0) > rollout.replaced_at or (
             replica is not None and str(replica) not in rollout.replaced
         )
-        repeats = running.request.kind == Kind.RESTART and not (rollout.release or rollout.paused_by)
-        return not touched and fresh and (replica is not None or (supersedes(request) and not repeats))
+        # A plain restart takes failed replicas next, so a repair of one that it has yet to reach would be a second one.
+        plain = running.request.kind == Kind.RESTART and not (rollout.release or rollout.paused_by or rollout.until)
+        repeats = plain and (replica is None or str(replica) not in rollout.replaced)
+        return not touched and fresh and not repeats and (replica is not None or supersedes(request))
     if request.kind == Kind.ROLLBACK:
         return request.digest() != running.request_digest
     return supersedes(request) or (request.kind == Kind.SCALE and request.direction == "up")
