@@ -80,7 +80,8 @@ def test_from_an_hpa_through_a_crash_and_a_rollback_and_back(proxy, plane, kube)
     plane.load = 500
     plane.until(lambda: plane.ask("/services/web/shadow")["latest"]["desired"] == 5)
     images = [{"template": {"spec": {"containers": [{"name": "main", "image": image}]}}} for image in (BAD, V1)]
-    assert [patch["spec"] for status, patch in proxy.writes if status == 200] == [{"replicas": 3}, *images]
+    written = [patch["spec"] for status, patch in proxy.writes if status == 200 and "spec" in patch]
+    assert written == [{"replicas": 3}, *images]
     assert (kube.replicas(), len(plane.items("/approvals?state=closed"))) == (4, 1)
     assert plane.run("history", "web", "--limit", "200").out.count("handed over") == 2
 

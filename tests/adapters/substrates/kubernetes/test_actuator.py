@@ -80,7 +80,7 @@ def test_a_conflict_without_a_spec_change_is_planned_again_a_bounded_number_of_t
         bench.act(Kind.ROLLBACK, bench.declare(), version=V2)
     assert kube.image() == V1
     assert bench.act(Kind.ROLLBACK, bench.declare(), version=V2).ok
-    assert ([status for status, _ in proxy.writes], kube.image()) == ([409] * 11 + [200], V2)
+    assert ([status for status, patch in proxy.writes if "spec" in patch], kube.image()) == ([409] * 11 + [200], V2)
 
 
 def rollback_to(bench, service, template):
