@@ -88,6 +88,8 @@ MATRIX: dict[tuple[str, str], tuple[set[Role], Any]] = {
     ("post", "/notify/test"): (OPERATE, {"target": "oncall"}),
     ("get", "/doctor"): (LOOK, None),
     ("post", "/services/{name}/quarantine/clear"): (OPERATE, {"reason": "mended"}),
+    ("get", "/services/{name}/rollout"): (LOOK, None),
+    ("post", "/services/{name}/rollout/{command}"): (OPERATE, {"reason": "looks wrong"}),
     ("get", "/storm"): (LOOK, None),
     ("post", "/storm/clear"): (OPERATE, {"reason": "power is back"}),
     ("get", "/playbooks"): (LOOK, None),
@@ -97,6 +99,7 @@ MATRIX: dict[tuple[str, str], tuple[set[Role], Any]] = {
     ("post", "/shutdown"): (ADMINISTER, {"services": False}),
 }
 IN_PATHS = {"{source}": "alertmanager", "{name}": "web", "{id}": "77", "{digest}": f"sha256:{0:064}"}
+IN_PATHS["{command}"] = "pause"
 
 
 def address(path: str) -> str:
@@ -126,6 +129,7 @@ def test_beside_these_there_are_the_probes_the_document_and_the_page(world: Worl
         "/page/approvals",
         "/page/freeze",
         "/page/propose",
+        "/page/rollout",
         "/page/service",
         "/page/settle",
         "/page/events",
