@@ -36,6 +36,7 @@ def test_every_change_was_allowed(tmp_path):
 
 
 @pytest.mark.slow
+@pytest.mark.deep
 def test_every_change_was_allowed_in_histories_that_reach_each_special_case(tmp_path):
     happened, held = audit(tmp_path, range(8, 40))
     assert missing(happened, *KINDS, *SPECIAL_CASES) == []

@@ -65,6 +65,7 @@ def test_a_bad_release(scenario):
     assert [entry["version"] for entry in scenario.items("/quarantines")] == [scenario.stage.version("bad")]
 
 
+@pytest.mark.deep
 def test_two_good_releases_in_a_row(scenario):
     scenario.start()
     for release in ("2", "3"):

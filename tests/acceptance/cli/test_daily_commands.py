@@ -22,7 +22,7 @@ def test_verbs_act_and_up_prints_them(world):
         ran = world.shell(f"fleetwarden status {redirection}")
         assert (ran.code, len(ran.err.splitlines())) == (1, 1), ran
     completed = world.run(_FLEETWARDEN_COMPLETE="complete_bash", COMP_WORDS="fleetwarden rol", COMP_CWORD="1")
-    assert completed.lines == ["rollback"]
+    assert completed.lines == ["rollback", "rollout"]
 
 
 def test_logs_and_status_follow(world):

@@ -95,6 +95,7 @@ def test_unusable_input_is_refused_with_a_reason(world: World) -> None:
     assert (told.state, "reason" in told.reason) == (MergeState.BLOCKED, True)
 
 
+@pytest.mark.deep
 def test_a_person_claims_and_reports_at_a_terminal(world: World) -> None:
     world.up()
     own = ("--token", world.run("token", "create", "bob", "--role", "operator").lines[1].strip())

@@ -5,6 +5,8 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
+import pytest
+
 from tests.acceptance.cli.test_examples import bring
 from tests.acceptance.cli.world import Ran, World, eventually
 
@@ -54,6 +56,7 @@ def test_one_person_runs_a_fleet_from_the_page_alone(world: World) -> None:
     assert world.pids("hello") == [], before
 
 
+@pytest.mark.deep
 def test_two_teams_each_answer_for_their_own(world: World) -> None:
     bring(world, "03-two-teams")
     readme = (ROOT / "examples" / "03-two-teams" / "README.md").read_text(encoding="utf-8")

@@ -35,6 +35,7 @@ def hand_over(plane, mode):
     return plane.post("/services/web/handover", to=mode)
 
 
+@pytest.mark.deep
 def test_from_an_hpa_through_a_crash_and_a_rollback_and_back(proxy, plane, kube):
     kube.create(replicas=1, container=PROBED)
     kube.hpa(minimum=2)

@@ -82,6 +82,7 @@ def test_a_killed_leader_is_replaced_and_its_processes_are_adopted_on_restart(ma
     assert hosts.leader() is hosts.h2
 
 
+@pytest.mark.deep
 def test_a_suspended_leader_resumes_with_a_stale_token_and_is_fenced(make_hosts: MakeHosts) -> None:
     """Stopped in the middle of an action, with another plane of the same host to take over its executor."""
     registry = f"version: 1\nservices:\n  - {{name: stubborn, process: {STUBBORN}}}\n"

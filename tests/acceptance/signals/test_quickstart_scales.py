@@ -176,6 +176,7 @@ def health(world: World) -> Any:
             return json.load(error)
 
 
+@pytest.mark.deep
 def test_under_a_source_that_fails_nothing_scales_restarts_go_on_and_the_plane_ends_cleanly(world: World) -> None:
     reason, over = "cannot be queried", threading.Event()
 

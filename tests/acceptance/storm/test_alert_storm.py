@@ -7,6 +7,8 @@ import random
 from bisect import bisect_right
 from collections import Counter
 
+import pytest
+
 from tests.acceptance.cli.world import eventually
 from tests.acceptance.crash.depth import FULL, ON_BOTH_IN_FULL
 from tests.acceptance.storm.senders import Alert, Senders, alert, receiver
@@ -59,6 +61,7 @@ def killed_twice(stormy: Stormy, senders: Senders, bodies: int) -> None:
 
 
 @ON_BOTH_IN_FULL
+@pytest.mark.deep
 def test_nothing_acknowledged_is_lost_the_limits_hold_and_one_page_goes_out(stormy: Stormy) -> None:
     with receiver() as (port, pages):
         stormy.declare(SERVICES)

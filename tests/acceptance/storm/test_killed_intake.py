@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.acceptance.crash.depth import FULL, ON_BOTH_IN_FULL
 from tests.acceptance.storm.senders import Alert, Senders, alert
 from tests.acceptance.storm.world import Stormy
@@ -29,6 +31,7 @@ def killed(stormy: Stormy, place: str, bodies: list[list[Alert]]) -> None:
 
 
 @ON_BOTH_IN_FULL
+@pytest.mark.deep
 def test_what_was_answered_is_there_and_what_was_not_is_there_whole_or_not_at_all(stormy: Stormy) -> None:
     stormy.declare(["web"])
     places = PLACES if FULL else QUICK
