@@ -21,7 +21,7 @@ SERVER = (
     "-c",
     "test {version} != bad || exit 1; trap 'cp loaded stopped.{port}; exit' TERM; touch up.$$; sleep 600 & wait",
 )
-HEALTH = "test ! -e sick.{port} && test {version} != bad"
+HEALTH = "test ! -e unhealthy.{port} && test {version} != bad"
 RELOAD = "test ! -e refusing && grep -v '^#' upstream >loading && mv loading loaded && echo >>reloads"
 
 
@@ -81,13 +81,13 @@ class Shop:
 
 def test_the_file_follows_readiness(yard: Yard) -> None:
     shop = Shop(yard, 2)
-    shop.marker("sick", 1).touch()
+    shop.marker("unhealthy", 1).touch()
     yard.start(shop.service)
     shop.wait_until_ready(1)
     assert shop.loaded() == [0]
-    shop.marker("sick", 1).rename(shop.marker("sick", 0))
+    shop.marker("unhealthy", 1).rename(shop.marker("unhealthy", 0))
     eventually(lambda: yard.see(shop.service) and shop.loaded() == [1])
-    shop.marker("sick", 0).unlink()
+    shop.marker("unhealthy", 0).unlink()
     shop.wait_until_ready(2)
     assert shop.loaded() == [0, 1]
 
@@ -95,7 +95,7 @@ def test_the_file_follows_readiness(yard: Yard) -> None:
 def test_every_replica_is_listed_if_none_is_ready(yard: Yard) -> None:
     shop = Shop(yard, 2).start()
     for offset in (0, 1):
-        shop.marker("sick", offset).touch()
+        shop.marker("unhealthy", offset).touch()
     shop.wait_until_ready(0)
     assert shop.loaded() == [0, 1]
 
@@ -206,10 +206,10 @@ def test_a_list_that_the_proxy_may_have_loaded_is_reloaded_when_it_is_withdrawn(
     """A reload can take effect and still fail, for example by its timeout."""
     shop = Shop(yard, 2).start()
     (yard.folder / "refusing").touch()
-    shop.marker("sick", 0).touch()
+    shop.marker("unhealthy", 0).touch()
     shop.wait_until_ready(1)
     (yard.folder / "loaded").write_text((yard.folder / "upstream").read_text())
-    shop.marker("sick", 0).unlink()
+    shop.marker("unhealthy", 0).unlink()
     shop.wait_until_ready(2)
     (yard.folder / "refusing").unlink()
     yard.see(shop.service)
