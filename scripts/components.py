@@ -130,6 +130,13 @@ COMPONENTS = {
             find=lambda: _on_path("/usr/lib/rabbitmq/bin/rabbitmq-server") or _on_path("rabbitmq-server"),
         ),
         Component(
+            name="registry",
+            used_for="pulling images from a real registry",
+            packages=("docker-registry",),
+            elsewhere="the distribution project's registry, as docker-registry on PATH",
+            find=lambda: _on_path("docker-registry"),
+        ),
+        Component(
             name="namespaces",
             used_for="planes on hosts of their own, as network namespaces",
             packages=("iproute2",),

@@ -75,6 +75,21 @@ class Rig:
         self.docker("build", "--quiet", f"--tag={tag}", "-", stdin=f"FROM {IMAGE}\n{instructions}\n")
         return tag
 
+    @contextmanager
+    def registry(self):
+        """Run a registry on the engine's loopback, and yield its address."""
+        host, folder = "127.0.0.1:5056", Path(self.folder) / "registry"
+        storage = {"filesystem": {"rootdirectory": str(folder)}}
+        folder.mkdir(exist_ok=True)
+        (folder / "config.yml").write_text(json.dumps({"version": "0.1", "storage": storage, "http": {"addr": host}}))
+        log, command = folder / "log", [SCRIPT, "run", self.folder, "docker-registry", "serve", folder / "config.yml"]
+        with log.open("w") as output, subprocess.Popen(command, stdout=output, stderr=output) as process:
+            try:
+                eventually(lambda: "listening on" in log.read_text())
+                yield host
+            finally:
+                process.kill()
+
     def broken_image(self):
         return self.build("localhost/broken:1", 'CMD ["sh", "-c", "echo bad release; exit 3"]')
 

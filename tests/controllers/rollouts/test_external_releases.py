@@ -4,6 +4,7 @@ import math
 from contextlib import closing
 
 import pytest
+from msgspec.structs import replace
 
 from fleetwarden.app.auth.identity import local_admin
 from fleetwarden.domain.actions import Revision
@@ -60,6 +61,18 @@ def test_a_service_that_opts_in_is_rolled_back_once_without_approval(site):
     site.until(site.pending, step=5)
     assert len(site.records("rollback")) == 1
     assert any("undoes the plane's last change" in notice for notice in site.notices())
+
+
+@pytest.mark.parametrize(("image", "warnings"), [("app:bad", 1), ("app:2", 0)])
+def test_a_rollout_without_a_ready_replica_is_reported_before_the_platform_gives_up(site, monkeypatch, image, warnings):
+    site.declare("web", docker={"swarm": "web"})
+    monkeypatch.setattr("tests.simulation.stepped_substrate.READY_WITHIN_S", 600)
+    observed = site.substrate._observed
+    monkeypatch.setattr(site.substrate, "_observed", lambda *words: replace(observed(*words), rolling_out=True))
+    compose_up(site, image)
+    site.run(200, step=20)
+    assert sum("has no ready replica of version" in notice for notice in site.notices()) == warnings
+    assert site.progress()["state"] != "failed"
 
 
 def test_a_newer_release_withdraws_the_pending_rollback(site):

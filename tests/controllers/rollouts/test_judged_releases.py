@@ -112,6 +112,41 @@ def test_failing_health_checks_of_all_replicas_condemn_no_release(site):
     assert site.quarantined() == []
 
 
+@pytest.mark.parametrize("outage_s", [40, 400])
+def test_an_outage_that_repairs_cannot_cure_condemns_no_revision(site, outage_s):
+    release(site)
+    site.reaches("paused")
+    site.substrate.healthy = False
+    site.run(outage_s, step=5)
+    site.substrate.healthy = True
+    site.until(lambda: site.substrate.serving("web") == ["2"] * 4, step=20)
+    assert site.quarantined() == []
+
+
+def test_a_stable_revision_that_fails_after_its_rollback_is_not_quarantined(site):
+    release(site, rollout=None, replicas=1)
+    site.reaches("watching")
+    site.substrate.healthy = False
+    site.until(lambda: any("look for a cause outside it" in notice for notice in site.notices()), step=10)
+    assert site.quarantined() == ["2"]
+    site.substrate.healthy = True
+    site.until(lambda: site.substrate.serving("web") == ["1"], step=20)
+    site.substrate.behaviours["3"] = Behaviour(crash_s=60)
+    site.declare("web", version="3")
+    site.until(lambda: "3" in site.quarantined() and site.substrate.serving("web") == ["1"], step=10)
+
+
+def test_a_release_that_is_declared_during_an_outage_waits_for_its_end(site):
+    site.running()
+    site.substrate.healthy = False
+    site.declare("web", version="2")
+    site.run(400, step=5)
+    assert len(site.substrate.reached("web", "2")) == 1
+    site.substrate.healthy = True
+    site.until(lambda: site.substrate.serving("web") == ["2"] * 4, step=20)
+    assert site.quarantined() == []
+
+
 def test_errors_while_a_dependency_is_down_condemn_no_release(site):
     site.write("policy.yml", POLICY + '  - {kind: restart_service, target: "db", tier: forbidden}\n')
     site.running("db", replicas=1)

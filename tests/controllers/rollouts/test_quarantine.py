@@ -50,7 +50,7 @@ def test_a_version_that_does_not_come_up_goes_back_and_touches_no_further_replic
     assert world.standing() == "version_quarantined"
 
 
-def test_a_rollback_whose_version_does_not_come_up_sets_it_aside_and_goes_nowhere_else(world: Watched) -> None:
+def test_a_rollback_whose_version_does_not_come_up_goes_nowhere_else(world: Watched) -> None:
     world.verified("1.0")
     world.verified("1.1")
     world.declare("2.0")
@@ -63,7 +63,7 @@ def test_a_rollback_whose_version_does_not_come_up_sets_it_aside_and_goes_nowher
     world.pass_by(1)
     assert world.newest().kind == Kind.ROLLBACK
     assert world.newest().follow_up == "a notice was logged"
-    assert {quarantine.version for quarantine in world.quarantines()} == {"1.1", "2.0"}
+    assert {quarantine.version for quarantine in world.quarantines()} == {"2.0"}
     world.run_out()
     assert world.rollbacks() == 1
 

@@ -677,7 +677,7 @@ def test_a_rollback_is_blamed_only_for_errors_after_the_average_has_recovered(wo
         world.poll(16)
     world.run_out()
     assert (world.newest().kind, world.newest().status) == (Kind.ROLLBACK, status)
-    assert ("1.0" in {entry.version for entry in world.quarantines()}) is (status is WatchStatus.FAILED)
+    assert {entry.version for entry in world.quarantines()} == {"1.1"}
 
 
 def test_a_window_that_passes_during_the_next_deploy_does_not_quarantine_its_version(world):

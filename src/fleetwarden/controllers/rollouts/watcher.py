@@ -35,6 +35,7 @@ from fleetwarden.domain.rollouts.watch import (
     WatchStatus,
     WatchVerdict,
     checked,
+    has_ready_replica,
     probe_observation,
     verdict,
     with_crashes,
@@ -305,7 +306,7 @@ class _Batch:
         earliest_end = now + PROBES_AFTER_ROLLOUT * after.poll
         undecided = now >= after.deadline and not after.healthy
         if after.deadline < earliest_end and _progressing(service, self._seen.get(watch.service), undecided=undecided):
-            after, new = msgspec.structs.replace(after, deadline=earliest_end), True
+            after, new = self._extended(after, earliest_end), True
         ends = verdict(after, now, checks)
         if ends is not None:
             ended = end_watch(self._tx, after, ends)
@@ -319,6 +320,21 @@ class _Batch:
             self._same[probe.sight.usable, probe.sight is Sight.HEALTHY].append(watch.seq)
         self._later(item, after)
         return None
+
+    def _extended(self, watch: DeployWatch, deadline: Micros) -> DeployWatch:
+        """The platform is still at work. A release that has no ready replica by the end of its window is reported."""
+        service, observed = self._fleet.services[watch.service], self._seen[watch.service]
+        window_s = (service.watch or _AS_DECLARED).window_s or self._terms.window_s
+        overdue = watch.changes_version and self._now >= watch.settled + int(window_s * SECOND)
+        if overdue and not watch.findings.overdue and not has_ready_replica(watch, observed):
+            summary = (
+                f"{watch.service} has no ready replica of version {watch.version} after {window_s:g} s "
+                f"({observed.ready} of {observed.total} ready in all); it is watched until the platform gives up, "
+                f"or go back now: fleetwarden rollback {watch.service}"
+            )
+            notify_watch(self._tx, watch, "warning", summary)
+            watch = msgspec.structs.replace(watch, findings=msgspec.structs.replace(watch.findings, overdue=True))
+        return msgspec.structs.replace(watch, deadline=deadline)
 
     def _caused_by_next_action(self, watch: DeployWatch, probe: Probe) -> bool:
         """Whether a probe that could fail the watch was made while a later action takes its replicas down."""

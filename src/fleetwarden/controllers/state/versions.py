@@ -140,7 +140,7 @@ def known_versions(tx: Tx, service: Service, facts: Mapping[str, JsonValue]) -> 
         "quarantined": frozenset(
             version for version in service.aside if service.quarantine_of(revisions.earlier(service, facts, version))
         ),
-        "complete": {version: row.complete for version, row in latest.items()},
+        "complete": {version: row.complete or ready_at.get(version, 0) > row.at for version, row in latest.items()},
         "ready_at": ready_at,
         "irreversible": frozenset(version for version, row in latest.items() if _marked(tx, service, version, row)),
         "stored": frozenset(known.revision.version for known in revisions.known_from(facts) if known.stored),

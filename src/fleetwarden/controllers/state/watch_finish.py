@@ -53,8 +53,10 @@ def end_watch(tx: Tx, watch: DeployWatch, verdict: WatchVerdict) -> DeployWatch:
         if external:  # its owner decides what runs, so it is no longer a rollback target, and nothing more
             revision = Revision(version=ended.version, definition=ended.definition)
             tx.releases.put(releases.failed(tx.releases.of(ended.service), revision))
-        quarantined = None if external or _undoes_external(tx, ended) else quarantine(tx, ended, verdict.reason)
+        quarantined = None if external or ended.follows_rollback else quarantine(tx, ended, verdict.reason)
         aside = "" if quarantined is None else f"; version {quarantined.version} is in quarantine ({quarantined.id})"
+        if ended.follows_rollback:
+            aside = "; that revision worked before, so look for a cause outside it, such as a dependency or its data"
         notify_watch(
             tx,
             ended,
@@ -97,9 +99,3 @@ def notify_watch(tx: Tx, watch: DeployWatch, severity: str, summary: str) -> Non
             "healthy": watch.healthy,
         },
     )
-
-
-def _undoes_external(tx: Tx, watch: DeployWatch) -> bool:
-    """If the stable revision fails too, the cause lies outside it, as in a ConfigMap."""
-    rollback = watch.kind == Kind.ROLLBACK and watch.action_seq is not None and tx.outbox.get(watch.action_seq)
-    return bool(rollback and releases.LEAVES in rollback.request.evidence.facts)

@@ -263,14 +263,16 @@ def beside(need: PlannedAction, service: Service, observed: ObservedService) -> 
     """Return a fallback action in case `need` is not admitted.
 
     A failed replica is first restarted in its current version. If policy no longer allows that, the version may be at
-    fault, so the declared one is deployed. A scale that is denied or pending approval blocks no repair or deploy.
+    fault, so the declared one is deployed, unless that is down too: in such an outage it could not be judged.
+    A scale that is denied or pending approval blocks no repair or deploy.
     """
     if need.kind is Kind.SCALE:
         bad = [instance for instance in observed.instances if instance.status is InstanceStatus.DOWN]
         other = _repair(service, observed, bad) if bad else _at_rest(service, observed) if service.replicas else None
         return other if isinstance(other, PlannedAction) and (bad or other.kind is Kind.DEPLOY) else None
     service = revisions.as_rebuilt(service, observed)
-    differs = versions.differing(service, observed) if need.kind is Kind.RESTART else None
+    down_too = not observed.ready and service.version in versions.running(observed)
+    differs = versions.differing(service, observed) if need.kind is Kind.RESTART and not down_too else None
     return None if differs is None or service.rolled_back or service.quarantined else _rollout(service, differs)
 
 

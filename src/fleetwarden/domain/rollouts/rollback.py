@@ -69,10 +69,13 @@ def verified_before(
         if _irreversible(service, version, known):
             return Target(version="", reason=f"version {version}, which it would leave, is marked irreversible")
     latest: dict[str, DeployWatch] = {}
+    ready_at = known.get("ready_at", {})
     for watch in known.get("verdicts", ()):
-        latest.setdefault(watch.version, watch)
+        recovered = watch.status is WatchStatus.FAILED and ready_at.get(watch.version, 0) > (watch.ended_at or 0)
+        if not (watch.follows_rollback and recovered):
+            latest.setdefault(watch.version, watch)
     seen_at = {version: watch.ended_at or 0 for version, watch in latest.items()}
-    seen_at |= {version: max(at, seen_at.get(version, 0)) for version, at in known.get("ready_at", {}).items()}
+    seen_at |= {version: max(at, seen_at.get(version, 0)) for version, at in ready_at.items()}
     skipped: list[str] = []
     for version in sorted((each for each in seen_at if each not in leaving), key=lambda each: -seen_at[each]):
         verdict = latest.get(version)

@@ -59,12 +59,16 @@ class Life(StrEnum):
 
 
 class Copy(Record):
-    """A process or container. `busy`: a hook or a stop is running. `checked`: it has a health check."""
+    """A process or container. `busy`: a hook or a stop is running. `checked`: it has a health check.
+
+    `failing`: its latest probe failed, although it may still count as ready.
+    """
 
     life: Life
     identity: str = ""  # changes with every restart
     detail: str = ""
     checked: bool = False
+    failing: bool = False
     drains: bool = False
     busy: bool = False
 
@@ -166,10 +170,14 @@ def _is_pending(rollout: Rollout, replica: Replica) -> bool:
 
 
 def _shared_outage(rollout: Rollout, view: View, situation: Situation) -> str:
-    """A cause outside the release that would explain failures of new replicas, or ""."""
-    untouched = set(rollout.ready_before) - {rollout.replica, *rollout.replaced}
+    """A cause outside the release that would explain failures of new replicas, or "".
+
+    Replicas are probed at different moments, so a stable one counts from its first failed probe.
+    """
+    stable = rollout.ready_before or [each.id for each in view.replicas if rollout.release and not each.current]
+    untouched = set(stable) - {rollout.replica, *rollout.replaced}
     others = [each.old for each in view.replicas if each.id in untouched]
-    failing = others and all(_is(copy, Life.UNHEALTHY) for copy in others)
+    failing = others and all(copy is not None and (copy.failing or copy.life is not Life.READY) for copy in others)
     return situation.outage or ("the stable replicas fail their health checks too" if failing else "")
 
 

@@ -33,6 +33,7 @@ __all__ = [
     "WatchStatus",
     "WatchVerdict",
     "checked",
+    "has_ready_replica",
     "probe_observation",
     "proves",
     "verdict",
@@ -96,6 +97,7 @@ class Findings(Record, omit_defaults=True):
     checks: Mapping[str, CheckState] = {}
     restarts: Mapping[str, int] = {}
     crashes: int = 0
+    overdue: bool = False  # it was reported for having no ready replica at the end of its window
 
 
 class DeployWatch(Record):
@@ -145,6 +147,11 @@ class DeployWatch(Record):
     @property
     def id(self) -> str:
         return show_id("V", self.seq)
+
+    @property
+    def follows_rollback(self) -> bool:
+        """Whether it judges a revision that a rollback has restored, also if a repair has come between."""
+        return self.changes_version and self.on_fail is OnFail.ESCALATE and self.action_seq is not None
 
     @property
     def last(self) -> Sight | None:
@@ -276,6 +283,11 @@ def _of_version(watch: DeployWatch, observed: ObservedService) -> Sequence[Obser
     ] or same
 
 
+def has_ready_replica(watch: DeployWatch, observed: ObservedService) -> bool:
+    """Whether a replica of the watched revision is ready."""
+    return any(each.status is InstanceStatus.UP for each in _of_version(watch, observed))
+
+
 def with_crashes(watch: DeployWatch, probe: Probe, observed: ObservedService | None) -> tuple[Probe, Findings]:
     """Count the crashes that the platform has hidden by restarting new replicas. Too many count as down."""
     before = watch.findings
@@ -323,7 +335,7 @@ def checked(
         version=watch.version,
         stable=probe.version.split(", ") if watch.changes_version else (),
         excused=probe.at < watch.grace_until or not probe.sight.usable,
-        inherits_all=watch.changes_version and watch.on_fail is OnFail.ESCALATE and watch.action_seq is not None,
+        inherits_all=watch.follows_rollback,
     )
     after = {  # only a rollout's pause is long enough for a comparison to count later
         name: replace(state, passed_at=0, compared=states[name].compared)

@@ -7,6 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from fleetwarden.domain.actions import Kind, Revision
+from fleetwarden.domain.fleet import Presence
 from fleetwarden.domain.reconciliation.planner import converge
 from fleetwarden.domain.rollouts.revisions import to_run
 from tests.acceptance.cli.world import eventually
@@ -121,21 +122,75 @@ def test_after_a_halted_deploy_new_replicas_copy_the_stable_revision(bench, rig,
     assert releases(rig) == ["1", "1"]
 
 
-def test_another_configuration_is_a_new_revision_and_a_rollback_says_what_it_cannot_restore(bench, rig, proxy):
+def test_a_rollback_restores_the_settings_that_compose_has_changed_and_each_replica_keeps_its_data(
+    bench, rig, tmp_path
+):
+    good = {"environment": {"PASSWORD": "plum-orchard"}, "mem_limit": "64m", "scale": 2}
+    compose(rig, "up", "--detach", "--wait", **good)
+    service, names = bench.service(), ["web-web-1", "web-web-2"]
+    [stable] = set(definitions(bench, service))
+    for name in names:
+        rig.docker("exec", name, "sh", "-c", f"echo {name} >/own/file")
+    bad = {"environment": {"MODE": "bad"}, "networks": {"front": {"aliases": ["other"]}}, "tmpfs": ["/scratch"]}
+    compose(rig, "up", "--detach", "--wait", scale=2, **bad)
+    assert "settings are restored too (Env, Memory" in " ".join(bench.see(service).side_effects[Kind.ROLLBACK])
+    outcome = act(bench, Kind.ROLLBACK, service, version=IMAGE, definition=stable)
+    assert outcome.detail == f"rolled back to version {IMAGE} of web; replaced web-web-1, web-web-2"
+    assert definitions(bench, service) == [stable] * 2
+    script = "cat /own/file; echo $PASSWORD$MODE; wget -qO- api:8080"
+    assert [rig.docker("exec", name, "sh", "-c", script).split() for name in names] == [
+        [name, "plum-orchard", "1"] for name in names
+    ]
+    assert "plum-orchard" not in "".join(file.read_text() for file in (tmp_path / "docker").glob("*.json"))
+    started = rig.started(*names)
+    compose(rig, "up", "--detach", **good)
+    assert rig.started(*names) == started
+
+
+@pytest.mark.deep
+def test_after_a_restart_of_the_plane_a_rollback_says_what_it_cannot_restore(bench, rig, tmp_path):
     service = bench.service()
     rig.compose("web", replicas=1, probe=False, environment={"MODE": "good"})
     [good] = definitions(bench, service)
+    bench.close()
     rig.compose("web", replicas=1, probe=False, environment={"MODE": "bad"})
-    assert definitions(bench, service) != [good]
-    refused = act(bench, Kind.ROLLBACK, service, version=IMAGE, definition=good)
-    assert (refused.code, proxy.writes) == ("configuration_changed", [])
-    assert "in Env; run docker compose up" in refused.detail
-    rig.compose("web", replicas=1, probe=False, environment={"MODE": "bad"}, image=NEXT_IMAGE)
-    partly = act(bench, Kind.ROLLBACK, service, version=IMAGE, definition=good)
-    assert "only the image was restored: web-web-1 differs from that revision in Env;" in partly.detail
-    assert (releases(rig), [partly.evidence["definition"]]) == (["1"], definitions(bench, service))
-    rig.compose("web", replicas=1, probe=False, environment={"MODE": "good"})
-    assert definitions(bench, service) == [good]
+    with closing(DockerBench(tmp_path, rig)) as restarted:
+        assert "only the image is restored" in restarted.see(service).side_effects[Kind.ROLLBACK]
+        refused = act(restarted, Kind.ROLLBACK, service, version=IMAGE, definition=good)
+        assert refused.code == "configuration_changed"
+        assert "in Env; run docker compose up" in refused.detail
+        rig.compose("web", replicas=1, probe=False, environment={"MODE": "bad"}, image=NEXT_IMAGE)
+        partly = act(restarted, Kind.ROLLBACK, service, version=IMAGE, definition=good)
+        assert "only the image was restored: web-web-1 differs from that revision in Env;" in partly.detail
+        assert (releases(rig), [partly.evidence["definition"]]) == (["1"], definitions(restarted, service))
+
+
+@pytest.mark.deep
+@pytest.mark.needs("registry")
+def test_a_rollback_pulls_a_pruned_image_by_its_digest_although_its_tag_has_moved(bench, rig):
+    with rig.registry() as host:
+        tag = f"{host}/app:latest"
+        rig.docker("push", rig.build(tag, "ENV VERSION=first"))
+        rig.compose("web", replicas=1, probe=False, image=tag)
+        service = bench.service()
+        [first] = definitions(bench, service)
+        rig.docker("push", rig.build(tag, "ENV VERSION=second"))
+        rig.compose("web", replicas=1, probe=False, image=tag)
+        rig.docker("rmi", "--force", first.partition("+")[0])
+        succeeds(act(bench, Kind.ROLLBACK, service, version=tag, definition=first))
+    assert definitions(bench, service) == [first]
+
+
+@pytest.mark.deep
+def test_a_stop_during_compose_up_counts_as_manual_only_once_the_project_has_started(bench, rig):
+    rig.compose("web", replicas=1, probe=False)
+    service, label = bench.service(), "--label=com.docker.compose.project=web"
+    bench.see(service)
+    rig.docker("create", "--name=database", label, IMAGE)
+    rig.docker("stop", "web-web-1")
+    eventually(lambda: "recreates its project" in bench.see(service).detail)
+    rig.docker("start", "database")
+    eventually(lambda: bench.see(service).presence is Presence.STOPPED_BY_OTHER)
 
 
 def test_a_state_file_of_the_last_release_still_serves_a_rollback(bench, rig, tmp_path):

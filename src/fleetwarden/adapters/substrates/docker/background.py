@@ -6,6 +6,8 @@ from collections.abc import Callable
 from concurrent.futures import Future, wait
 from threading import Lock, Thread
 
+from fleetwarden.domain.errors import NotCalled, Refused
+
 __all__ = ["Background"]
 
 QUICK_S = 0.3  # long enough for the engine to reject a call
@@ -42,6 +44,11 @@ class Background:
 
     def running(self, key: str, name: str) -> bool:
         return (future := self._calls.get((key, name))) is not None and not future.done()
+
+    def refusal(self, key: str, name: str) -> Refused | None:
+        """What the call would have raised from `begin`, had the engine rejected it sooner."""
+        error = future.exception() if (future := self._calls.get((key, name))) is not None and future.done() else None
+        return error if isinstance(error, Refused) and not isinstance(error, NotCalled) else None
 
     def failure(self, key: str, name: str) -> str:
         if (future := self._calls.get((key, name))) is None or not future.done():

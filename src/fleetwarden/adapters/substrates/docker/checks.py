@@ -76,6 +76,7 @@ class ExternalChecks:
             probe_output=detail,
             probed=(history.since, history.at or 0) if counts else (0, 0),
             startup_s=check.start_grace_s + check.timeout_s,
+            failing=history.failures > 0,
             probed_by_plane=True,
             check_unproven=cannot_run or self._state.check(spec.selector) != target,
         )

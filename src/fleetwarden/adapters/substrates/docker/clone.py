@@ -12,7 +12,7 @@ from fleetwarden.adapters.substrates.docker.configuration import ANONYMOUS_VOLUM
 from fleetwarden.adapters.substrates.docker.engine import Json
 from fleetwarden.adapters.substrates.docker.inventory import Listed
 
-__all__ = ["changed", "replacement", "sibling", "with_image", "with_successors"]
+__all__ = ["as_earlier", "changed", "replacement", "sibling", "with_image", "with_successors"]
 
 _FORMER_IDS_MAX = 100
 _INHERITED = ("User", "WorkingDir", "StopSignal", "Shell")
@@ -49,20 +49,59 @@ def replacement(
     return body
 
 
+def as_earlier(source: Json, earlier: Json) -> Json:
+    """The inspection that a container would have with the configuration of an earlier one, perhaps of another replica.
+
+    It keeps its identity, its anonymous volumes and its references to other containers, which may have been recreated.
+    """
+    body: Json = deepcopy(earlier) | {"Id": source["Id"], "Name": source["Name"]}
+    config, host, now = body["Config"], body["HostConfig"], source["HostConfig"]
+    own = {earlier["Id"][:12]: source["Id"][:12]}
+    own[labels.replica_name(earlier["Name"])] = labels.replica_name(source["Name"])
+    config["Hostname"] = source["Id"][:12] if config["Hostname"] == earlier["Id"][:12] else config["Hostname"]
+    for network in (body["NetworkSettings"]["Networks"] or {}).values():
+        network["Aliases"] = [own.get(alias, alias) for alias in network.get("Aliases") or ()]
+    identity, found = (labels.NUMBER, labels.FORMER_IDS), source["Config"].get("Labels") or {}
+    config["Labels"] = {name: value for name, value in (config.get("Labels") or {}).items() if name not in identity}
+    config["Labels"] |= {name: found[name] for name in identity if name in found}
+    for name in ("NetworkMode", "PidMode", "IpcMode"):
+        if all(each.get(name, "").startswith("container:") for each in (host, now)):
+            host[name] = now[name]
+    if len(host.get("VolumesFrom") or ()) == len(now.get("VolumesFrom") or ()):
+        host["VolumesFrom"] = now.get("VolumesFrom")
+    _forget_anonymous_volumes(host)
+    mounted = {mount["Destination"]: mount for mount in source["Mounts"] if _is_anonymous(mount)}
+    same_replica = labels.replica_name(earlier["Name"]) == labels.replica_name(source["Name"])
+    body["Mounts"] = [
+        mounted.get(mount["Destination"], mount) if _is_anonymous(mount) else mount
+        for mount in body["Mounts"]
+        if not _is_anonymous(mount) or same_replica or mount["Destination"] in mounted
+    ]
+    return body
+
+
 def sibling(source: Json, number: int) -> Json:
     """Another replica of a Compose service, with anonymous volumes of its own."""
     body = _copy(source, same_replica=False)
-    host = body["HostConfig"]
+    _forget_anonymous_volumes(body["HostConfig"])
+    body["Labels"][labels.NUMBER] = str(number)
+    return body
+
+
+def _is_anonymous(mount: Json) -> bool:
+    return mount["Type"] == "volume" and bool(ANONYMOUS_VOLUME.fullmatch(mount["Name"]))
+
+
+def _forget_anonymous_volumes(host: Json) -> None:
+    host["Mounts"], host["Binds"] = host.get("Mounts") or [], host.get("Binds") or []
     for mount in host["Mounts"]:
         if mount["Type"] == "volume" and ANONYMOUS_VOLUME.fullmatch(mount.get("Source", "")):
             del mount["Source"]
     for bind in list(host["Binds"]):  # Compose 1 passes inherited anonymous volumes this way
-        volume, target, *_ = bind.split(":")
+        volume, *rest = bind.split(":")
         if ANONYMOUS_VOLUME.fullmatch(volume):
             host["Binds"].remove(bind)
-            host["Mounts"].append({"Type": "volume", "Target": target})
-    body["Labels"][labels.NUMBER] = str(number)
-    return body
+            host["Mounts"].append({"Type": "volume", "Target": rest[0]})
 
 
 def changed(old: Json, new: Json) -> list[str]:

@@ -74,26 +74,38 @@ class ComposeFiles:
 
     def known(self, container: Container) -> Declared | None:
         """The latest result, without I/O."""
-        return self._known.get(_key(container), (0, None))[1] if NUMBER in container.labels else _PLAIN
+        return self._known.get(_key(container.labels), (0, None))[1] if NUMBER in container.labels else _PLAIN
 
     def declared(self, container: Container) -> Declared:
         if NUMBER not in container.labels:
             return _PLAIN
-        at, found = self._known.get(_key(container), (0.0, None))
+        at, found = self._known.get(_key(container.labels), (0.0, None))
         if found is None or (found.problem and time.monotonic() - at > RETRY_S):
             found = self._resolve(container)
-            self._remember(_key(container), found)
+            self._remember(_key(container.labels), found)
+        return found
+
+    def declared_before(self, labels: Mapping[str, str], successor: Container) -> Declared:
+        """For a container with these labels, whose files have since been edited to make `successor`.
+
+        If they were never resolved for it, today's are the best evidence of its hooks and inline files.
+        """
+        found = self._known.get(_key(labels), (0, None))[1]
+        if found is None or found.problem:
+            found = self.declared(successor)
+            self._remember(_key(labels), found)
         return found
 
     def hash_with(self, container: Container, version: str) -> str:
         """The hash of the service with this image, so that `compose up` keeps it once the files name that image."""
         declared = self.declared(container)
         try:
-            found = "" if declared.problem else self._hash(container, {**declared.overlay, "image": version})
+            unchanged = not declared.problem and self._matches(container, declared.overlay)
+            found = self._hash(container, {**declared.overlay, "image": version}) if unchanged else ""
         except _Unresolved:
             found = ""
         if found:
-            self._remember((*_key(container)[:-1], found), declared)
+            self._remember((*_key(container.labels)[:-1], found), declared)
         return found or container.labels.get(CONFIG_HASH, "")
 
     def _remember(self, key: tuple[str, ...], declared: Declared) -> None:
@@ -107,8 +119,7 @@ class ComposeFiles:
             project = json.loads(self._config(container, None, "--format", "json", name))
             service = project["services"][name]
             overlay = _overlay(container, service)
-            candidates = (overlay, {**overlay, "image": container.version})
-            same = any(self._hash(container, each) == container.labels.get(CONFIG_HASH) for each in candidates)
+            same = self._matches(container, overlay)
             problem = "" if same else "its Compose files or their variables have changed since it was created"
             if service.get("pre_start"):
                 problem = "it has a pre_start hook, which only Compose runs"
@@ -117,6 +128,10 @@ class ComposeFiles:
             return Declared(problem=str(error))
         except (ValueError, KeyError, TypeError, AttributeError):
             return Declared(problem="the output of docker compose config cannot be read; update Compose")
+
+    def _matches(self, container: Container, overlay: Mapping[str, Any]) -> bool:
+        candidates = ({**overlay, "image": container.version}, overlay)
+        return any(self._hash(container, each) == container.labels.get(CONFIG_HASH) for each in candidates)
 
     def _hash(self, container: Container, overlay: Mapping[str, Any]) -> str:
         words = self._config(container, overlay, "--hash", container.labels.get(f"{COMPOSE}service", "")).split()
@@ -175,8 +190,8 @@ def _exists(file: str) -> bool:
         return False
 
 
-def _key(container: Container) -> tuple[str, ...]:
-    return tuple(container.labels.get(f"{COMPOSE}{name}", "") for name in ("project", "service", "config-hash"))
+def _key(labels: Mapping[str, str]) -> tuple[str, ...]:
+    return tuple(labels.get(f"{COMPOSE}{name}", "") for name in ("project", "service", "config-hash"))
 
 
 def _overlay(container: Container, service: Mapping[str, Any]) -> dict[str, Any]:

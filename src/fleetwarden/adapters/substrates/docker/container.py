@@ -10,6 +10,8 @@ from enum import StrEnum, auto
 from itertools import pairwise
 from typing import Any, Self
 
+import msgspec
+
 from fleetwarden.adapters.substrates.docker import configuration, labels
 from fleetwarden.adapters.substrates.status import COMPLETED
 from fleetwarden.domain.actions import Revision
@@ -34,6 +36,7 @@ CRASH_LOOP_RESTARTS = 3
 CRASH_LOOP_UPTIME: Micros = 200 * SECOND  # shorter runs make three restarts in ten minutes
 JOB_RUN_MAX: Micros = 3600 * SECOND
 PROBE_OUTPUT_MAX = 160
+CLONED = ("Id", "Name", "Config", "HostConfig", "Mounts", "NetworkSettings")
 
 
 class ExitCause(StrEnum):
@@ -82,6 +85,8 @@ class Container(Record):
     writable: str = ""  # the first volume or bind mount that it may write to
     probed_by_plane: bool = False  # its health is that of a declared check
     check_unproven: bool = False  # that check cannot run, or has never passed for this workload
+    failing: bool = False  # its latest probe failed; no event announces that
+    inspection: bytes = b""  # as JSON, the parts that a clone needs
 
     @classmethod
     def from_inspection(cls, body: Mapping[str, Any]) -> Self:
@@ -107,6 +112,7 @@ class Container(Record):
             health=health.get("Status", ""),
             probe_output=(health.get("Log") or [{}])[-1].get("Output", ""),
             probed=_probed(health, config.get("Healthcheck") or {}),
+            failing=bool(health.get("FailingStreak")),
             exit_code=state["ExitCode"],
             oom_killed=state["OOMKilled"],
             created_at=micros(body.get("Created", state["StartedAt"])),
@@ -127,6 +133,7 @@ class Container(Record):
             },
             auto_remove=body["HostConfig"]["AutoRemove"],
             exclusive=_exclusive(body),
+            inspection=msgspec.json.encode({part: body.get(part) for part in CLONED}),
             address=_address(body),
             shares_ports=body["HostConfig"].get("NetworkMode", "").partition(":")[0] in ("host", "container"),
             writable=min(

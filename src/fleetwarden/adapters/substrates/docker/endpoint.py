@@ -25,6 +25,7 @@ from fleetwarden.ports.system import Clock
 __all__ = ["Endpoint"]
 
 ROLLING_S = 5.0
+COMPOSE_UP: Micros = 300 * SECOND
 FUTILE_FOR: Micros = 1800 * SECOND  # so that a hidden cause costs at most two restarts an hour
 
 
@@ -207,10 +208,19 @@ class Endpoint:
 
     def _others_restart(self, container: Container) -> bool:
         """Whether its Compose project uses restart policies, so that its own lack of one is deliberate."""
+        return any(other.restarts for other in self._project_of(container))
+
+    def awaits_compose(self, container: Container) -> bool:
+        """Whether `compose up` has stopped it for the sake of a container that it has just created and is starting."""
+        since = max(container.started_at, self.clock.now() - COMPOSE_UP)
+        new = (each for each in self._project_of(container) if each.created_at > since)
+        return any(each.state == "created" or each.health == "starting" for each in new)
+
+    def _project_of(self, container: Container) -> Iterator[Container]:
         key = f"{labels.COMPOSE}project"
         project = container.labels.get(key)
         others = (entry for entry in self.listed if project and (entry.labels or {}).get(key) == project)
-        return any(other and other.restarts for other in map(self.inventory.details, others))
+        return filter(None, map(self.inventory.details, others))
 
     def jobs_with_image_of(self, container: Container) -> list[str]:
         """The jobs that it awaits and that run its image, such as a migration. Compose would run them again first."""

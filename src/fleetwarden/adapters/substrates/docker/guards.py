@@ -82,7 +82,7 @@ def _check_replaceable(
         same = all(configuration.image_in(wanted.definition) in each.container.image_id for each in replicas)
         settled = all(each.container.version == wanted.version and each.leftover is None for each in replicas)
         other = next((each.container for each in replicas if not each.container.revision.matches(wanted)), None)
-        if same and settled and other is not None:
+        if same and settled and other is not None and endpoint.state.inspection(spec.selector, wanted) is None:
             reason = configuration_difference(endpoint, spec, wanted, other)
             raise Refused(f"only the image can be rolled back, and {reason}", code="configuration_changed")
 
@@ -92,7 +92,7 @@ def _named(request: ActionRequest) -> Revision:
 
 
 def configuration_difference(endpoint: Endpoint, spec: DockerSpec, revision: Revision, container: Container) -> str:
-    """A replacement keeps its predecessor's configuration: no other is stored, since it holds secrets."""
+    """For a revision whose configuration the plane has lost by a restart. It is not stored, since it holds secrets."""
     recorded = endpoint.state.settings(spec.selector, revision)
     names = (
         "its configuration" if recorded is None else ", ".join(configuration.differences(recorded, container.settings))

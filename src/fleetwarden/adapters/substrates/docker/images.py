@@ -26,6 +26,7 @@ __all__ = [
     "platform_of",
     "pruned",
     "pull",
+    "record_source",
     "removed",
     "swarm_image",
 ]
@@ -67,15 +68,47 @@ def platform_of(image: Json) -> str:
 
 
 def pull(operation: Operation, like: Container) -> str:
-    """Pull the request's version for the platform of this container. Returns why that failed, or ""."""
+    """Pull the request's image for the platform of this container. Returns why that failed, or ""."""
     engine, reason = operation.engine, "the registry sent no image"
+    image = _wanted(operation)
+    reference = operation.endpoint.state.source(image) or operation.version
     try:
         platform = platform_of(engine.find(f"/images/{like.image_id}/json") or {})
-        for progress in engine.pull(operation.version, platform):
+        for progress in engine.pull(reference, platform):
             reason = progress.get("error", reason)
-        return "" if local_id(engine, operation.version) else reason
+        return "" if local_id(engine, image or reference) else reason
     except EngineError as error:
         return str(error)
+
+
+def _wanted(operation: Operation) -> str:
+    """The short id of the image that a request is bound to, or "" if its version decides."""
+    recorded = operation.endpoint.state.image(operation.spec.selector, operation.version)
+    rollback = operation.call.request.kind == Kind.ROLLBACK
+    return configuration.image_in(
+        operation.revision.definition or (configuration.definition(recorded) if rollback else "")
+    )
+
+
+def record_source(endpoint: Endpoint, selector: str) -> None:
+    """Note the digest of the stable revision's image, so that a rollback can pull it after a prune."""
+    for stable in endpoint.state.revisions(selector)[:1]:
+        if endpoint.state.source(image := configuration.image_in(stable.definition)) is not None:
+            return
+        try:
+            digests = (endpoint.engine.find(f"/images/{image}/json") or {}).get("RepoDigests") or ()
+        except EngineError as error:
+            if error.status not in (401, 403):  # a proxy may hide images
+                return
+            digests = ()
+        # An image may have been pushed elsewhere too. Only the repository that it runs from is asked for it.
+        own = (each for each in digests if _repository(each) == _repository(stable.version))
+        endpoint.state.record_source(image, next(own, ""))
+
+
+def _repository(reference: str) -> str:
+    name = re.sub(r":[^:/]*$", "", reference.partition("@")[0])
+    return name.removeprefix("docker.io/").removeprefix("library/")
 
 
 def keep(operation: Operation, image_id: str) -> None:
@@ -109,7 +142,8 @@ def _recorded(operation: Operation) -> str:
 def _present(operation: Operation, image: str) -> str:
     if not image:
         raise Refused("invalid definition; expected sha256:IMAGE+CONFIGURATION", code="unknown_version")
-    if found := local_id(operation.engine, image):
+    found = local_id(operation.engine, image)
+    if found or (not operation.spec.swarm and operation.endpoint.state.source(configuration.definition(image))):
         return found
     raise removed(image, operation.version)
 
@@ -120,11 +154,11 @@ def removed(image: str, version: str) -> Refused:
 
 
 def pruned(endpoint: Endpoint, selector: str, replicas: Sequence[Replica]) -> set[str]:
-    """The short ids of the latest rollback targets that are no longer on the engine."""
+    """The short ids of the latest rollback targets that are no longer on the engine, and in no registry."""
     served = {configuration.image_in(revision.definition) for revision in endpoint.state.revisions(selector)[:2]}
     unused = served - {configuration.image_in(each.container.revision.definition) for each in replicas}
     with suppress(EngineError):  # a proxy may hide images
-        return {image for image in unused if not local_id(endpoint.engine, image)}
+        return {image for image in unused if not (endpoint.state.source(image) or local_id(endpoint.engine, image))}
     return set()
 
 

@@ -15,14 +15,14 @@ from fleetwarden.adapters.substrates.docker.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.engine import Engine, EngineError
 from fleetwarden.adapters.substrates.docker.evidence import Capture
 from fleetwarden.adapters.substrates.docker.followers import followers_by_workload
-from fleetwarden.adapters.substrates.docker.images import deployable, pruned
+from fleetwarden.adapters.substrates.docker.images import deployable, pruned, record_source
 from fleetwarden.adapters.substrates.docker.order import starts_first
 from fleetwarden.adapters.substrates.docker.replicas import Replica, observe_containers, record_stable
 from fleetwarden.adapters.substrates.docker.side_effects import side_effects, unconfirmed
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec, spec_of
 from fleetwarden.adapters.substrates.docker.swarm import SwarmService, container_of, image_of, read_services
 from fleetwarden.adapters.system import SystemClock
-from fleetwarden.domain.fleet import ObservedService, Service, ServiceStatus
+from fleetwarden.domain.fleet import ObservedService, Presence, Service, ServiceStatus
 from fleetwarden.domain.identifiers import Micros, digest
 from fleetwarden.ports.evidence import InstanceEvidence
 from fleetwarden.ports.system import Clock
@@ -132,12 +132,15 @@ class DockerFleetObserver:
                 yield replace(self._unknown(service, endpoint.not_found(spec), at), missing=True)
                 continue
             record_stable(endpoint.state, spec.selector, replicas)
+            record_source(endpoint, spec.selector)
             endpoint.pruned[spec.selector] = pruned(endpoint, spec.selector, replicas) if len(services) == 1 else set()
             declared = _declared(endpoint, service, replicas, alone=len(services) == 1)
-            effects = side_effects(service, replicas, followers.get(spec.selector, ()), declared)
+            effects = side_effects(service, replicas, followers.get(spec.selector, ()), declared, endpoint.state)
             observed = observe_containers(
                 service, replicas, endpoint.state, deployable(endpoint, service, replicas), effects, at
             )
+            if observed.presence is Presence.STOPPED_BY_OTHER and endpoint.awaits_compose(replicas[0].container):
+                observed = self._unknown(service, "stopped while docker compose up recreates its project", at)
             if risk := unconfirmed(service, replicas, declared, endpoint.jobs_with_image_of(replicas[0].container)):
                 observed = replace(observed, unconfirmed=risk)
             if starts_first(service, replicas[0].container, declared):

@@ -54,15 +54,20 @@ def add_replica(operation: Operation, template: Container, number: int, policy_o
 
 
 def create_replacement(
-    operation: Operation, old: Container, version: str, image_id: str, *, hold_aliases: bool
+    operation: Operation, old: Container, version: str, image_id: str, *, hold_aliases: bool, earlier: bytes | None
 ) -> tuple[Container, list[str]]:
-    """Returns the new container, and the settings that follow the new image although they might have been declared."""
+    """Returns the new container, and the settings that follow the new image although they might have been declared.
+
+    With the inspection of an `earlier` container of that image, it gets that one's configuration.
+    """
     compose, source = operation.endpoint.compose, _inspect(operation, old.id)
-    declared = compose.declared(old)
     old_image, new_image = (operation.engine.find(f"/images/{each}/json") or {} for each in (old.image_id, image_id))
     back_to = new_image.get("Config") if operation.call.request.kind == Kind.ROLLBACK else None
+    if earlier is not None:
+        source, old_image, back_to = clone.as_earlier(source, json.loads(earlier)), new_image, None
+    declared = compose.declared(old) if earlier is None else compose.declared_before(source["Config"]["Labels"], old)
     body = clone.replacement(source, old_image.get("Config"), declared, hold_aliases=hold_aliases, back_to=back_to)
-    if labels.CONFIG_HASH in old.labels and version != old.version:
+    if earlier is None and labels.CONFIG_HASH in old.labels and version != old.version:
         body["Labels"][labels.CONFIG_HASH] = compose.hash_with(old, version)
     platform = platform_of(new_image)
     new_id = _create(operation, labels.replica_name(old.name) + labels.NEW, body, version, image_id, platform)

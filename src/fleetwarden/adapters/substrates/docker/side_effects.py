@@ -5,10 +5,12 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 
 from fleetwarden.adapters.substrates.docker.compose_files import Declared, files_of
+from fleetwarden.adapters.substrates.docker.configuration import differences
 from fleetwarden.adapters.substrates.docker.labels import NUMBER
 from fleetwarden.adapters.substrates.docker.order import wants_start_first, why_no_second_copy
 from fleetwarden.adapters.substrates.docker.replicas import Replica
 from fleetwarden.adapters.substrates.docker.spec import spec_of
+from fleetwarden.adapters.substrates.docker.state import EndpointState
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.fleet import Service
 
@@ -19,7 +21,11 @@ _FOLLOWS = "a command, entrypoint, user or working directory that equals the old
 
 
 def side_effects(
-    service: Service, replicas: Sequence[Replica], followers: Collection[str], declared: Declared | None
+    service: Service,
+    replicas: Sequence[Replica],
+    followers: Collection[str],
+    declared: Declared | None,
+    state: EndpointState,
 ) -> Mapping[str, tuple[str, ...]]:
     spec, first = spec_of(service), replicas[0].container
     deploy = [_LOST]
@@ -30,7 +36,7 @@ def side_effects(
         deploy.append(_FOLLOWS)
     effects: dict[str, tuple[str, ...]] = {
         Kind.DEPLOY: tuple(deploy),
-        Kind.ROLLBACK: (_LOST, "only the image is restored"),
+        Kind.ROLLBACK: (_LOST, *_restored(spec.selector, replicas, state)),
     }
     if not spec.container:
         effects[Kind.SCALE] = ("the removed containers' files outside volumes are lost",)
@@ -43,6 +49,17 @@ def side_effects(
         effects |= {Kind.DEPLOY: (*deploy, f"it stops first, since {reason}")} if reason else {Kind.RESTART: (_LOST,)}
     kinds = (Kind.RESTART, Kind.START, Kind.DEPLOY, Kind.ROLLBACK) if notes else ()
     return effects | {kind: (*effects.get(kind, ()), *notes) for kind in kinds}
+
+
+def _restored(selector: str, replicas: Sequence[Replica], state: EndpointState) -> tuple[str, ...]:
+    """What a rollback to the latest other revision does besides changing the image."""
+    for earlier in state.revisions(selector):
+        if other := next((each.container for each in replicas if each.container.revision != earlier), None):
+            names = ", ".join(differences(state.settings(selector, earlier) or {}, other.settings))
+            if state.inspection(selector, earlier) is None:
+                return ("only the image is restored",)
+            return (f"the earlier settings are restored too ({names})",) if names else ()
+    return ()
 
 
 def unconfirmed(service: Service, replicas: Sequence[Replica], declared: Declared | None, jobs: Sequence[str]) -> str:

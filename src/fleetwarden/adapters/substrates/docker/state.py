@@ -1,7 +1,7 @@
 """Facts that the engine forgets: why a container exited, which revisions have served and which checks have passed.
 
 There is one file per endpoint. Losing the file is safe: an exit without a known cause is left alone, and a
-rollback without a recorded image is refused.
+rollback without a recorded image is refused. A revision's configuration may hold secrets, so it is never written.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from typing import Any
 import msgspec
 import structlog
 
+from fleetwarden.adapters.substrates.docker.configuration import image_in
 from fleetwarden.adapters.substrates.docker.container import Container, ExitCause
 from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.identifiers import SECOND, Micros
@@ -52,6 +53,7 @@ class _Content(msgspec.Struct):
     images: dict[str, dict[str, str]] = {}  # by selector and version
     revisions: dict[str, list[_Served]] = {}  # by selector, the latest first
     checks: dict[str, str] = {}  # by selector: the digest of the declared health check that has passed
+    sources: dict[str, str] = {}  # by short image id: its digest reference in a registry, or ""
 
 
 _EMPTY = History()
@@ -65,6 +67,7 @@ class EndpointState:
         self._lock = RLock()
         self._content = _Content()
         self._dirty = False
+        self._inspections: dict[str, dict[Revision, bytes]] = {}  # by selector
         self.doubtful: set[str] = set()  # containers marked `by_shutdown` while the event stream is still open
         try:
             if path is not None and path.exists():
@@ -138,6 +141,27 @@ class EndpointState:
                 others = [served for served in known if served.revision != container.revision][: REVISIONS_MAX - 1]
                 self._content.revisions[selector] = [_Served(container.revision, container.settings), *others]
                 self._dirty = True
+
+    def inspection(self, selector: str, revision: Revision) -> bytes | None:
+        """That of a container of this revision, if one has served since the plane started."""
+        return self._inspections.get(selector, {}).get(revision)
+
+    def record_inspection(self, selector: str, container: Container) -> None:
+        if self.inspection(selector, container.revision) != container.inspection:
+            known, served = self._inspections.get(selector, {}), self.revisions(selector)
+            latest = {**known, container.revision: container.inspection}
+            self._inspections[selector] = {revision: latest[revision] for revision in served if revision in latest}
+
+    def source(self, image: str) -> str | None:
+        """The reference by which an image with this short id can be pulled, "" if it has none, or None if unknown."""
+        return self._content.sources.get(image)
+
+    def record_source(self, image: str, reference: str) -> None:
+        with self._lock:
+            served = (each.revision for known in self._content.revisions.values() for each in known)
+            used = {image_in(revision.definition) for revision in served}
+            kept = {known: source for known, source in self._content.sources.items() if known in used}
+            self._content.sources, self._dirty = {**kept, image: reference}, True
 
     def check(self, selector: str) -> str:
         return self._content.checks.get(selector, "")

@@ -85,11 +85,15 @@ class _Steps:
         self.operation = Operation(endpoint, call)
         self._endpoint, self._background, self._call, self._rollout = endpoint, background, call, rollout
         self._spec, self._key, self._kind = self.operation.spec, call.key, call.request.kind
+        restores = self._kind == Kind.ROLLBACK
+        self._earlier = endpoint.state.inspection(self._spec.selector, self.operation.revision) if restores else None
 
     def view(self, store_url: str) -> View:
         endpoint, rollout = self._endpoint, self._rollout
         endpoint.in_rollout(self._spec, active=bool(rollout.replica))
         found = [each for each in endpoint.replicas_of(self._spec) if not each.parked]
+        if any(each.newest.health == "unhealthy" or each.newest.exit_code for each in found):
+            found = self._with_latest_probes(found)
         if not found:
             stopped = endpoint.last[self._spec.selector]
             reason = f"{self._spec.selector} is stopped; start it first" if stopped else endpoint.not_found(self._spec)
@@ -115,6 +119,12 @@ class _Steps:
             stable_s=STABLE_S * (self._kind in ROLLOUTS or rollout.start_first),
             caveat="" if failure else self._caveat(targets),
         )
+
+    def _with_latest_probes(self, found: Sequence[Found]) -> list[Found]:
+        """They tell a failure of the release from an outage that is reaching all replicas."""
+        for container in (each.container for each in found if each.container.health == "healthy"):
+            self._endpoint.inventory.invalidate(container.id)
+        return [each for each in self._endpoint.replicas_of(self._spec) if not each.parked]
 
     def _is_target(self, replica: Found) -> bool:
         if replica.name == self._rollout.replica or replica.name in self._rollout.replaced:
@@ -159,6 +169,8 @@ class _Steps:
                     return Halt(
                         code="target_changed", reason=f"{replica.name} was stopped or paused outside fleetwarden"
                     )
+                if refusal := self._background.refusal(self._key, container.id):
+                    return Halt(code=refusal.code, reason=str(refusal))
                 if reason := self._background.failure(self._key, container.id + HOOK):
                     return Halt(code=NOT_UP, reason=reason)
         return None
@@ -166,7 +178,7 @@ class _Steps:
     def _caveat(self, targets: Sequence[Found]) -> str:
         revision = self.operation.revision
         other = next((each.container for each in targets if not each.container.revision.matches(revision)), None)
-        if self._kind != Kind.ROLLBACK or other is None or self._rollout.halt is not None:
+        if self._kind != Kind.ROLLBACK or other is None or self._earlier or self._rollout.halt is not None:
             return ""
         difference = guards.configuration_difference(self._endpoint, self._spec, revision, other)
         return f"only the image was restored: {difference}"
@@ -194,12 +206,13 @@ class _Steps:
         newest, awaited = new or found.container, found.name == self._rollout.replica
         beside = self._rollout.start_first if awaited else old is not None and old.serving and self._starts_first(old)
         held = new is not None and labels.ALIASES in new.labels
+        configured = new is not None or self._earlier is None or newest.revision.matches(self.operation.revision)
         return Replica(
             id=found.name,
             old=None if old is None else self._copy(old, drains=held and beside),
             new=None if new is None else self._awaited(new) if awaited else self._copy(new),
             current=self._kind == Kind.RESTART
-            or (newest.version, newest.image_id) == (self.operation.version, image_id),
+            or (configured and (newest.version, newest.image_id) == (self.operation.version, image_id)),
             creates=self._kind in ROLLOUTS or beside,
             leftover=found.leftover is not None and new is None,
         )
@@ -216,6 +229,7 @@ class _Steps:
             identity=container.identity,
             detail=replica.detail if container.state == "running" else container.exit_description,
             checked=bool(container.health),
+            failing=container.failing,
             drains=drains or hook,
             busy=self._background.running(self._key, container.id),
         )
@@ -273,7 +287,9 @@ class _Steps:
         # Traefik reads a container's address when it starts, and would miss a change by the later reconnect.
         routed = any(label.startswith("traefik.") for label in old.labels)
         hold = others and bool(old.health) and not routed
-        created, changed = recreate.create_replacement(self.operation, old, version, image_id, hold_aliases=hold)
+        created, changed = recreate.create_replacement(
+            self.operation, old, version, image_id, hold_aliases=hold, earlier=self._earlier
+        )
         self.operation.created = created
         if changed:
             self.operation.note(f"these settings followed the new image: {', '.join(changed)}")

@@ -126,6 +126,10 @@ class ProcessObserver:
         status, detail = judge(spec.health, self._monitor.history(slot.leader.id), age_s(slot.leader.ticks))
         return {InstanceStatus.UP: True, InstanceStatus.DOWN: False}.get(status), detail
 
+    def failing(self, process: ProcessId) -> bool:
+        """Whether its latest probe failed."""
+        return self._monitor.history(process).failures > 0
+
     def starting(self, process: ProcessId) -> bool:
         """Whether the process has been probed, and has not passed its health check yet."""
         history = self._monitor.history(process)

@@ -104,6 +104,7 @@ class ProcessStepper:
             identity=f"{slot.leader.pid}:{slot.leader.ticks}",
             detail=detail,
             checked=self._observer.is_checked(service, inventory, slot),
+            failing=self._observer.failing(slot.leader.id),
             drains=spec.upstream is not None,
         )
 
