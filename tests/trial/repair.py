@@ -47,7 +47,9 @@ class RepairCase:
                 assert arm.journal() or outcome.fewest_ready < self.shape.size, "the fault had no effect"
             actions = plane.actions()
         (folder / "samples.txt").write_text(f"{alone}\n{managed}\n")
-        harms = repair_harms(alone, managed, hang=self.fault.hang, collateral=self.shape.collateral)
+        harms = repair_harms(
+            alone, managed, hang=self.fault.hang, collateral=self.shape.collateral, hidden=self.shape.hidden
+        )
         return Result(figures(alone, managed, actions), harms)
 
     def observe(self, arms):

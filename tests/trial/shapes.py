@@ -32,6 +32,7 @@ class Shape:
     selector: bool = False  # adopted by a `discover` selector instead of the entries that `init --from` writes
     slow_start: bool = False  # its health check allows a long start
     collateral: int = 0  # replicas that the kernel ends with the first service
+    hidden: bool = False  # nothing checks its dependency, so only a restart of the dependant can show where a hang is
     only: tuple[str, ...] = ()  # limits the faults, for a variant of another shape
 
     @property
@@ -85,6 +86,11 @@ UNLABELLED_JOB = (Service("web", options=ALWAYS), Service("init", job=True))
 PROBE = ["docker", "exec", "{container}", "wget", "-qO", "/dev/null", "http://127.0.0.1:8080/cgi-bin/health"]
 EXTERNAL_CHECK = {"docker": {"health": {"command": PROBE, "timeout_s": 20}}}
 NO_HEALTHCHECK = (Service("web", options=ALWAYS, healthcheck=False, declared=EXTERNAL_CHECK),)
+UNCHECKED_DB = (
+    Service("web", needs="db", options=ALWAYS | {"depends_on": ["db"]}),
+    Service("db", options=ALWAYS, healthcheck=False),
+)
+PROBED_DB = (UNCHECKED_DB[0], replace(UNCHECKED_DB[1], declared=EXTERNAL_CHECK))
 EXITS = ("crash", "hang", "crash-loop", "engine-restart")
 ON_DELETE = (Service("vault", 2, kind="StatefulSet", options={"updateStrategy": {"type": "OnDelete"}}),)
 STARTUP_PROBE = {"startupProbe": {"tcpSocket": {"port": 8080}, "periodSeconds": 2, "failureThreshold": 900}}
@@ -108,6 +114,8 @@ SHAPES = (
     Shape(COMPOSE, "shared-pid", SHARED_PID, collateral=1, only=("crash", "hang")),
     Shape(COMPOSE, "shared-ipc", SHARED_IPC, only=("crash", "hang")),
     Shape(COMPOSE, "no-healthcheck", NO_HEALTHCHECK, only=("crash", "hang")),
+    Shape(COMPOSE, "probed-dependency", PROBED_DB, only=("failed-dependency",)),
+    Shape(COMPOSE, "hidden-dependency", UNCHECKED_DB, hidden=True, only=("failed-dependency",)),
     *map(restart_policy, ("no", "on-failure", "unless-stopped", "always")),
     Shape(
         COMPOSE,

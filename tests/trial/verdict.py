@@ -48,19 +48,19 @@ class Outcome:
         return self.times_s[short[-1] + 1] if short[-1] + 1 < len(self.samples) else None
 
 
-def repair_harms(alone, managed, *, hang, collateral=0):
-    """`collateral` replicas cannot survive the repair of a hang."""
+def repair_harms(alone, managed, *, hang, collateral=0, hidden=False):
+    """`collateral` replicas cannot survive the repair of a hang. A `hidden` one may cost one futile restart."""
     harms = []
     if managed.failed_requests > alone.failed_requests * REQUESTS_FACTOR + REQUESTS_SLACK:
         harms.append("more failed requests")
     floor = min(alone.fewest_ready, alone.size) - (collateral if hang else 0)
     if sum(sample.ready < floor for sample in managed.samples) > DIP_SAMPLES:
         harms.append("fewer ready replicas")
-    if managed.disruptions > alone.disruptions:
+    if managed.disruptions > alone.disruptions + hidden:
         harms.append("needless restarts or job runs")
     if managed.recovery_s is None and alone.recovery_s is not None:
         harms.append("no recovery")
-    elif managed.recovery_s is None and hang:
+    elif managed.recovery_s is None and hang and not hidden:
         harms.append("hang not repaired")
     return harms
 
