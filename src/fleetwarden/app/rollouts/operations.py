@@ -114,7 +114,7 @@ class QuarantineOperations:
                 actor=caller.person,
                 subject=service,
                 severity="warning",
-                summary=f"{caller.person} cleared version {named} of {service}: {reason}",
+                summary=f"{caller.person} cleared the quarantine of version {named} of {service}: {reason}",
                 detail={"quarantines": [quarantine.id for quarantine in cleared]},
             )
             tx.after_commit(self._wakes.reconciler(service))
