@@ -56,7 +56,7 @@ class RolloutControl:
                 record = tx.outbox.get(running.seq)
                 if record.rollout is None or record.rollout.halt is not None or record.finished_at is not None:
                     raise Conflict(f"the rollout of {name} is already ending", code="no_rollout")
-                rollout, message = _commanded(record.rollout, command, why, caller.person, full=full)
+                rollout, message = _commanded(name, record.rollout, command, why, caller.person, full=full)
                 tx.outbox.roll(replace(record, rollout=rollout))
                 tx.after_commit(self._wakes.waker(EXECUTOR))
             summary = f"the rollout of {name} {message} ({why})"
@@ -68,9 +68,10 @@ class RolloutControl:
         return {"service": name, "message": self._store.transact("rollout_command", run)}
 
 
-def _commanded(rollout: Rollout, command: str, why: str, person: str, *, full: bool) -> tuple[Rollout, str]:
-    if command == "pause":
-        return replace(rollout, paused_by=person), "is paused" + " after the current replica" * bool(rollout.replica)
+def _commanded(name: str, rollout: Rollout, command: str, why: str, person: str, *, full: bool) -> tuple[Rollout, str]:
+    if command == "pause":  # it outlasts a step's pause, which the controller works out again after a resume
+        paused = replace(rollout, paused_by=person, until=None, needs_person=False)
+        return paused, "is paused" + " after the current replica" * bool(rollout.replica)
     if command == "abort":
         follows = "; its rollback is proposed" if rollout.release and (rollout.replaced or rollout.stopped_old) else ""
         return steps.halted(rollout, ABORTED, f"aborted by {why}"), f"is aborted{follows}"
@@ -78,9 +79,11 @@ def _commanded(rollout: Rollout, command: str, why: str, person: str, *, full: b
         if not rollout.paused_by:
             raise Conflict("no operator has paused this rollout", code="not_paused", hint="promote ends a step's pause")
         return replace(rollout, paused_by="", waiting=""), "goes on"
+    if rollout.paused_by and not full:
+        message = f"the rollout was paused by {rollout.paused_by}, not by a step"
+        raise Conflict(message, code="not_paused", hint=f"fleetwarden rollout resume {name}")
     if not (full or rollout.until or rollout.needs_person):
-        hint = "resume ends an operator's pause" if rollout.paused_by else "--full skips all later pauses"
-        raise Conflict("the rollout is not in a step's pause", code="not_paused", hint=hint)
+        raise Conflict("the rollout is not in a step's pause", code="not_paused", hint="--full skips all later pauses")
     count = _EVERY_REPLICA if full else rollout.updated
     promoted = replace(rollout, promoted=count, paused_by="", waiting="", until=None, needs_person=False)
     return promoted, "goes on without further pauses" if full else "goes on to its next step"

@@ -8,16 +8,17 @@ from collections.abc import Callable
 from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.responses import rollouts as responses
 from fleetwarden.app.responses.rollouts import RolloutState
+from fleetwarden.app.rollouts.summary import activity, is_paused
 from fleetwarden.controllers.observation.collector import ObservationCollector
 from fleetwarden.controllers.reconciler.controller import ReconcileStatus
 from fleetwarden.controllers.rollouts.rollback import AWAITS
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.watch_finish import PENDING
-from fleetwarden.domain.actions import Kind, OutboxRecord, Source
+from fleetwarden.domain.actions import ActionApproval, Kind, OutboxRecord, Source
 from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.fleet import InstanceStatus, ObservedService, Service
-from fleetwarden.domain.identifiers import Micros, rfc3339
-from fleetwarden.domain.lifecycles import OPEN_RECORDS, OutboxState
+from fleetwarden.domain.identifiers import SECOND, Micros, rfc3339
+from fleetwarden.domain.lifecycles import OPEN_RECORDS, ApprovalState, OutboxState
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts import releases, revisions, versions
 from fleetwarden.domain.rollouts.steps import is_rolling
@@ -28,6 +29,7 @@ from fleetwarden.ports.stores import Page, Store, Tx
 __all__ = ["RolloutProgress"]
 
 RECORDS_READ = 200
+PROPOSAL_WAIT: Micros = 15 * SECOND  # then `done` no longer waits for a rollback's proposal, which a freeze may defer
 _BY_WATCH = {
     WatchStatus.RUNNING: RolloutState.WATCHING,
     WatchStatus.SUCCESS: RolloutState.SUCCEEDED,
@@ -41,6 +43,7 @@ class _Found(Record):
     record: OutboxRecord | None = None
     watch: DeployWatch | None = None
     until: Micros | None = None
+    proposing: bool = False  # its rollback is about to be proposed
 
 
 class RolloutProgress:
@@ -76,7 +79,7 @@ class RolloutProgress:
         return {
             "service": name,
             "state": found.state,
-            "done": found.state.is_final,
+            "done": found.state.is_final and not found.proposing,
             "message": found.message,
             "version": version or None,
             "action_id": None if record is None else record.id,
@@ -95,7 +98,7 @@ class RolloutProgress:
             return None
         for approval in tx.approvals.open_of(name):
             if is_rolling(approval.request) and approval.request.source != Source.DEPLOY_WATCH:
-                return _Found(state=RolloutState.PENDING, message=f"its approval {approval.id} is {approval.status}")
+                return _Found(state=RolloutState.PENDING, message=f"it {_approval_state(approval)}")
         if observed is None:
             return None
         known = tx.releases.of(name)
@@ -122,13 +125,13 @@ def _latest(tx: Tx, name: str, observed: ObservedService | None) -> _Found:
     records = (each for each in tx.outbox.list(Page(target=name, limit=RECORDS_READ)) if is_rolling(each.request))
     record = tx.outbox.rollout_of(name) or next((each for each in records if not each.request.dry_run), None)
     watch = tx.watches.newest_change(name)
-    if record is not None and record.request.source == Source.DEPLOY_WATCH:
-        state = "is being rolled back" if record.state in OPEN_RECORDS else f"its rollback has {record.state}"
-        if (after := tx.watches.of_action(record.seq)) is not None and after.status is WatchStatus.FAILED:
-            state = f"its rollback did not help ({after.reason})"
-        if watch is None or watch.source != releases.EXTERNAL or watch.started < record.prepared_at:
-            message = f"{record.request.reason}; {state}"
-            return _Found(state=RolloutState.FAILED, message=message, record=record, watch=_rolled_back(tx, record))
+    if (
+        record is not None
+        and record.request.source == Source.DEPLOY_WATCH
+        and (watch is None or watch.source != releases.EXTERNAL or watch.started < record.prepared_at)
+    ):
+        message = f"{record.request.reason}; {_rollback_result(tx, record)}"
+        return _Found(state=RolloutState.FAILED, message=message, record=record, watch=_rolled_back(tx, record))
     if record is not None and record.state in OPEN_RECORDS:
         return _running(record)
     ended_at = 0 if record is None else record.finished_at or 0
@@ -136,17 +139,14 @@ def _latest(tx: Tx, name: str, observed: ObservedService | None) -> _Found:
         watch = tx.watches.of_action(record.seq)
         detail = record.note if record.outcome is None else record.outcome.detail
         if record.state is not OutboxState.SUCCEEDED:
-            return _Found(state=RolloutState.FAILED, message=detail, record=record, watch=watch)
+            return _ended(tx, RolloutState.FAILED, detail, record, watch)
         if watch is None or watch.status is WatchStatus.REPLACED:
             return _Found(state=RolloutState.SUCCEEDED, message=detail, record=record)
     if watch is None:
         return _Found(state=RolloutState.NONE, message="no rollout is recorded")
     own = None if watch.source == releases.EXTERNAL else record
     if watch.status is not WatchStatus.RUNNING:
-        message = "; ".join(filter(None, (watch.reason, _follow_up(tx, watch))))
-        return _Found(
-            state=_BY_WATCH.get(watch.status, RolloutState.UNVERIFIED), message=message, record=own, watch=watch
-        )
+        return _ended(tx, _BY_WATCH.get(watch.status, RolloutState.UNVERIFIED), watch.reason, own, watch)
     if observed is not None and observed.rolling_out:
         return _Found(state=RolloutState.PROGRESSING, message=observed.detail or "rolling out", record=own, watch=watch)
     message = "its watch has found no failure so far"
@@ -161,13 +161,54 @@ def _unless_quarantined(found: _Found, service: Service) -> _Found:
     return found
 
 
+def _ended(tx: Tx, state: RolloutState, reason: str, record: OutboxRecord | None, watch: DeployWatch | None) -> _Found:
+    """A failed release is not done until its rollback is proposed, so that a pipeline's last line names the result."""
+    if watch is None or not watch.follow_up:
+        return _Found(state=state, message=reason, record=record, watch=watch)
+    proposing = watch.follow_up == PENDING and tx.now() < (watch.ended_at or 0) + PROPOSAL_WAIT
+    message = f"{reason}; {_follow_up(tx, watch)}"
+    return _Found(state=state, message=message, record=record, watch=watch, proposing=proposing)
+
+
 def _follow_up(tx: Tx, watch: DeployWatch) -> str:
     """The stored text, unless it is out of date."""
     if watch.follow_up == PENDING:
         return "its rollback is about to be proposed"
-    if AWAITS in watch.follow_up and not tx.approvals.open_of(watch.service, Kind.ROLLBACK):
-        return "the approval of its rollback was rejected, withdrawn or has expired"
+    if AWAITS in watch.follow_up:
+        for approval in tx.approvals.list(Page(target=watch.service, limit=RECORDS_READ)):
+            if (approval.request.kind, approval.request.source) == (Kind.ROLLBACK, Source.DEPLOY_WATCH):
+                return f"its rollback {_approval_state(approval)}"
     return watch.follow_up
+
+
+def _approval_state(approval: ActionApproval) -> str:
+    if approval.status is ApprovalState.PENDING:
+        return f"{AWAITS} {approval.id}: fleetwarden approvals grant {approval.id}"
+    if approval.status is ApprovalState.GRANTED:
+        return f"is approved ({approval.id})"
+    if approval.status is ApprovalState.REJECTED:
+        return f"was rejected ({approval.id})"
+    return f"was not executed: approval {approval.id} is {approval.status}"
+
+
+def _rollback_result(tx: Tx, rollback: OutboxRecord) -> str:
+    """Only a watch shows that a rollback has helped. If a repair's watch has replaced its own, that one decides."""
+    if rollback.state in OPEN_RECORDS:
+        return "it is being rolled back"
+    if rollback.state is not OutboxState.SUCCEEDED:
+        return f"its rollback ended as {rollback.state} ({rollback.id})"
+    watch = tx.watches.of_action(rollback.seq)
+    for _ in range(RECORDS_READ):
+        if watch is None or watch.replaced_by is None:
+            break
+        watch = tx.watches.get(watch.replaced_by)
+    if watch is None or watch.status in (WatchStatus.UNOBSERVED, WatchStatus.REPLACED):
+        return "it was rolled back"
+    if watch.status is WatchStatus.RUNNING:
+        return f"it was rolled back, and watch {watch.id} is running"
+    if watch.status is WatchStatus.FAILED:
+        return f"its rollback did not help ({watch.reason})"
+    return "its rollback has succeeded"
 
 
 def _rolled_back(tx: Tx, rollback: OutboxRecord) -> DeployWatch | None:
@@ -181,14 +222,9 @@ def _running(record: OutboxRecord) -> _Found:
     rollout = record.rollout
     if rollout is None or record.state is not OutboxState.RUNNING:
         return _Found(state=RolloutState.PENDING, message=f"{record.id} is {record.state}", record=record)
-    if rollout.halt is not None:
-        return _Found(state=RolloutState.PROGRESSING, message=f"halting: {rollout.halt.reason}", record=record)
-    waits = not rollout.replica and (rollout.paused_by or rollout.until or rollout.needs_person)
-    message = (
-        f"paused by {rollout.paused_by}" if waits and rollout.paused_by else rollout.waiting or "replacing replicas"
-    )
-    state = RolloutState.PAUSED if waits else RolloutState.PROGRESSING
-    return _Found(state=state, message=message, record=record, until=rollout.until)
+    if is_paused(rollout):
+        return _Found(state=RolloutState.PAUSED, message=activity(rollout), record=record, until=rollout.until)
+    return _Found(state=RolloutState.PROGRESSING, message=activity(rollout), record=record)
 
 
 def _commands(found: _Found) -> list[str]:

@@ -52,7 +52,7 @@ def status(
             call.progress(f"the rollout of {service} has not ended after {timeout:g} s", tone="warn")
             raise typer.Exit(1)
         body = call.plane().get(path)
-        if last != (last := json.dumps(body) if call.as_json else _line(body)):
+        if last != (last := json.dumps(body) if call.as_json else call.words(_line(body))):
             (call.screen.raw if call.as_json else partial(call.screen.line, indent=2))(last)
         if body["done"]:
             raise typer.Exit(1 if body["state"] == "failed" else 0)
@@ -62,14 +62,13 @@ def status(
 
 def _line(body: Mapping[str, Any]) -> str:
     version = f" {body['version']}" if body["version"] else ""
-    updated = f"{body['updated']} of {body['total']} updated"
-    progress = f", {updated}" if body["total"] and updated not in body["message"] else ""
+    progress = f", {body['updated']} of {body['total']} updated" if body["total"] else ""
     until = f" (until {shown(body['until'], None)})" if body["until"] else ""
     return f"{body['service']}{version}: {body['state']}{progress}: {body['message']}{until}"
 
 
 def _show(call: Call, body: Mapping[str, Any]) -> None:
-    call.screen.line(_line(body), indent=2, tone="bad" if body["state"] == "failed" else "")
+    call.screen.line(call.words(_line(body)), indent=2, tone="bad" if body["state"] == "failed" else "")
     rows = [
         (each["version"] or "-", (each["definition"] or "-")[-8:], f"{each['ready']}/{each['replicas']}")
         for each in body["revisions"]

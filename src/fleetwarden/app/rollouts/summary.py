@@ -1,0 +1,34 @@
+"""The state of a running rollout in words, shared by its progress and its service's status."""
+
+from __future__ import annotations
+
+from fleetwarden.domain.identifiers import rfc3339
+from fleetwarden.domain.rollout_state import Rollout
+
+__all__ = ["activity", "is_paused", "summary"]
+
+
+def is_paused(rollout: Rollout) -> bool:
+    """Whether it waits between replicas for an operator or for the end of a step's pause."""
+    waits = rollout.paused_by or rollout.until or rollout.needs_person
+    return bool(waits) and not rollout.replica and rollout.halt is None
+
+
+def activity(rollout: Rollout) -> str:
+    """What it does or waits for, without its state and counts."""
+    if rollout.halt is not None:
+        return f"halting: {rollout.halt.reason}"
+    if is_paused(rollout) and rollout.paused_by:
+        return f"paused by {rollout.paused_by}"
+    if rollout.until:
+        return "waiting for its next step"
+    doing = rollout.waiting or "replacing replicas"
+    return f"{doing}; it pauses after this replica" if rollout.paused_by else doing
+
+
+def summary(rollout: Rollout) -> str:
+    """One line, such as `rollout paused, 1 of 4 updated: paused by admin`."""
+    state = "paused" if is_paused(rollout) else "progressing"
+    updated = f", {rollout.updated} of {rollout.total} updated" if rollout.total else ""
+    until = f" (until {rfc3339(rollout.until)})" if rollout.until and is_paused(rollout) else ""
+    return f"rollout {state}{updated}: {activity(rollout)}{until}"
