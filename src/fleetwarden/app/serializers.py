@@ -9,11 +9,13 @@ from __future__ import annotations
 from typing import TypeAlias, cast
 
 from fleetwarden.app.responses import core, fields
+from fleetwarden.app.rollouts.summary import is_paused
 from fleetwarden.domain.actions import ActionApproval, ActionDecision, ActionExecution, OutboxRecord, Vote
 from fleetwarden.domain.blocks import Block
 from fleetwarden.domain.fleet import ObservedInstance
 from fleetwarden.domain.health import FleetHealthEvidence
 from fleetwarden.domain.identifiers import JsonValue, rfc3339, show_id
+from fleetwarden.domain.lifecycles import OutboxState
 from fleetwarden.ports.evidence import StoredCapture
 from fleetwarden.ports.stores import Freeze, JournalEntry, StoredOverride, StoredReport, StoredToken, WorkItem
 
@@ -158,6 +160,7 @@ def record(row: OutboxRecord) -> core.Action:
         "detail": "" if row.outcome is None else row.outcome.detail,
         "settled_by": row.settled_by or None,
         "note": row.note,
+        "paused": row.state is OutboxState.RUNNING and row.rollout is not None and is_paused(row.rollout),
     }
 
 

@@ -16,6 +16,7 @@ __all__ = [
     "done_words",
     "freeze_words",
     "impact_in",
+    "running_versions",
     "scaling_mode",
     "state_counts",
     "state_of",
@@ -87,6 +88,8 @@ def _object(kind: object, target: object, params: Mapping[str, Any]) -> str:
         known.add("replicas")
         joined = "with" if kind == "start_service" else "to"
         text += f" {joined} {counted(replicas, 'replica')}"
+    if kind in _VERBS and "definition" in params:  # abbreviated as in `rollout status`
+        params = {**params, "definition": str(params["definition"])[-8:]}
     extra = [f"{name} {value}" for name, value in params.items() if name not in known]
     return f"{text} ({', '.join(extra)})" if extra else text
 
@@ -125,6 +128,12 @@ def state_of(service: Mapping[str, Any]) -> str:
     idle = service["status"] != "unknown" and observed.get("existing") == 0
     meant = service["desired"]["state"] == "stopped" or observed.get("presence") == "stopped_by_other"
     return "stopped" if idle and meant else str(service["status"])
+
+
+def running_versions(service: Mapping[str, Any]) -> str:
+    """A service's observed version, or those of its replicas while they differ; "" if none is known."""
+    versions = dict.fromkeys(replica.get("version") for replica in service.get("instances") or ())
+    return (service.get("observed") or {}).get("version") or ", ".join(filter(None, versions))
 
 
 def state_counts(status: Mapping[str, Any]) -> Mapping[str, int]:

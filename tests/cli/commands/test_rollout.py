@@ -1,13 +1,15 @@
 """`fleetwarden rollout` against a real plane, whose clock advances between two polls."""
 
 import json
+import re
 from contextlib import closing
 
 import pytest
 
+from fleetwarden.app.auth.identity import local_admin
 from fleetwarden.cli.client import PlaneClient
 from fleetwarden.cli.commands import rollout
-from tests.simulation.stepped_site import SteppedSite
+from tests.simulation.stepped_site import POLICY, SteppedSite
 from tests.simulation.stepped_substrate import Behaviour
 
 
@@ -42,9 +44,14 @@ def test_watch_follows_a_release_from_before_its_proposal_to_its_success(site, s
 
 
 def test_watch_exits_1_if_the_release_fails_and_still_does_after_its_rollback(site, shell):
+    site.write("policy.yml", POLICY + '  - {kind: rollback_service, target: "web", tier: approval_required}\n')
     site.substrate.behaviours["2"] = Behaviour(crash_s=20)
+    ran = shell("rollout", "status", "web", "--watch")
+    assert ran.code == 1
+    assert re.search(r"its rollback waits for approval A-1: .* approvals grant A-1$", ran.out)
     ran = shell("rollout", "status", "web", "--watch", "--json")
     assert (ran.code, json.loads(ran.out.splitlines()[-1])["state"]) == (1, "failed")
+    site.plane.approving.answer(local_admin(), "A-1", decision="approved", reason="")
     site.run(100, step=10)
     ran = shell("rollout", "status", "web", "--watch")
     assert (ran.code, site.substrate.serving("web")) == (1, ["1", "1"])
@@ -61,13 +68,16 @@ def test_watch_exits_1_at_its_timeout(site, shell, monkeypatch):
 
 def test_an_operator_pauses_resumes_promotes_and_aborts(site, shell):
     site.reaches("paused")
+    summary = "paused, 1 of 2 updated: waiting for its next step (until "
+    assert f"web 2: {summary}" in shell("rollout", "status", "web").out
+    assert re.search(rf"web .* 2, 1 .*: paused \(X-2\) +rollout {re.escape(summary)}[^TZ]+\n", shell("status").out)
     assert shell("rollout", "pause", "web").code == 0
     ran = shell("rollout", "status", "web")
     assert "paused by" in ran.out
     assert "rollout resume web" in ran.out
     ran = shell("rollout", "promote", "web")
     assert ran.code != 0
-    assert "resume ends an operator's pause" in ran.err
+    assert "rollout resume web" in ran.err
     assert "goes on" in shell("rollout", "resume", "web").out
     assert "next step" in shell("rollout", "promote", "web").out
     site.reaches("watching")

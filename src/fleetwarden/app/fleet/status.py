@@ -18,6 +18,7 @@ from fleetwarden.app.fleet import overrides as fleet_overrides
 from fleetwarden.app.fleet.circuit_breaker import storm_warnings
 from fleetwarden.app.responses import core
 from fleetwarden.app.responses.overrides import ForeignChange
+from fleetwarden.app.rollouts.summary import summary
 from fleetwarden.controllers.cluster.publisher import CADENCE as HOST_OBSERVER
 from fleetwarden.controllers.cluster.shards import ShardMember
 from fleetwarden.controllers.observation.circuit_breaker import known_storms
@@ -46,6 +47,7 @@ __all__ = ["FleetViews", "PlaneFacts"]
 LOGS = "logs"  # the folder for the output of local replicas
 STATES = ("down", "degraded", "unknown", "up", "stopped")  # most urgent first
 APPROVALS_TOLD = 3  # additional approvals listed per service; the rest are counted
+_EXPLAINED_BY_ROLLOUT = ("as_declared", "prepared", "busy", "starting")  # reason codes that add nothing to it
 _CONSEQUENCES = {LOGS: "", SIGNALS: ", so the services that need it are not scaled"}
 
 
@@ -96,9 +98,12 @@ class _Rows:
         self.active = tx.freezes.active()
         self.storms = known_storms(tx)
         self.freezes = [serializers.freeze(freeze) for freeze in self.active]
-        self.open = {
-            record.request.target: record
-            for record in tx.outbox.in_state(OutboxState.PREPARED, OutboxState.RUNNING, OutboxState.RECOVERY_PENDING)
+        opened = tx.outbox.in_state(OutboxState.PREPARED, OutboxState.RUNNING, OutboxState.RECOVERY_PENDING)
+        self.open = {record.request.target: record for record in opened}
+        self.rollouts = {  # a repair between two steps is the newer open record
+            record.request.target: record.rollout
+            for record in opened
+            if record.state is OutboxState.RUNNING and record.rollout
         }
         waiting = tx.approvals.in_state(ApprovalState.PENDING, ApprovalState.GRANTED)
         self.waiting: dict[str, list[ActionApproval]] = {}
@@ -179,6 +184,7 @@ class FleetViews:
         opened, approvals = rows.open.get(service.name), rows.waiting.get(service.name, [])
         waiting = _foremost(approvals, reconcile_status)
         status = ServiceStatus.UNKNOWN if seen is None else seen.status
+        reason = _reason(reconcile_status, self.facts.reconciler_on)
         item: core.Service = {
             "id": service.name,
             "name": service.name,
@@ -204,7 +210,7 @@ class FleetViews:
             "last_counts": _counts(decision, execution),
             "open_action": None if opened is None else serializers.record(opened),
             "approval": None if waiting is None else serializers.approval(waiting),
-            "reason": _reason(reconcile_status, self.facts.reconciler_on),
+            "reason": reason,
             "reason_code": "reconciler_off" if reconcile_status is None else reconcile_status.code,
             "retry_at": None
             if reconcile_status is None or reconcile_status.until is None
@@ -224,6 +230,9 @@ class FleetViews:
         if service.scaling_error is not None:
             item["scaling_error"] = plain(service.scaling_error)
         self._scaling.add(item, service, rows.scaling, rows.intents.get(service.name))
+        if (rollout := rows.rollouts.get(service.name)) is not None:
+            replaced = item["reason_code"] in _EXPLAINED_BY_ROLLOUT and item["reason"] == reason
+            item["reason"] = summary(rollout) if replaced else f"{item['reason']}; {summary(rollout)}"
         if as_rebuilt(service, seen).quarantined and service.quarantined not in item["reason"]:
             item["notes"].append(f"{service.name}: {service.quarantined}")
         if seen is not None and (conflict := writer_conflict(service, seen.scalers)):

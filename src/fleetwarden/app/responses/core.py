@@ -238,7 +238,7 @@ class ExecutionWithHistory(Execution):
 
 
 class Action(TypedDict):
-    """The record of one side effect."""
+    """The record of one side effect. `paused` means that it is a running rollout in a pause."""
 
     id: str
     action_id: str
@@ -264,6 +264,7 @@ class Action(TypedDict):
     detail: str
     settled_by: str | None
     note: str
+    paused: bool
 
 
 class Work(TypedDict):

@@ -15,6 +15,7 @@ from fleetwarden.presentation.labels import (
     counted,
     done_words,
     freeze_words,
+    running_versions,
     scaling_mode,
     state_counts,
     state_of,
@@ -90,7 +91,7 @@ def _row(item: core.Service, now: Any) -> list[str]:
         str(item["name"]),
         state_of(item),
         f"{item['ready']}/{max(observed['total'], wanted)}" if observed else "–",
-        (observed["version"] if observed else None) or item["desired"]["version"] or "–",
+        running_versions(item) or item["desired"]["version"] or "–",
         scaling_mode(item["controller_mode"])
         + ("" if item.get("acts") else " (dry run)" if item["mode"] != "observe" else ""),
         last_action(item, now),
@@ -105,7 +106,7 @@ def last_action(item: core.Service, now: Any) -> str:
         if opened["state"] == "recovery_pending":
             return f"{asked_for(opened)}: outcome unknown ({opened['id']})"
         state = "in progress" if opened["state"] == "running" else "about to begin"
-        return f"{asked_for(opened)}: {state} ({opened['id']})"
+        return f"{asked_for(opened)}: {'paused' if opened.get('paused') else state} ({opened['id']})"
     done = item.get("last_action")
     if not done:
         return "–"

@@ -159,6 +159,8 @@ def last_action(service: core.Service) -> str:
     if opened is not None:
         if opened["state"] == "recovery_pending":
             return f"{asked_for(opened)}: outcome unknown, {ago(opened['started_at'] or opened['at'], now)}"
+        if opened.get("paused"):
+            return f"{asked_for(opened)}: paused"
         started_at = opened["started_at"]
         return f"{asked_for(opened)}: " + (
             f"running for {spelled(_age_s(started_at, now))}" if started_at else "about to begin"
