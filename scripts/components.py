@@ -165,6 +165,13 @@ COMPONENTS = {
             find=lambda: _on_path("nginx"),
         ),
         Component(
+            name="haproxy",
+            used_for="the manual's recipe for releases of processes behind HAProxy",
+            packages=("haproxy",),
+            elsewhere="haproxy 2.6 or newer on PATH",
+            find=lambda: _on_path("haproxy") or _on_path("/usr/sbin/haproxy"),
+        ),
+        Component(
             name="traefik",
             used_for="releases of Compose services under load",
             packages=("traefik",),
