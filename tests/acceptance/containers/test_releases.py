@@ -10,8 +10,10 @@ from tests.acceptance.cli.world import eventually
 from tests.acceptance.containers.test_compose_healing import await_passes, web
 from tests.acceptance.containers.test_revisions import finished, propose
 from tests.adapters.substrates.docker.test_compose_files import up
+from tests.adapters.substrates.docker.test_images import registry_of
 from tests.docker_proxy import proxy_to
 from tests.docker_rig import IMAGE, NEXT_IMAGE
+from tests.trial.waiting import wait_for
 
 pytestmark = [pytest.mark.needs("docker"), pytest.mark.deep]
 POLICY = """\
@@ -19,6 +21,8 @@ version: 1
 options: {allow_self_approval: true}
 rules: [{kind: "*_service", target: web, tier: auto, rate_limit: {max: 50, window_s: 3600}}]
 """
+
+SLOW_PULL_S = 200  # longer than a single call of the actuator may take to deploy one container
 
 
 @pytest.fixture(autouse=True)
@@ -74,6 +78,20 @@ def test_a_failed_compose_up_is_rolled_back_after_one_approval(world, rig, tmp_p
     assert (ran := world.run("approvals", "grant", approval["id"])).code == 0, ran
     eventually(lambda: finished(world, "rollback_service") == ["succeeded"])
     assert (rig.inspect(".Config.Image", "web-web-1"), rig.version("web-web-1")) == ([IMAGE], "1")
+
+
+def test_a_deploy_waits_for_a_slow_pull(world, rig, tmp_path):
+    up(rig, tmp_path, {})
+    manage(world)
+    before = rig.started("web-web-1")
+    with registry_of(rig) as registry:
+        registry.layer_s = SLOW_PULL_S
+        propose(world, "deploy", "--version", image := registry.publish("slow"))
+        eventually(lambda: f"pulling {image}" in str(world.ask("/services/web/rollout")))
+        assert rig.started("web-web-1") == before
+        ended = wait_for(lambda: finished(world, "deploy_service"), lambda: world.ask("/services/web/rollout"))
+    assert (ended, registry.layer_downloads) == (["succeeded"], 1)
+    assert rig.version("web-web-1").startswith("slow-")
 
 
 def test_a_paused_release_is_ended_by_compose_up_or_a_rollback_and_not_quarantined(world, rig, tmp_path):
