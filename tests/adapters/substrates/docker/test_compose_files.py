@@ -2,15 +2,34 @@
 
 import json
 import os
+from collections import Counter
 
 import pytest
 
 from fleetwarden.domain.actions import Kind
+from tests.acceptance.cli.world import eventually
 from tests.adapters.substrates.docker.test_containers import succeeds
-from tests.docker_rig import IMAGE, NEXT_IMAGE
+from tests.docker_rig import IMAGE, NEXT_IMAGE, PROBE
 
 pytestmark = pytest.mark.needs("docker")
 HOOKED = {"post_start": [{"command": ["sh", "-c", "echo $$VERSION >/tmp/hooked"]}]}
+# It answers 404 for its first 3 s. On SIGTERM it stops listening and finishes its open requests.
+SLOW_START = """
+httpd -f -p 8080 -h /tmp & listener=$$!
+trap 'kill $$listener; while pidof httpd; do sleep 0.2; done; exit 0' TERM
+sleep 3; echo $$VERSION >/tmp/page; mv /tmp/page /tmp/index.html; wait
+"""
+# Like most HTTP libraries, it tries the name's next address if it cannot connect. It never repeats a request.
+CLIENT = """
+while sleep 0.05; do
+  response="no address"
+  for address in $$(nslookup -type=a web. | sed -n '/^Name:/,$$ s/^Address: //p'); do
+    response=$$(wget -qO- http://$$address:8080/ 2>&1)
+    case $$response in *"can't connect"*) ;; *) break ;; esac
+  done
+  echo "$$response"
+done
+"""
 
 
 def up(rig, folder, web, **more):
@@ -121,6 +140,26 @@ def test_start_first_is_refused_where_two_copies_cannot_coexist(bench, rig, tmp_
     before = rig.started("web-web-1")
     outcome = bench.act(Kind.DEPLOY, bench.service(rollout={"order": "start-first"}), version=NEXT_IMAGE)
     assert (outcome.code, reason in outcome.detail, rig.started("web-web-1")) == ("start_first_unsafe", True, before)
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize("replicas", [1, 3])
+def test_no_request_to_the_service_name_fails_in_a_start_first_deploy(bench, rig, tmp_path, replicas):
+    web = {"network_mode": "", "command": ["sh", "-c", SLOW_START]}
+    web["healthcheck"] = {"test": PROBE, "interval": "1s", "start_period": "60s"}
+    web["deploy"] = {"replicas": replicas, "update_config": {"order": "start-first"}}
+    client = {"image": IMAGE, "command": ["sh", "-c", CLIENT], "depends_on": {"web": {"condition": "service_healthy"}}}
+    up(rig, tmp_path, web, services={"client": client})
+
+    def responses():
+        return rig.docker("logs", "web-client-1").splitlines()
+
+    eventually(lambda: bench.see(bench.service()).unconfirmed == "")  # Compose can time out on a busy machine
+    eventually(responses)
+    succeeds(bench.act(Kind.DEPLOY, bench.service(), version=NEXT_IMAGE, left_s=600))
+    eventually(lambda: responses()[-20:] == ["2"] * 20)
+    counts = Counter(responses())
+    assert counts.keys() == {"1", "2"}, counts
 
 
 @pytest.mark.deep
