@@ -44,14 +44,15 @@ class Registry(ThreadingHTTPServer):
         return descriptor[0]
 
     def publish(self, tag):
-        archive = io.BytesIO()
-        with tarfile.open(fileobj=archive, mode="w") as files:
-            files.add("/bin/busybox", "bin/sh")
-            files.addfile(tarfile.TarInfo(f"{self.server_port}-{tag}"))  # so that the engine has no such layer yet
-        layer = self.add("layer.v1.tar+gzip", gzip.compress(archive.getvalue(), 1))
-        rootfs = {"type": "layers", "diff_ids": [f"sha256:{hashlib.sha256(archive.getvalue()).hexdigest()}"]}
         manifests = []
         for architecture in ARCHITECTURES:
+            archive = io.BytesIO()
+            with tarfile.open(fileobj=archive, mode="w") as files:
+                files.add("/bin/busybox", "bin/sh")
+                files.addfile(tarfile.TarInfo(f"built-for-{architecture}"))
+                files.addfile(tarfile.TarInfo(f"{self.server_port}-{tag}"))  # so that the engine has no such layer yet
+            layer = self.add("layer.v1.tar+gzip", gzip.compress(archive.getvalue(), 1))
+            rootfs = {"type": "layers", "diff_ids": [f"sha256:{hashlib.sha256(archive.getvalue()).hexdigest()}"]}
             platform = {"os": "linux", "architecture": architecture}
             settings = {"Env": [f"VERSION={tag}-{architecture}"], "Cmd": ["sh", "-c", "exec -a sleep /bin/sh 3600"]}
             config = self.add("config.v1+json", {**platform, "config": settings, "rootfs": rootfs})
@@ -214,7 +215,8 @@ def test_a_scale_up_keeps_the_platform_of_the_service(bench, rig, registry, tmp_
     up(rig, tmp_path, {"image": (image := registry.publish("1")), "platform": f"linux/{FOREIGN}"})
     rig.docker("pull", image)  # the engine now has it for its own platform too
     succeeds(bench.act(Kind.SCALE, bench.service(), replicas=2))
-    assert rig.version("web-web-2") == f"1-{FOREIGN}"
+    # A clone copies VERSION, so only its files tell.
+    assert rig.docker("exec", "web-web-2", "sh", "-c", "echo /built-for-*") == f"/built-for-{FOREIGN}"
 
 
 @pytest.mark.parametrize("store", ["classic", "containerd"])
