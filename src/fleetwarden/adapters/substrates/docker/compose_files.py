@@ -26,7 +26,7 @@ KNOWN_MAX = 2_000
 _NO_CLI = "the plane has no docker compose command, or one that is too old"
 _INHERITED = ("PATH", "HOME", "DOCKER_CONFIG")  # the plane's other variables may be secrets
 _KEYS = {"user": "User", "working_dir": "WorkingDir", "stop_signal": "StopSignal", "entrypoint": "Entrypoint"}
-_KEYS |= {"command": "Cmd"}
+_KEYS |= {"command": "Cmd", "platform": "Platform"}
 
 
 class Hook(Record):

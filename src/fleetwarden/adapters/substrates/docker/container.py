@@ -27,6 +27,7 @@ __all__ = [
     "deployed_as",
     "environment_of",
     "micros",
+    "platform_in",
     "restarted_by_request",
 ]
 
@@ -36,7 +37,7 @@ CRASH_LOOP_RESTARTS = 3
 CRASH_LOOP_UPTIME: Micros = 200 * SECOND  # shorter runs make three restarts in ten minutes
 JOB_RUN_MAX: Micros = 3600 * SECOND
 PROBE_OUTPUT_MAX = 160
-CLONED = ("Id", "Name", "Config", "HostConfig", "Mounts", "NetworkSettings")
+CLONED = ("Id", "Name", "Config", "HostConfig", "Mounts", "NetworkSettings", "ImageManifestDescriptor")
 
 
 class ExitCause(StrEnum):
@@ -83,6 +84,7 @@ class Container(Record):
     address: str = ""  # its first IP address; "" if it shares another container's network, or has none
     shares_ports: bool = False  # with the host or another container
     writable: str = ""  # the first volume or bind mount that it may write to
+    platform: str = ""  # only the containerd image store reports it
     probed_by_plane: bool = False  # its health is that of a declared check
     check_unproven: bool = False  # that check cannot run, or has never passed for this workload
     failing: bool = False  # its latest probe failed; no event announces that
@@ -135,6 +137,7 @@ class Container(Record):
             exclusive=_exclusive(body),
             inspection=msgspec.json.encode({part: body.get(part) for part in CLONED}),
             address=_address(body),
+            platform=platform_in(body),
             shares_ports=body["HostConfig"].get("NetworkMode", "").partition(":")[0] in ("host", "container"),
             writable=min(
                 (each["Destination"] for each in body.get("Mounts") or () if each["RW"] and each["Type"] != "tmpfs"),
@@ -281,6 +284,11 @@ def _exclusive(body: Mapping[str, Any]) -> str:
 def micros(timestamp: str) -> Micros:
     """The engine writes year 1 for "never", which becomes 0."""
     return max(0, round(datetime.fromisoformat(timestamp).timestamp() * SECOND))
+
+
+def platform_in(body: Mapping[str, Any]) -> str:
+    platform = (body.get("ImageManifestDescriptor") or {}).get("platform") or {}
+    return "/".join(filter(None, map(platform.get, ("os", "architecture", "variant"))))
 
 
 def _probed(health: Mapping[str, Any], check: Mapping[str, Any]) -> tuple[Micros, Micros] | None:

@@ -49,6 +49,11 @@ def check_containers(request: ActionRequest, service: Service, endpoint: Endpoin
         if container.auto_remove and kind not in (Kind.RESTART, Kind.START):
             raise Refused(f"{replica.name} was run with --rm, so stopping it would delete it", code="unsupported")
     clones = kind in ROLLOUTS or int(request.params.get("replicas", 0)) > len(replicas)
+    running = {configuration.image_in(each.container.revision.definition) for each in replicas}
+    grows = 0 < len(replicas) < int(request.params.get("replicas", 0))
+    if grows and running <= endpoint.pruned.get(spec.selector, set()):
+        reason = f"the engine no longer has the image of {replicas[0].name}, as after a rebuild of its tag"
+        raise Refused(f"{reason}; deploy {replicas[0].container.version} first", code="image_missing")
     if replicas and is_rolling(request):
         _check_replaceable(request, service, endpoint, replicas)
     targets = [replica for replica in replicas if str(request.params.get("replica", replica.name)) == replica.name]
@@ -77,7 +82,8 @@ def _check_replaceable(
         reason = f"{sharer} shares a namespace of {replicas[0].name}; recreate them together with docker compose up"
         raise Refused(reason, code="unsupported")
     if request.kind == Kind.ROLLBACK and (wanted := revision or _named(request)).definition:
-        if (image := configuration.image_in(wanted.definition)) in endpoint.pruned.get(spec.selector, ()):
+        image = configuration.image_in(wanted.definition)
+        if image in endpoint.pruned.get(spec.selector, ()) and not endpoint.state.source(image):
             raise images.removed(image, wanted.version)
         same = all(configuration.image_in(wanted.definition) in each.container.image_id for each in replicas)
         settled = all(each.container.version == wanted.version and each.leftover is None for each in replicas)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Sequence
 from contextlib import suppress
@@ -23,6 +24,7 @@ __all__ = [
     "keep",
     "local_id",
     "missing",
+    "pinned_platform",
     "platform_of",
     "pruned",
     "pull",
@@ -59,7 +61,28 @@ def container_image(operation: Operation, pinned: str = "") -> str:
         return _present(operation, configuration.image_in(named))
     if operation.call.request.kind == Kind.ROLLBACK:
         return _recorded(operation)
-    return local_id(operation.engine, operation.version)
+    running = operation.endpoint.last[operation.spec.selector][0].container
+    return _id_for(operation.engine, operation.version, pinned_platform(operation, running))
+
+
+def pinned_platform(operation: Operation, container: Container) -> str:
+    """The container's platform if its Compose files declare one, or ""."""
+    declared = "Platform" in operation.endpoint.compose.declared(container).settings
+    return _platform(operation.engine, container) if declared else ""
+
+
+def _platform(engine: Engine, container: Container) -> str:
+    return container.platform or platform_of(engine.find(f"/images/{container.image_id}/json") or {})
+
+
+def _id_for(engine: Engine, reference: str, platform: str) -> str:
+    """The id of an image that the engine has for this platform, or "". Before API 1.49 the query is ignored."""
+    if platform:
+        wanted = json.dumps(dict(zip(("os", "architecture", "variant"), platform.split("/"), strict=False)))
+        found = engine.find(f"/images/{reference}/json", platform=wanted) or {}
+        if platform_of(found).split("/")[:2] != platform.split("/")[:2]:
+            return ""
+    return local_id(engine, reference)
 
 
 def platform_of(image: Json) -> str:
@@ -73,10 +96,10 @@ def pull(operation: Operation, like: Container) -> str:
     image = _wanted(operation)
     reference = operation.endpoint.state.source(image) or operation.version
     try:
-        platform = platform_of(engine.find(f"/images/{like.image_id}/json") or {})
-        for progress in engine.pull(reference, platform):
+        for progress in engine.pull(reference, _platform(engine, like)):
             reason = progress.get("error", reason)
-        return "" if local_id(engine, image or reference) else reason
+        found = local_id(engine, image) if image else _id_for(engine, reference, pinned_platform(operation, like))
+        return "" if found else reason
     except EngineError as error:
         return str(error)
 
@@ -154,11 +177,11 @@ def removed(image: str, version: str) -> Refused:
 
 
 def pruned(endpoint: Endpoint, selector: str, replicas: Sequence[Replica]) -> set[str]:
-    """The short ids of the latest rollback targets that are no longer on the engine, and in no registry."""
+    """The short ids of the running images and the latest rollback targets that are no longer on the engine."""
     served = {configuration.image_in(revision.definition) for revision in endpoint.state.revisions(selector)[:2]}
-    unused = served - {configuration.image_in(each.container.revision.definition) for each in replicas}
+    running = {configuration.image_in(each.container.revision.definition) for each in replicas}
     with suppress(EngineError):  # a proxy may hide images
-        return {image for image in unused if not (endpoint.state.source(image) or local_id(endpoint.engine, image))}
+        return {image for image in served | running if not local_id(endpoint.engine, image)}
     return set()
 
 

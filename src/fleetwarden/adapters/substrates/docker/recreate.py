@@ -9,10 +9,10 @@ from __future__ import annotations
 import json
 
 from fleetwarden.adapters.substrates.docker import clone, hooks, labels
-from fleetwarden.adapters.substrates.docker.container import Container, ExitCause
+from fleetwarden.adapters.substrates.docker.container import Container, ExitCause, platform_in
 from fleetwarden.adapters.substrates.docker.copied_files import copy_files
 from fleetwarden.adapters.substrates.docker.engine import Json
-from fleetwarden.adapters.substrates.docker.images import local_id, platform_of
+from fleetwarden.adapters.substrates.docker.images import local_id, pinned_platform, platform_of
 from fleetwarden.adapters.substrates.docker.operation import Operation
 from fleetwarden.adapters.substrates.docker.replicas import Replica
 from fleetwarden.domain.actions import Kind
@@ -42,7 +42,7 @@ def add_replica(operation: Operation, template: Container, number: int, policy_o
     body = clone.sibling(_inspect(operation, template.id), number)
     if policy_of is not template:
         body["HostConfig"]["RestartPolicy"] = _inspect(operation, policy_of.id)["HostConfig"]["RestartPolicy"]
-    created = _create(operation, name, body, template.version, template.image_id)
+    created = _create(operation, name, body, template.version, template.image_id, template.platform)
     try:
         start(operation, created)
         if failure := hooks.post_start(operation, Container.from_inspection(_inspect(operation, created))):
@@ -69,7 +69,7 @@ def create_replacement(
     body = clone.replacement(source, old_image.get("Config"), declared, hold_aliases=hold_aliases, back_to=back_to)
     if earlier is None and labels.CONFIG_HASH in old.labels and version != old.version:
         body["Labels"][labels.CONFIG_HASH] = compose.hash_with(old, version)
-    platform = platform_of(new_image)
+    platform = (platform_in(source) if earlier else pinned_platform(operation, old)) or platform_of(new_image)
     new_id = _create(operation, labels.replica_name(old.name) + labels.NEW, body, version, image_id, platform)
     new = _inspect(operation, new_id)
     return Container.from_inspection(new), clone.changed(source, new) if declared.problem else []

@@ -184,7 +184,11 @@ class _Steps:
         return f"only the image was restored: {difference}"
 
     def _starts_first(self, container: Container) -> bool:
-        return order.starts_first(self._call.service, container, self._endpoint.compose.declared(container))
+        wanted = order.starts_first(self._call.service, container, self._endpoint.compose.declared(container))
+        # No second copy can be created from an image whose record the engine has dropped.
+        return wanted and (
+            self._kind != Kind.RESTART or bool(images.local_id(self._endpoint.engine, container.image_id))
+        )
 
     def _copies(self, replica: Found) -> tuple[Container | None, Container | None]:
         """Its old and its new container."""
