@@ -470,6 +470,8 @@ class ObservedService(Record, gc=False):
     side_effects: Mapping[str, tuple[str, ...]] = {}  # by kind of action: what else it would lose or change
     unconfirmed: str = ""  # what a deploy might lose that the substrate cannot check, so that it requires approval
     missing: bool = False  # the substrate has answered, and has no such workload
+    stepping: bool = False  # the plane is rolling it out, so its replicas are repaired one by one
+    warning: str = ""  # a problem that its status does not show
 
     @property
     def follows_dependency(self) -> bool:

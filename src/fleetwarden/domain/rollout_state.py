@@ -79,6 +79,7 @@ class Rollout(Record):
     paused: bool = False  # it has reached one of its timed pauses
     paused_by: str = ""  # an operator
     excused_at: Micros = 0  # when new replicas last failed in an outage that they share
+    retries: int = 0  # replacements that were taken back because of such an outage
     checks: Mapping[str, CheckState] = {}
     halt: Halt | None = None
     waiting: str = ""  # for what

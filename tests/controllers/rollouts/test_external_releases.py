@@ -1,6 +1,7 @@
 """Releases by other tools are watched, and rolled back only with approval unless the service opts in."""
 
 import math
+from collections import Counter
 from contextlib import closing
 
 import pytest
@@ -8,6 +9,8 @@ from msgspec.structs import replace
 
 from fleetwarden.app.auth.identity import local_admin
 from fleetwarden.domain.actions import Revision
+from fleetwarden.domain.rollout_state import Halt
+from fleetwarden.domain.rollouts.steps import View
 from tests.simulation.stepped_site import POLICY, CoarseClock, SteppedSite
 from tests.simulation.stepped_substrate import Behaviour, SteppedSubstrate
 
@@ -73,6 +76,39 @@ def test_a_rollout_without_a_ready_replica_is_reported_before_the_platform_gives
     site.run(200, step=20)
     assert sum("has no ready replica of version" in notice for notice in site.notices()) == warnings
     assert site.progress()["state"] != "failed"
+
+
+@pytest.mark.deep
+def test_repairs_of_a_failed_release_back_off_and_do_not_hide_it(site):
+    site.write("policy.yml", POLICY)
+    site.declare("web", docker={"compose": {"project": "web", "service": "web"}}, watch={"window_s": 300})
+    for image in ("app:1", "app:bad"):
+        for index in range(3):
+            site.substrate.launch("web", index, Revision(version=image, definition=f"definition of {image}"))
+            site.run(6, step=2)
+    site.run(600, step=3)
+    requests = Counter(record.request_digest for record in site.records())
+    assert 3 <= max(requests.values()) <= 7  # after 10 s, 20 s and so on
+    assert site.progress()["state"] == "failed"
+
+
+def test_a_rollback_whose_pull_fails_is_proposed_again(site, monkeypatch):
+    site.declare("web", rollout={"roll_back_external": True})
+    with monkeypatch.context() as registry_down:
+        registry_down.setattr(site.substrate, "view", lambda *_: View(failure=Halt(code="image_missing", reason="")))
+        compose_up(site, "app:bad")
+        site.until(lambda: any(each.outcome for each in site.records("rollback")), step=5)
+        site.run(30, step=10)
+    site.until(lambda: site.substrate.serving("web") == ["app:1"], step=10)
+    assert len(site.records("rollback")) == 2
+
+
+def test_a_deploy_that_changes_nothing_condemns_nothing(site):
+    site.propose("deploy", version="app:1")
+    site.until(lambda: any(each.outcome for each in site.records("deploy")))
+    site.substrate.healthy = False
+    site.run(90, step=15)
+    assert site.quarantined() == []
 
 
 def test_a_newer_release_withdraws_the_pending_rollback(site):

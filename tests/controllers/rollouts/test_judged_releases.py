@@ -112,7 +112,7 @@ def test_failing_health_checks_of_all_replicas_condemn_no_release(site):
     assert site.quarantined() == []
 
 
-@pytest.mark.parametrize("outage_s", [40, 400])
+@pytest.mark.parametrize("outage_s", [40, pytest.param(400, marks=pytest.mark.deep)])
 def test_an_outage_that_repairs_cannot_cure_condemns_no_revision(site, outage_s):
     release(site)
     site.reaches("paused")
@@ -120,14 +120,27 @@ def test_an_outage_that_repairs_cannot_cure_condemns_no_revision(site, outage_s)
     site.run(outage_s, step=5)
     site.substrate.healthy = True
     site.until(lambda: site.substrate.serving("web") == ["2"] * 4, step=20)
-    assert site.quarantined() == []
+    assert (site.quarantined(), len(site.records("deploy"))) == ([], 1)
 
 
+def test_a_new_replica_that_starts_in_an_outage_is_tried_again_after_it(site):
+    site.substrate.behaviours["2"] = Behaviour(boot_s=6)
+    release(site)
+    site.until(lambda: site.substrate.reached("web", "2"), step=0.2)
+    site.substrate.healthy = False
+    site.run(60, step=5)
+    assert "could not be judged" in site.progress()["message"]
+    site.substrate.healthy = True
+    site.until(lambda: site.substrate.serving("web") == ["2"] * 4, step=20)
+    assert (site.quarantined(), len(site.records("deploy"))) == ([], 1)
+
+
+@pytest.mark.deep
 def test_a_stable_revision_that_fails_after_its_rollback_is_not_quarantined(site):
     release(site, rollout=None, replicas=1)
     site.reaches("watching")
     site.substrate.healthy = False
-    site.until(lambda: any("look for a cause outside it" in notice for notice in site.notices()), step=10)
+    site.until(lambda: any("that revision worked before" in notice for notice in site.notices()), step=10)
     assert site.quarantined() == ["2"]
     site.substrate.healthy = True
     site.until(lambda: site.substrate.serving("web") == ["1"], step=20)

@@ -235,6 +235,8 @@ class FleetViews:
             item["reason"] = summary(rollout) if replaced else f"{item['reason']}; {summary(rollout)}"
         if as_rebuilt(service, seen).quarantined and service.quarantined not in item["reason"]:
             item["notes"].append(f"{service.name}: {service.quarantined}")
+        if seen is not None and seen.warning:
+            item["notes"].append(f"{service.name}: {seen.warning}")
         if seen is not None and (conflict := writer_conflict(service, seen.scalers)):
             item["notes"].append(f"{service.name}: {conflict}")
         item["notes"] += _also_waiting(service, [approval for approval in approvals if approval is not waiting])

@@ -14,7 +14,7 @@ from fleetwarden.controllers.reconciler.controller import ReconcileStatus
 from fleetwarden.controllers.rollouts.rollback import AWAITS
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.watch_finish import PENDING
-from fleetwarden.domain.actions import ActionApproval, Kind, OutboxRecord, Source
+from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, OutboxRecord, Source
 from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.fleet import InstanceStatus, ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, Micros, rfc3339
@@ -121,9 +121,20 @@ class RolloutProgress:
         return _Found(state=state, message=f"{differs}: {status.reason}")
 
 
+def _repairs(request: ActionRequest) -> bool:
+    return request.kind == Kind.RESTART and request.source == Source.RECONCILER and not revisions.releases_edit(request)
+
+
+def _is_rollout(request: ActionRequest) -> bool:
+    """A repair of all replicas is not one: it must not hide the release that has failed."""
+    return is_rolling(request) and not request.dry_run and not _repairs(request)
+
+
 def _latest(tx: Tx, name: str, observed: ObservedService | None) -> _Found:
-    records = (each for each in tx.outbox.list(Page(target=name, limit=RECORDS_READ)) if is_rolling(each.request))
-    record = tx.outbox.rollout_of(name) or next((each for each in records if not each.request.dry_run), None)
+    records = (each for each in tx.outbox.list(Page(target=name, limit=RECORDS_READ)) if _is_rollout(each.request))
+    record = (
+        next(records, None) if (running := tx.outbox.rollout_of(name)) is None or _repairs(running.request) else running
+    )
     watch = tx.watches.newest_change(name)
     if (
         record is not None

@@ -94,7 +94,7 @@ def end_record(
     if to is OutboxState.FAILED and condemned and (release or request.kind in ROLLOUTS):
         fail_rollout(tx, record, outcome, watch_window_s)
     elif on_trial(request, to, outcome) or (
-        to is OutboxState.SUCCEEDED and is_watched(request, down_too=watch_scale_down)
+        to is OutboxState.SUCCEEDED and is_watched(request, down_too=watch_scale_down) and not _changed_nothing(record)
     ):
         begin_watch(tx, record, outcome, watch_window_s)
     if not sole_writer:  # nothing can drift there, so no baseline is needed
@@ -108,6 +108,11 @@ def end_record(
         escalate(tx, record, outcome)
         retry_follow_up(tx, ended)
     return ended
+
+
+def _changed_nothing(record: OutboxRecord) -> bool:
+    """Whether it is a deploy that found every replica on its revision. No release is then to blame for a failure."""
+    return record.request.kind == Kind.DEPLOY and record.rollout is not None and not record.rollout.replaced
 
 
 def end_rollout(

@@ -56,7 +56,7 @@ def end_watch(tx: Tx, watch: DeployWatch, verdict: WatchVerdict) -> DeployWatch:
         quarantined = None if external or ended.follows_rollback else quarantine(tx, ended, verdict.reason)
         aside = "" if quarantined is None else f"; version {quarantined.version} is in quarantine ({quarantined.id})"
         if ended.follows_rollback:
-            aside = "; that revision worked before, so look for a cause outside it, such as a dependency or its data"
+            aside = "; that revision worked before, so look at what was not restored, such as its data or a dependency"
         notify_watch(
             tx,
             ended,

@@ -272,14 +272,19 @@ def _fail(tx: Tx, watch: DeployWatch, probe: Probe) -> None:
 
 
 ATTEMPTS_MAX = 3  # ineffective rollback attempts per watch
+PULL_AGAIN: Micros = 60 * SECOND
 WATCHES_READ = 200
 
 
 def had_no_effect(record: OutboxRecord) -> bool:
-    """Whether the action never started, or was later settled as failed."""
+    """Whether the action never started, could not pull its image, or was later settled as failed."""
     if record.state is OutboxState.ABANDONED:
         return record.approval_seq is None  # a grant is retried until it expires
-    return record.state is OutboxState.FAILED and record.settled_by != ""
+    return record.state is OutboxState.FAILED and (record.settled_by != "" or _pull_failed(record))
+
+
+def _pull_failed(record: OutboxRecord) -> bool:
+    return record.outcome is not None and record.outcome.code == "image_missing"
 
 
 def key_of_attempt(tx: Tx, watch: DeployWatch) -> str | None:
@@ -293,10 +298,10 @@ def key_of_attempt(tx: Tx, watch: DeployWatch) -> str | None:
 def retry_follow_up(tx: Tx, record: OutboxRecord) -> None:
     """Requeue the watch's follow-up if this rollback had no effect. Runs in the transaction that ends the record."""
     if had_no_effect(record):
-        requeue_rollback(tx, record.request)
+        requeue_rollback(tx, record.request, delay=PULL_AGAIN if _pull_failed(record) else 0)
 
 
-def requeue_rollback(tx: Tx, request: ActionRequest) -> None:
+def requeue_rollback(tx: Tx, request: ActionRequest, delay: Micros = 0) -> None:
     """Requeue the follow-up behind a watch's rollback request, since no pass would propose it again."""
     if request.kind != Kind.ROLLBACK or request.source != Source.DEPLOY_WATCH:
         return
@@ -305,7 +310,7 @@ def requeue_rollback(tx: Tx, request: ActionRequest) -> None:
         failed = watch.status is WatchStatus.FAILED and watch.on_fail is OnFail.ROLLBACK
         if failed and first in _keys(watch):
             tx.watches.follow_again(watch.seq)
-            tx.work.enqueue(step_of(watch, tx.now()))
+            tx.work.enqueue(step_of(watch, tx.now() + delay))
             return
 
 

@@ -166,10 +166,10 @@ def _repair(service: Service, observed: ObservedService, bad: list[ObservedInsta
     if (grace_s := service.capabilities.self_healing_s) and (
         observed.since is None or observed.observed_at - observed.since < grace_s * SECOND
     ):
-        reason = f"{service.substrate} gets {grace_s:g} s to recover by itself before a restart{_because(observed)}"
+        reason = f"{service.substrate} gets up to {grace_s:g} s to recover before a restart{_because(observed)}"
         return NoAction(code="self_healing", reason=reason)
     singly = service.capabilities.async_rollout and service.capabilities.replica_restart  # or else it is a rollout
-    if len(bad) == 1 or (bad and (singly or len(bad) < len(observed.instances))):
+    if len(bad) == 1 or (bad and (singly or observed.stepping or len(bad) < len(observed.instances))):
         return _restart(service, bad[0])
     return PlannedAction(kind=Kind.RESTART, params={}, reason=f"{service.name} is down{_because(observed)}")
 

@@ -39,7 +39,7 @@ def may_proceed(request: ActionRequest, running: OutboxRecord) -> bool:
 def in_rollout(observed: ObservedService, running: OutboxRecord) -> ObservedService:
     """The observation without the failures that are only the intermediate states of a replacement."""
     assert running.rollout is not None
-    name = running.rollout.replica
+    name, observed = running.rollout.replica, replace(observed, stepping=running.rollout.release)
     if not any(each.id == name for each in observed.instances):
         return observed
 

@@ -48,7 +48,8 @@ def observed_in(known: Releases, observed: ObservedService) -> Releases:
     if not (usable and running) or observed.observed_at <= known.at:
         return known
     unseen = (each for each in running if each != known.current and each not in known.ready)
-    current = next(unseen, known.current if known.current in running else running[0])
+    stays = known.current if known.current in running else None
+    current = stays if stays is not None and stays not in known.ready else next(unseen, stays or running[0])
     after = known if known.expected is None else replace(known, expected=None)
     if current != known.current:
         own = current.version == known.expected

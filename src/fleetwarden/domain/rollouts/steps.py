@@ -44,6 +44,7 @@ __all__ = [
 STEP_LATENESS_S = 2.0  # after its deadline, or the death of its plane
 KILL_WAIT: Micros = 30 * SECOND  # after SIGKILL, only an uninterruptible system call keeps a process
 RECOVERY: Micros = 60 * SECOND  # for new replicas, once an outage that they shared is over
+RETRIES_MAX = 2  # the release itself may be what causes the outage
 UNANSWERED_MAX = 3
 NOTES_MAX = 6
 TARGET_CHANGED = "target_changed"
@@ -207,6 +208,8 @@ def _wait_between_replicas(
         return replace(rollout, waiting=situation.held or f"paused by {rollout.paused_by}")
     if not view.prepared:
         return replace(rollout, waiting=view.preparing) if view.preparing else None
+    if rollout.retries and (outage := _shared_outage(rollout, view, situation)):
+        return replace(rollout, waiting=f"a new replica could not be judged, because {outage}")
     protects = any(_is(each.old, Life.READY) for each in pending)  # otherwise waiting only prolongs an outage
     if rollout.waiting or not protects or kind == Kind.ROLLBACK or any(each.leftover for each in pending):
         return rollout if rollout.waiting else None
@@ -300,7 +303,11 @@ class _Replacement:
             reason = f"not healthy after {within_s:g} s" + (f" ({new.detail})" if new.detail else "")
         else:
             reason = new.detail or new.life.value
-        outage = _shared_outage(self._rollout, self._view, self._situation)
+        rollout, outage = self._rollout, _shared_outage(self._rollout, self._view, self._situation)
+        passes = outage and (rollout.ready_before or self._situation.outage)  # else the release may be meant to end it
+        if passes and rollout.release and self._replica.old is not None and rollout.retries < RETRIES_MAX:
+            self._rollout = replace(rollout, reverting=True, retries=rollout.retries + 1)
+            return
         reason = f"{_named(self._replica.id)} did not come up: {reason}" + (f", but {outage}" if outage else "")
         self._rollout = halted(self._rollout, SHARED_OUTAGE if outage else NOT_UP, reason)
 
@@ -370,7 +377,7 @@ def settled(rollout: Rollout, outcome: Outcome | None, now: Micros) -> Rollout:
     rollout = replace(rollout, unanswered=0, evidence=_merged(rollout.evidence, outcome.evidence))
     if not outcome.ok and rollout.halt is None and step.verb not in (Verb.COMMIT, Verb.RESTORE):
         return halted(rollout, outcome.code, outcome.detail)
-    if outcome.detail and outcome.detail not in rollout.notes:
+    if outcome.detail and outcome.detail not in (*rollout.notes, rollout.halt and rollout.halt.reason):
         rollout = replace(rollout, notes=(*rollout.notes[1 - NOTES_MAX :], outcome.detail[:600]))
     if not outcome.ok:  # it cannot be tidied up either, so it is left to a repair
         return _released(halted(rollout, outcome.code, f"{_named(rollout.replica)} could not be completed"))

@@ -5,10 +5,13 @@ import os
 from collections import Counter
 
 import pytest
+from msgspec.structs import replace
 
-from fleetwarden.domain.actions import Kind
+from fleetwarden.domain.actions import Kind, Revision
+from fleetwarden.domain.fleet import ServiceStatus
 from tests.acceptance.cli.world import eventually
 from tests.adapters.substrates.docker.test_containers import succeeds
+from tests.adapters.substrates.docker.test_revisions import act
 from tests.docker_rig import IMAGE, NEXT_IMAGE, PROBE
 
 pytestmark = pytest.mark.needs("docker")
@@ -182,3 +185,34 @@ def test_a_rollback_leaves_out_only_the_volume_that_the_release_added(bench, rig
     succeeds(bench.act(Kind.DEPLOY, bench.service(), version=new))
     succeeds(bench.act(Kind.ROLLBACK, bench.service(), version=old))
     assert rig.inspect("range .Mounts}}{{.Name}}:{{.Destination}} {{end", "web-web-1") == before
+
+
+@pytest.mark.deep
+def test_a_rollback_restores_the_hooks_and_inline_configs_that_a_release_has_changed(bench, rig, tmp_path):
+    def release(word):
+        hooks = [{"command": ["sh", "-c", f"echo {word} >/tmp/hooked"]}]
+        up(rig, tmp_path, {"post_start": hooks, "configs": ["site"]}, configs={"site": {"content": word}})
+        return bench.see(service).instances[0].definition
+
+    service = bench.service()
+    good = release("good")
+    served = bench.substrate.observer.endpoint(service.spec).served
+    eventually(lambda: served.get(service.spec.selector, Revision(version=IMAGE, definition=good)).files)
+    assert release("bad") != good
+    succeeds(act(bench, Kind.ROLLBACK, service, version=IMAGE, definition=good))
+    assert read(rig, "web-web-1", "/tmp/hooked", "/site") == ["good", "good"]
+
+
+@pytest.mark.deep
+def test_a_container_that_compose_gave_up_on_is_down_and_started_only_on_request(bench, rig, tmp_path):
+    db = {"image": IMAGE, "network_mode": "none", "healthcheck": {"test": "false", "interval": "500ms", "retries": 1}}
+    with pytest.raises(AssertionError, match="unhealthy"):
+        up(rig, tmp_path, {"depends_on": {"db": {"condition": "service_healthy"}}}, services={"db": db})
+    service = bench.service()
+    eventually(lambda: "did not start it" in bench.see(service).instances[0].detail)
+    assert bench.see(service).status is ServiceStatus.DOWN
+    call = bench.call(Kind.RESTART, service)
+    automatic = bench.actuator.refusal(replace(call.request, source="reconciler"), service)
+    assert "Compose gave up on one of its dependencies" in str(automatic)
+    succeeds(bench.actuator.actuate(replace(call, request=replace(call.request, source="operator"))))
+    assert rig.answers("web-web-1")

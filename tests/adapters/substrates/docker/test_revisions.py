@@ -7,7 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from fleetwarden.domain.actions import Kind, Revision
-from fleetwarden.domain.fleet import Presence
+from fleetwarden.domain.fleet import InstanceStatus, Presence
 from fleetwarden.domain.reconciliation.planner import converge
 from fleetwarden.domain.rollouts.revisions import to_run
 from tests.acceptance.cli.world import eventually
@@ -133,7 +133,7 @@ def test_a_rollback_restores_the_settings_that_compose_has_changed_and_each_repl
         rig.docker("exec", name, "sh", "-c", f"echo {name} >/own/file")
     bad = {"environment": {"MODE": "bad"}, "networks": {"front": {"aliases": ["other"]}}, "tmpfs": ["/scratch"]}
     compose(rig, "up", "--detach", "--wait", scale=2, **bad)
-    assert "settings are restored too (Env, Memory" in " ".join(bench.see(service).side_effects[Kind.ROLLBACK])
+    assert "its settings are restored too (Env, Memory" in " ".join(bench.see(service).side_effects[Kind.ROLLBACK])
     outcome = act(bench, Kind.ROLLBACK, service, version=IMAGE, definition=stable)
     assert outcome.detail == f"rolled back to version {IMAGE} of web; replaced web-web-1, web-web-2"
     assert definitions(bench, service) == [stable] * 2
@@ -148,6 +148,36 @@ def test_a_rollback_restores_the_settings_that_compose_has_changed_and_each_repl
 
 
 @pytest.mark.deep
+@pytest.mark.parametrize(("check", "data"), [("false", "before"), ("true", "")], ids=["never served", "in use"])
+def test_a_renewed_anonymous_volume_is_replaced_by_the_earlier_one_unless_it_is_in_use(bench, rig, check, data):
+    compose(rig, "up", "--detach", "--wait")
+    service = bench.service()
+    [stable] = definitions(bench, service)
+    rig.docker("exec", "web-web-1", "sh", "-c", "echo before >/own/file")
+    compose(rig, "up", "--detach", "--renew-anon-volumes", healthcheck={"test": check, "interval": "500ms"})
+    eventually(lambda: bench.see(service).instances[0].status is not InstanceStatus.STARTING)
+    outcome = act(bench, Kind.ROLLBACK, service, version=IMAGE, definition=stable)
+    succeeds(outcome)
+    assert rig.docker("exec", "web-web-1", "sh", "-c", "cat /own/* 2>/dev/null; true") == data
+    assert ("keeps the release's volume at /own" in outcome.detail) is (not data)
+
+
+@pytest.mark.deep
+def test_a_container_that_compose_cannot_start_is_a_failed_release_that_can_be_rolled_back(bench, rig):
+    rig.docker("run", "--detach", "--publish=127.0.0.1:8098:8080", IMAGE)
+    compose(rig, "up", "--detach", "--wait")
+    service = bench.service()
+    [stable] = definitions(bench, service)
+    with pytest.raises(AssertionError, match="already allocated"):
+        compose(rig, "up", "--detach", ports=["127.0.0.1:8098:8080"])
+    [replica] = bench.see(service).instances
+    assert (replica.status, replica.definition == stable) == (InstanceStatus.DOWN, False)
+    assert "already allocated" in replica.detail
+    succeeds(act(bench, Kind.ROLLBACK, service, version=IMAGE, definition=stable))
+    assert rig.answers("web-web-1")
+
+
+@pytest.mark.deep
 def test_after_a_restart_of_the_plane_a_rollback_says_what_it_cannot_restore(bench, rig, tmp_path):
     service = bench.service()
     rig.compose("web", replicas=1, probe=False, environment={"MODE": "good"})
@@ -158,10 +188,10 @@ def test_after_a_restart_of_the_plane_a_rollback_says_what_it_cannot_restore(ben
         assert "only the image is restored" in restarted.see(service).side_effects[Kind.ROLLBACK]
         refused = act(restarted, Kind.ROLLBACK, service, version=IMAGE, definition=good)
         assert refused.code == "configuration_changed"
-        assert "in Env; run docker compose up" in refused.detail
+        assert "in ComposeFile, Env; run docker compose up" in refused.detail
         rig.compose("web", replicas=1, probe=False, environment={"MODE": "bad"}, image=NEXT_IMAGE)
         partly = act(restarted, Kind.ROLLBACK, service, version=IMAGE, definition=good)
-        assert "only the image was restored: web-web-1 differs from that revision in Env;" in partly.detail
+        assert "only the image was restored: web-web-1 differs from that revision in ComposeFile, Env;" in partly.detail
         assert (releases(rig), [partly.evidence["definition"]]) == (["1"], definitions(restarted, service))
 
 
@@ -177,7 +207,8 @@ def test_a_rollback_pulls_a_pruned_image_by_its_digest_although_its_tag_has_move
         rig.docker("push", rig.build(tag, "ENV VERSION=second"))
         rig.compose("web", replicas=1, probe=False, image=tag)
         rig.docker("rmi", "--force", first.partition("+")[0])
-        succeeds(act(bench, Kind.ROLLBACK, service, version=tag, definition=first))
+        outcome = act(bench, Kind.ROLLBACK, service, version=tag, definition=first)
+    assert f"to prevent that: docker tag {first[7:19]} {tag}" in outcome.detail
     assert definitions(bench, service) == [first]
 
 

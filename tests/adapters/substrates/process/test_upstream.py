@@ -196,9 +196,9 @@ def test_a_failing_reload_halts_the_rollout_and_keeps_only_the_old_replicas(yard
 def test_a_failed_reload_is_reported_and_tried_again(yard: Yard) -> None:
     shop = Shop(yard, 1)
     (yard.folder / "refusing").touch()
-    assert "the proxy has not reloaded" in yard.see(shop.start().service).detail
+    assert "the proxy has not reloaded" in yard.see(shop.start().service).warning
     (yard.folder / "refusing").unlink()
-    assert "reloaded" not in yard.see(shop.service).detail
+    assert not yard.see(shop.service).warning
     assert shop.loaded() == [0]
 
 
@@ -214,6 +214,17 @@ def test_a_list_that_the_proxy_may_have_loaded_is_reloaded_when_it_is_withdrawn(
     (yard.folder / "refusing").unlink()
     yard.see(shop.service)
     assert shop.loaded() == [0, 1]
+
+
+def test_a_scale_down_keeps_a_replica_that_the_proxy_would_go_on_using(yard: Yard) -> None:
+    shop = Shop(yard, 2).start()
+    before = shop.pids()
+    (yard.folder / "refusing").touch()
+    outcome = yard.act(Kind.SCALE, shop.service, replicas=1)
+    assert (outcome.code, shop.running(), yard.see(shop.service).ready) == ("upstream_failed", sorted(before), 2)
+    (yard.folder / "refusing").unlink()
+    assert yard.act(Kind.SCALE, shop.service, replicas=1).ok
+    assert shop.loaded() == [0]
 
 
 def test_stop_first_keeps_its_ports_and_takes_each_replica_out_of_the_file(yard: Yard) -> None:

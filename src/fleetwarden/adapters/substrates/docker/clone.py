@@ -12,7 +12,7 @@ from fleetwarden.adapters.substrates.docker.configuration import ANONYMOUS_VOLUM
 from fleetwarden.adapters.substrates.docker.engine import Json
 from fleetwarden.adapters.substrates.docker.inventory import Listed
 
-__all__ = ["as_earlier", "changed", "replacement", "sibling", "with_image", "with_successors"]
+__all__ = ["anonymous_volumes", "as_earlier", "changed", "replacement", "sibling", "with_image", "with_successors"]
 
 _FORMER_IDS_MAX = 100
 _INHERITED = ("User", "WorkingDir", "StopSignal", "Shell")
@@ -49,10 +49,15 @@ def replacement(
     return body
 
 
-def as_earlier(source: Json, earlier: Json) -> Json:
+def anonymous_volumes(source: Json) -> dict[str, str]:
+    """Their names by destination."""
+    return {mount["Destination"]: mount["Name"] for mount in source["Mounts"] if _is_anonymous(mount)}
+
+
+def as_earlier(source: Json, earlier: Json, volumes: Mapping[str, str]) -> Json:
     """The inspection that a container would have with the configuration of an earlier one, perhaps of another replica.
 
-    It keeps its identity, its anonymous volumes and its references to other containers, which may have been recreated.
+    It has these anonymous `volumes`, and keeps its identity and its references to other containers.
     """
     body: Json = deepcopy(earlier) | {"Id": source["Id"], "Name": source["Name"]}
     config, host, now = body["Config"], body["HostConfig"], source["HostConfig"]
@@ -70,12 +75,10 @@ def as_earlier(source: Json, earlier: Json) -> Json:
     if len(host.get("VolumesFrom") or ()) == len(now.get("VolumesFrom") or ()):
         host["VolumesFrom"] = now.get("VolumesFrom")
     _forget_anonymous_volumes(host)
-    mounted = {mount["Destination"]: mount for mount in source["Mounts"] if _is_anonymous(mount)}
-    same_replica = labels.replica_name(earlier["Name"]) == labels.replica_name(source["Name"])
     body["Mounts"] = [
-        mounted.get(mount["Destination"], mount) if _is_anonymous(mount) else mount
+        mount | {"Name": volumes[mount["Destination"]]} if _is_anonymous(mount) else mount
         for mount in body["Mounts"]
-        if not _is_anonymous(mount) or same_replica or mount["Destination"] in mounted
+        if not _is_anonymous(mount) or mount["Destination"] in volumes
     ]
     return body
 

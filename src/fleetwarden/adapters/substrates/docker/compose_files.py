@@ -18,13 +18,14 @@ from fleetwarden.adapters.substrates.docker.container import Container
 from fleetwarden.adapters.substrates.docker.labels import COMPOSE, CONFIG_HASH, NUMBER
 from fleetwarden.domain.records import Record
 
-__all__ = ["ComposeFiles", "Declared", "Hook", "files_of"]
+__all__ = ["ComposeFiles", "Declared", "Hook", "files_of", "may_declare_extras"]
 
 RUN_S = 4.0
 RETRY_S = 10.0
 KNOWN_MAX = 2_000
 _NO_CLI = "the plane has no docker compose command, or one that is too old"
 _INHERITED = ("PATH", "HOME", "DOCKER_CONFIG")  # the plane's other variables may be secrets
+_EXTRAS = re.compile(rb"post_start|pre_stop|secrets|configs|include|extends")
 _KEYS = {"user": "User", "working_dir": "WorkingDir", "stop_signal": "StopSignal", "entrypoint": "Entrypoint"}
 _KEYS |= {"command": "Cmd", "platform": "Platform"}
 
@@ -61,6 +62,17 @@ def files_of(container: Container) -> list[str]:
     return [file for file in container.labels.get(f"{COMPOSE}project.config_files", "").split(",") if file]
 
 
+def may_declare_extras(container: Container) -> bool | None:
+    """Whether its files may declare hooks, secrets or configs, judged without the CLI. None if they cannot be read."""
+    files = [Path(file) for file in files_of(container)]
+    if not files or not all(file.is_absolute() and _exists(str(file)) for file in files):
+        return None
+    try:
+        return any(_EXTRAS.search(file.read_bytes()) for file in files)
+    except OSError:
+        return None
+
+
 class _Unresolved(Exception):
     pass
 
@@ -83,17 +95,6 @@ class ComposeFiles:
         if found is None or (found.problem and time.monotonic() - at > RETRY_S):
             found = self._resolve(container)
             self._remember(_key(container.labels), found)
-        return found
-
-    def declared_before(self, labels: Mapping[str, str], successor: Container) -> Declared:
-        """For a container with these labels, whose files have since been edited to make `successor`.
-
-        If they were never resolved for it, today's are the best evidence of its hooks and inline files.
-        """
-        found = self._known.get(_key(labels), (0, None))[1]
-        if found is None or found.problem:
-            found = self.declared(successor)
-            self._remember(_key(labels), found)
         return found
 
     def hash_with(self, container: Container, version: str) -> str:

@@ -37,6 +37,7 @@ CRASH_LOOP_RESTARTS = 3
 CRASH_LOOP_UPTIME: Micros = 200 * SECOND  # shorter runs make three restarts in ten minutes
 JOB_RUN_MAX: Micros = 3600 * SECOND
 PROBE_OUTPUT_MAX = 160
+START_ERROR_MAX = 200  # its cause comes last
 CLONED = ("Id", "Name", "Config", "HostConfig", "Mounts", "NetworkSettings", "ImageManifestDescriptor")
 
 
@@ -87,6 +88,7 @@ class Container(Record):
     platform: str = ""  # only the containerd image store reports it
     probed_by_plane: bool = False  # its health is that of a declared check
     check_unproven: bool = False  # that check cannot run, or has never passed for this workload
+    start_error: str = ""
     failing: bool = False  # its latest probe failed; no event announces that
     inspection: bytes = b""  # as JSON, the parts that a clone needs
 
@@ -114,6 +116,7 @@ class Container(Record):
             health=health.get("Status", ""),
             probe_output=(health.get("Log") or [{}])[-1].get("Output", ""),
             probed=_probed(health, config.get("Healthcheck") or {}),
+            start_error=" ".join(state.get("Error", "").split())[-START_ERROR_MAX:],
             failing=bool(health.get("FailingStreak")),
             exit_code=state["ExitCode"],
             oom_killed=state["OOMKilled"],
@@ -199,6 +202,8 @@ class Container(Record):
             if short and self.restart_count > CRASH_LOOP_RESTARTS and not self.retries_max:
                 return InstanceStatus.DOWN, f"crash loop: {self.exit_description}"
             return InstanceStatus.STARTING, f"{self.exit_description}; its restart policy is restarting it"
+        if self.state == "created" and self.start_error:
+            return InstanceStatus.DOWN, f"cannot start: {next(redact_output([self.start_error], self.env))}"
         if self.unstarted:
             return InstanceStatus.DOWN, f"{UNFINISHED}: created and not started"
         return self._exit_status(cause, job=job) if self.state == "exited" else (InstanceStatus.UNKNOWN, self.state)

@@ -1,4 +1,4 @@
-"""Pass on the secrets and configs that Compose copies into a container instead of mounting them."""
+"""Read the secrets and configs that Compose copies into a container instead of mounting them."""
 
 from __future__ import annotations
 
@@ -7,27 +7,25 @@ import tarfile
 from collections.abc import Iterable
 from pathlib import PurePosixPath
 
-from fleetwarden.adapters.substrates.docker import labels
-from fleetwarden.adapters.substrates.docker.engine import EngineError, Json
-from fleetwarden.adapters.substrates.docker.operation import Operation
+from fleetwarden.adapters.substrates.docker.engine import Engine, EngineError, Json
 from fleetwarden.domain.errors import Refused
 
-__all__ = ["copy_files"]
+__all__ = ["read_files"]
 
 SECRETS = "/run/secrets"  # their usual place, which is known without the Compose files
 
 
-def copy_files(operation: Operation, clone: Json, paths: Iterable[str]) -> None:
-    """Copy them from the container that `clone`, an inspection, was derived from.  Repeating it is harmless."""
-    found, host = clone["Config"]["Labels"], clone["HostConfig"]
-    if labels.NUMBER not in found or labels.SOURCE not in found or host["ReadonlyRootfs"]:
-        return
-    mounts = [*(mount["Destination"] for mount in clone["Mounts"]), *(host.get("Tmpfs") or ())]
+def read_files(engine: Engine, container_id: str, into: Json, paths: Iterable[str]) -> bytes:
+    """An archive of a container's files, or b"", less those that the inspection `into` has mounts for."""
+    host = into["HostConfig"]
+    if host["ReadonlyRootfs"]:
+        return b""
+    mounts = [*(mount["Destination"] for mount in into["Mounts"]), *(host.get("Tmpfs") or ())]
     wanted = [PurePosixPath(SECRETS), *(path for path in map(PurePosixPath, paths) if not path.is_relative_to(SECRETS))]
     archive = io.BytesIO()
     with tarfile.open(fileobj=archive, mode="w") as target:
         for top in wanted:
-            if any(map(top.is_relative_to, mounts)) or not (content := _read(operation, found[labels.SOURCE], top)):
+            if any(map(top.is_relative_to, mounts)) or not (content := _read(engine, container_id, top)):
                 continue
             with tarfile.open(fileobj=io.BytesIO(content)) as source:
                 for member in source.getmembers():
@@ -36,13 +34,12 @@ def copy_files(operation: Operation, clone: Json, paths: Iterable[str]) -> None:
                         member.name, member.pax_headers = str(path)[1:], {}
                         target.addfile(member, source.extractfile(member))
         needed = bool(target.getmembers())
-    if needed:
-        operation.write(f"/containers/{clone['Id']}/archive", archive.getvalue(), method="PUT", path="/")
+    return archive.getvalue() if needed else b""
 
 
-def _read(operation: Operation, container_id: str, path: PurePosixPath) -> bytes:
+def _read(engine: Engine, container_id: str, path: PurePosixPath) -> bytes:
     try:
-        return operation.engine.read(f"/containers/{container_id}/archive", path=path)
+        return engine.read(f"/containers/{container_id}/archive", path=path)
     except EngineError as error:
         if error.status == 404:
             return b""

@@ -15,6 +15,7 @@ from fleetwarden.adapters.substrates.docker.engine import Engine
 from fleetwarden.adapters.substrates.docker.events import EventWatcher
 from fleetwarden.adapters.substrates.docker.inventory import Inventory, Listed, jobs_among
 from fleetwarden.adapters.substrates.docker.replicas import Replica
+from fleetwarden.adapters.substrates.docker.served import ServedRevisions
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec
 from fleetwarden.adapters.substrates.docker.state import EndpointState
 from fleetwarden.domain.errors import Refused
@@ -26,6 +27,7 @@ __all__ = ["Endpoint"]
 
 ROLLING_S = 5.0
 COMPOSE_UP: Micros = 300 * SECOND
+COMPOSE_STEP: Micros = 15 * SECOND  # for Compose to go on after it has created a container or a job has ended
 FUTILE_FOR: Micros = 1800 * SECOND  # so that a hidden cause costs at most two restarts an hour
 
 
@@ -45,6 +47,7 @@ class Endpoint:
         self.state = EndpointState(state_file)
         self.checks = ExternalChecks(self.state, clock, environment)
         self.compose = ComposeFiles(environment)
+        self.served = ServedRevisions(engine, self.compose)
         self.pruned: dict[str, set[str]] = {}  # by selector, as of its latest read alone
         self.sharers: dict[str, str] = {}  # by selector: a container that shares a namespace with it
         self._rolling: dict[str, float] = {}  # by selector: until when a replacement counts as in progress
@@ -106,6 +109,9 @@ class Endpoint:
                 status, detail = InstanceStatus.STARTING, "an action is in progress"
         elif leftover is not None and cause is not ExitCause.STOPPED and container.state != "paused":
             status, detail = InstanceStatus.DOWN, f"{UNFINISHED}: a restart completes or reverts its replacement"
+        elif status is InstanceStatus.UNKNOWN and not job and self._abandoned(container):
+            status, detail = InstanceStatus.DOWN, "docker compose up created it and did not start it"
+            on_request_only = "Compose gave up on one of its dependencies"
         elif lost and container.state == "running" and status is not InstanceStatus.UNKNOWN:
             status, detail, restart_due = InstanceStatus.DOWN, lost, lost
         elif container.state == "running" and status is not InstanceStatus.UNKNOWN and not (job or cannot_start):
@@ -168,6 +174,7 @@ class Endpoint:
         return f"{spec.selector} not found at {self.engine.address}; check the name with {command}"
 
     def close(self) -> None:
+        self.served.close()
         self.checks.close()
         self.events.close()
         self.engine.close()
@@ -202,7 +209,7 @@ class Endpoint:
             return ""
         needed = (each for spec in labels.dependencies(container.labels) for each in self._containers_of(spec))
         if unchecked := [each.name for each in needed if each.state == "running" and not each.health]:
-            cause = ", ".join(unchecked[:3])
+            cause = ", ".join(unchecked[:10]) + f" or one of {len(unchecked) - 10} more" * (len(unchecked) > 10)
             return f"a restart has not helped; the cause may be its dependency {cause}, which has no health check"
         return ""
 
@@ -215,6 +222,21 @@ class Endpoint:
         since = max(container.started_at, self.clock.now() - COMPOSE_UP)
         new = (each for each in self._project_of(container) if each.created_at > since)
         return any(each.state == "created" or each.health == "starting" for each in new)
+
+    def _abandoned(self, container: Container) -> bool:
+        """Whether `compose up` has created it, and has ended or has nothing left to wait for."""
+        if container.state != "created" or not labels.dependencies(container.labels):
+            return False
+        others, now = list(self._project_of(container)), self.clock.now()
+        started = [each for each in others if each.started_at >= container.created_at]
+        jobs = (each for each in others if any(spec in self._jobs for spec in labels.specs_of(each.name, each.labels)))
+        awaited = any(each.health == "starting" and each.alive and not each.restart_count for each in others)
+        awaited = awaited or any(each.state == "running" for each in jobs)
+        changed_at = max(
+            (max(each.created_at, each.finished_at * (not each.restart_count)) for each in others), default=0
+        )
+        failed = any(each.health == "unhealthy" or each.restart_count or each.exit_code for each in others)
+        return bool(started or failed) and not awaited and now - changed_at > COMPOSE_STEP
 
     def _project_of(self, container: Container) -> Iterator[Container]:
         key = f"{labels.COMPOSE}project"

@@ -88,7 +88,7 @@ def _check_replaceable(
         same = all(configuration.image_in(wanted.definition) in each.container.image_id for each in replicas)
         settled = all(each.container.version == wanted.version and each.leftover is None for each in replicas)
         other = next((each.container for each in replicas if not each.container.revision.matches(wanted)), None)
-        if same and settled and other is not None and endpoint.state.inspection(spec.selector, wanted) is None:
+        if same and settled and other is not None and endpoint.served.get(spec.selector, wanted) is None:
             reason = configuration_difference(endpoint, spec, wanted, other)
             raise Refused(f"only the image can be rolled back, and {reason}", code="configuration_changed")
 

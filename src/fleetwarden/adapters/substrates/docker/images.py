@@ -186,5 +186,6 @@ def pruned(endpoint: Endpoint, selector: str, replicas: Sequence[Replica]) -> se
 
 
 def missing(version: str, reason: str) -> Refused:
-    message = f"image {version} is not on the engine and cannot be pulled; check its name and docker login ({reason})"
+    remedy = "check its name, the registry and docker login"
+    message = f"image {version} is not on the engine and cannot be pulled; {remedy} ({reason})"
     return Refused(message, code="image_missing")

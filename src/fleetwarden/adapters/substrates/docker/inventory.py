@@ -113,7 +113,8 @@ class Inventory:
             return self._with_health(cached[1])
         container = self._inspect(entry.id)
         slot.clear()
-        if container is not None and container.health != "starting":
+        # No event announces a failed start.
+        if container is not None and container.health != "starting" and container.state != "created":
             slot[container.state] = (fingerprint, container)
         return container and self._with_health(container)
 

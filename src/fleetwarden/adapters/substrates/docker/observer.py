@@ -133,9 +133,11 @@ class DockerFleetObserver:
                 continue
             record_stable(endpoint.state, spec.selector, replicas)
             record_source(endpoint, spec.selector)
+            serving = {each.name: each.container for each in replicas if each.container.serving and not each.leftover}
+            endpoint.served.record(spec.selector, serving, endpoint.state.revisions(spec.selector))
             endpoint.pruned[spec.selector] = pruned(endpoint, spec.selector, replicas) if len(services) == 1 else set()
             declared = _declared(endpoint, service, replicas, alone=len(services) == 1)
-            effects = side_effects(service, replicas, followers.get(spec.selector, ()), declared, endpoint.state)
+            effects = side_effects(service, replicas, followers.get(spec.selector, ()), declared, endpoint)
             observed = observe_containers(
                 service, replicas, endpoint.state, deployable(endpoint, service, replicas), effects, at
             )

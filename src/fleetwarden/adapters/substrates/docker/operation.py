@@ -8,7 +8,7 @@ from fleetwarden.adapters.substrates.docker.container import Container, ExitCaus
 from fleetwarden.adapters.substrates.docker.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.engine import EngineError, Json
 from fleetwarden.adapters.substrates.docker.spec import spec_of
-from fleetwarden.domain.actions import Revision
+from fleetwarden.domain.actions import Kind, Revision
 from fleetwarden.domain.errors import NotCalled, Refused
 from fleetwarden.ports.actuation import ActuationCall
 
@@ -31,6 +31,8 @@ class Operation:
         self.wrote = False
         self.completed: list[str] = []
         self.revision = call.request.revision or Revision(version=str(self.params.get("version", "")))
+        restores = call.request.kind == Kind.ROLLBACK
+        self.served = endpoint.served.get(self.spec.selector, self.revision) if restores else None
         self.created: Container | None = None  # the latest replacement
 
     @property

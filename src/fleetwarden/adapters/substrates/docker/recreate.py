@@ -10,8 +10,8 @@ import json
 
 from fleetwarden.adapters.substrates.docker import clone, hooks, labels
 from fleetwarden.adapters.substrates.docker.container import Container, ExitCause, platform_in
-from fleetwarden.adapters.substrates.docker.copied_files import copy_files
-from fleetwarden.adapters.substrates.docker.engine import Json
+from fleetwarden.adapters.substrates.docker.copied_files import read_files
+from fleetwarden.adapters.substrates.docker.engine import Engine, EngineError, Json
 from fleetwarden.adapters.substrates.docker.images import local_id, pinned_platform, platform_of
 from fleetwarden.adapters.substrates.docker.operation import Operation
 from fleetwarden.adapters.substrates.docker.replicas import Replica
@@ -28,9 +28,21 @@ def start(operation: Operation, container_id: str) -> None:
         for name, settings in json.loads(body["Config"]["Labels"].get(labels.NETWORKS, "{}")).items():
             if name not in body["NetworkSettings"]["Networks"]:
                 operation.write(f"/networks/{name}/connect", {"Container": container_id, "EndpointConfig": settings})
-        copy_files(operation, body, operation.endpoint.compose.declared(Container.from_inspection(body)).copied)
+        if archive := _files_for(operation, body):
+            operation.write(f"/containers/{container_id}/archive", archive, method="PUT", path="/")
     if body["State"]["Paused"] or not body["State"]["Running"]:
         operation.write(f"/containers/{container_id}/{'unpause' if body['State']['Paused'] else 'start'}")
+
+
+def _files_for(operation: Operation, clone: Json) -> bytes:
+    """The secrets and configs that Compose would have copied in: those of its revision, or else of its original."""
+    found = clone["Config"]["Labels"]
+    if labels.NUMBER not in found or labels.SOURCE not in found:
+        return b""
+    if operation.served is not None and operation.served.files is not None:
+        return operation.served.files
+    paths = operation.endpoint.compose.declared(Container.from_inspection(clone)).copied
+    return read_files(operation.engine, found[labels.SOURCE], clone, paths)
 
 
 def add_replica(operation: Operation, template: Container, number: int, policy_of: Container) -> str:
@@ -54,25 +66,59 @@ def add_replica(operation: Operation, template: Container, number: int, policy_o
 
 
 def create_replacement(
-    operation: Operation, old: Container, version: str, image_id: str, *, hold_aliases: bool, earlier: bytes | None
+    operation: Operation, old: Container, version: str, image_id: str, *, hold_aliases: bool
 ) -> tuple[Container, list[str]]:
     """Returns the new container, and the settings that follow the new image although they might have been declared.
 
-    With the inspection of an `earlier` container of that image, it gets that one's configuration.
+    In a rollback, it gets the configuration of the revision if that is known.
     """
     compose, source = operation.endpoint.compose, _inspect(operation, old.id)
     old_image, new_image = (operation.engine.find(f"/images/{each}/json") or {} for each in (old.image_id, image_id))
     back_to = new_image.get("Config") if operation.call.request.kind == Kind.ROLLBACK else None
+    earlier = None if operation.served is None else operation.served.like(labels.replica_name(old.name))
     if earlier is not None:
-        source, old_image, back_to = clone.as_earlier(source, json.loads(earlier)), new_image, None
-    declared = compose.declared(old) if earlier is None else compose.declared_before(source["Config"]["Labels"], old)
+        source, old_image, back_to = _as_earlier(operation, old, source, earlier), new_image, None
+    declared = compose.declared(earlier or old)
     body = clone.replacement(source, old_image.get("Config"), declared, hold_aliases=hold_aliases, back_to=back_to)
     if earlier is None and labels.CONFIG_HASH in old.labels and version != old.version:
-        body["Labels"][labels.CONFIG_HASH] = compose.hash_with(old, version)
+        body["Labels"][labels.CONFIG_HASH] = _shared_hash(operation) or compose.hash_with(old, version)
     platform = (platform_in(source) if earlier else pinned_platform(operation, old)) or platform_of(new_image)
     new_id = _create(operation, labels.replica_name(old.name) + labels.NEW, body, version, image_id, platform)
     new = _inspect(operation, new_id)
     return Container.from_inspection(new), clone.changed(source, new) if declared.problem else []
+
+
+def _shared_hash(operation: Operation) -> str:
+    """That of a container which this action has created, so that all replicas have one revision."""
+    found = (each.newest.labels for each in operation.endpoint.last.get(operation.spec.selector, ()))
+    return next(
+        (each.get(labels.CONFIG_HASH, "") for each in found if each.get(labels.ACTION) == operation.call.key), ""
+    )
+
+
+def _as_earlier(operation: Operation, old: Container, source: Json, earlier: Container) -> Json:
+    """If a release has renewed the anonymous volumes, the earlier ones return unless the new ones were in use."""
+    before, engine = json.loads(earlier.inspection), operation.engine
+    own = labels.replica_name(earlier.name) == labels.replica_name(old.name)
+    volumes, current = clone.anonymous_volumes(before) if own else {}, clone.anonymous_volumes(source)
+    in_use = old.revision in operation.endpoint.state.revisions(operation.spec.selector)
+    for path, name in volumes.items():
+        if current.get(path) == name or not _exists(engine, name):
+            continue
+        if in_use and path in current:
+            operation.note(f"{old.name} keeps the release's volume at {path}; the earlier one is {name[:12]}")
+        else:
+            current[path] = name
+    return clone.as_earlier(source, before, current)
+
+
+def _exists(engine: Engine, volume: str) -> bool:
+    try:
+        return engine.find(f"/volumes/{volume}") is not None
+    except EngineError as error:
+        if error.status not in (401, 403):
+            raise
+        return True  # a proxy hides volumes, and the engine creates a missing one
 
 
 def rename(operation: Operation, container: Container, suffix: str) -> None:

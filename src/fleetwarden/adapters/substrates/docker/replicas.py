@@ -69,8 +69,6 @@ def record_stable(state: EndpointState, selector: str, found: Sequence[Replica])
         serving = [replica.container for replica in found if replica.container.serving]
         if serving:
             state.record_revision(selector, min(serving, key=lambda container: container.created_at))
-    if first := next((each.container for each in found if each.container.serving and not each.leftover), None):
-        state.record_inspection(selector, first)
 
 
 def _stored(served: Sequence[Revision], found: Sequence[Replica]) -> tuple[Revision, ...]:

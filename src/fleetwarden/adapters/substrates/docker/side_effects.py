@@ -6,11 +6,11 @@ from collections.abc import Collection, Mapping, Sequence
 
 from fleetwarden.adapters.substrates.docker.compose_files import Declared, files_of
 from fleetwarden.adapters.substrates.docker.configuration import differences
+from fleetwarden.adapters.substrates.docker.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.labels import NUMBER
 from fleetwarden.adapters.substrates.docker.order import wants_start_first, why_no_second_copy
 from fleetwarden.adapters.substrates.docker.replicas import Replica
 from fleetwarden.adapters.substrates.docker.spec import spec_of
-from fleetwarden.adapters.substrates.docker.state import EndpointState
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.fleet import Service
 
@@ -25,7 +25,7 @@ def side_effects(
     replicas: Sequence[Replica],
     followers: Collection[str],
     declared: Declared | None,
-    state: EndpointState,
+    endpoint: Endpoint,
 ) -> Mapping[str, tuple[str, ...]]:
     spec, first = spec_of(service), replicas[0].container
     deploy = [_LOST]
@@ -36,7 +36,7 @@ def side_effects(
         deploy.append(_FOLLOWS)
     effects: dict[str, tuple[str, ...]] = {
         Kind.DEPLOY: tuple(deploy),
-        Kind.ROLLBACK: (_LOST, *_restored(spec.selector, replicas, state)),
+        Kind.ROLLBACK: (_LOST, *_restored(spec.selector, replicas, endpoint)),
     }
     if not spec.container:
         effects[Kind.SCALE] = ("the removed containers' files outside volumes are lost",)
@@ -51,14 +51,16 @@ def side_effects(
     return effects | {kind: (*effects.get(kind, ()), *notes) for kind in kinds}
 
 
-def _restored(selector: str, replicas: Sequence[Replica], state: EndpointState) -> tuple[str, ...]:
+def _restored(selector: str, replicas: Sequence[Replica], endpoint: Endpoint) -> tuple[str, ...]:
     """What a rollback to the latest other revision does besides changing the image."""
-    for earlier in state.revisions(selector):
+    for earlier in endpoint.state.revisions(selector):
         if other := next((each.container for each in replicas if each.container.revision != earlier), None):
-            names = ", ".join(differences(state.settings(selector, earlier) or {}, other.settings))
-            if state.inspection(selector, earlier) is None:
+            if (served := endpoint.served.get(selector, earlier)) is None:
                 return ("only the image is restored",)
-            return (f"the earlier settings are restored too ({names})",) if names else ()
+            before = served.like(other.name)
+            names = differences(before.settings, other.settings) if before.image_id == other.image_id else ()
+            named = ", ".join(name for name in names if name != "ComposeFile")
+            return ("its settings are restored too" + f" ({named})" * bool(named),)
     return ()
 
 

@@ -1,7 +1,7 @@
 """Facts that the engine forgets: why a container exited, which revisions have served and which checks have passed.
 
 There is one file per endpoint. Losing the file is safe: an exit without a known cause is left alone, and a
-rollback without a recorded image is refused. A revision's configuration may hold secrets, so it is never written.
+rollback without a recorded image is refused.
 """
 
 from __future__ import annotations
@@ -67,7 +67,6 @@ class EndpointState:
         self._lock = RLock()
         self._content = _Content()
         self._dirty = False
-        self._inspections: dict[str, dict[Revision, bytes]] = {}  # by selector
         self.doubtful: set[str] = set()  # containers marked `by_shutdown` while the event stream is still open
         try:
             if path is not None and path.exists():
@@ -141,16 +140,6 @@ class EndpointState:
                 others = [served for served in known if served.revision != container.revision][: REVISIONS_MAX - 1]
                 self._content.revisions[selector] = [_Served(container.revision, container.settings), *others]
                 self._dirty = True
-
-    def inspection(self, selector: str, revision: Revision) -> bytes | None:
-        """That of a container of this revision, if one has served since the plane started."""
-        return self._inspections.get(selector, {}).get(revision)
-
-    def record_inspection(self, selector: str, container: Container) -> None:
-        if self.inspection(selector, container.revision) != container.inspection:
-            known, served = self._inspections.get(selector, {}), self.revisions(selector)
-            latest = {**known, container.revision: container.inspection}
-            self._inspections[selector] = {revision: latest[revision] for revision in served if revision in latest}
 
     def source(self, image: str) -> str | None:
         """The reference by which an image with this short id can be pulled, "" if it has none, or None if unknown."""

@@ -85,8 +85,6 @@ class _Steps:
         self.operation = Operation(endpoint, call)
         self._endpoint, self._background, self._call, self._rollout = endpoint, background, call, rollout
         self._spec, self._key, self._kind = self.operation.spec, call.key, call.request.kind
-        restores = self._kind == Kind.ROLLBACK
-        self._earlier = endpoint.state.inspection(self._spec.selector, self.operation.revision) if restores else None
 
     def view(self, store_url: str) -> View:
         endpoint, rollout = self._endpoint, self._rollout
@@ -178,10 +176,13 @@ class _Steps:
     def _caveat(self, targets: Sequence[Found]) -> str:
         revision = self.operation.revision
         other = next((each.container for each in targets if not each.container.revision.matches(revision)), None)
-        if self._kind != Kind.ROLLBACK or other is None or self._earlier or self._rollout.halt is not None:
+        if self._kind != Kind.ROLLBACK or other is None or self.operation.served is not None:
             return ""
         difference = guards.configuration_difference(self._endpoint, self._spec, revision, other)
-        return f"only the image was restored: {difference}"
+        if self._rollout.halt is None:
+            return f"only the image was restored: {difference}"
+        other_settings = self._endpoint.state.settings(self._spec.selector, revision) not in (None, other.settings)
+        return f"only the image could be restored, and {difference}" if other_settings else ""
 
     def _starts_first(self, container: Container) -> bool:
         wanted = order.starts_first(self._call.service, container, self._endpoint.compose.declared(container))
@@ -210,7 +211,9 @@ class _Steps:
         newest, awaited = new or found.container, found.name == self._rollout.replica
         beside = self._rollout.start_first if awaited else old is not None and old.serving and self._starts_first(old)
         held = new is not None and labels.ALIASES in new.labels
-        configured = new is not None or self._earlier is None or newest.revision.matches(self.operation.revision)
+        configured = (
+            new is not None or self.operation.served is None or newest.revision.matches(self.operation.revision)
+        )
         return Replica(
             id=found.name,
             old=None if old is None else self._copy(old, drains=held and beside),
@@ -291,12 +294,15 @@ class _Steps:
         # Traefik reads a container's address when it starts, and would miss a change by the later reconnect.
         routed = any(label.startswith("traefik.") for label in old.labels)
         hold = others and bool(old.health) and not routed
-        created, changed = recreate.create_replacement(
-            self.operation, old, version, image_id, hold_aliases=hold, earlier=self._earlier
-        )
+        created, changed = recreate.create_replacement(self.operation, old, version, image_id, hold_aliases=hold)
         self.operation.created = created
-        if changed:
+        if changed and self.operation.served is None:
             self.operation.note(f"these settings followed the new image: {', '.join(changed)}")
+        if self._kind == Kind.ROLLBACK and images.local_id(self._endpoint.engine, version) not in ("", image_id):
+            command = f"docker tag {image_id.removeprefix('sha256:')[:12]} {version}"
+            self.operation.note(
+                f"{version} names another image, which a recreate would run; to prevent that: {command}"
+            )
         if self._kind == Kind.DEPLOY and old.serving and old.image_id != image_id and not self._rollout.replaced:
             with suppress(Refused):  # a proxy may deny it, and the engine may have dropped the image's record
                 images.keep(self.operation, old.image_id)

@@ -59,7 +59,7 @@ def why_not_automatically(workload: Workload, pod: Pod, pods: Sequence[Pod]) -> 
         if _took_over(other, pod):
             return f"{other.metadata.name} became ready in its place, so it may be a standby (see kubernetes.active)"
     if workload.spec.update_strategy is not None and workload.spec.update_strategy.type == "OnDelete":
-        how = f"restart with --param replica={pod.metadata.name}"
+        how = f"restart with --param replica={pod.metadata.name}, if its PodDisruptionBudget allows that"
         return f"under updateStrategy OnDelete only an operator replaces pods ({how})"
     for other in pods[pods.index(pod) + 1 :]:
         if other.revision == pod.revision and not (other.ready or other.lost_readiness or other.unschedulable):

@@ -235,12 +235,19 @@ class ProcessActuator:
             self._launch(job, service, index, fresh=False)
         return f"restarted {name}"
 
-    def _drain(self, job: _Job, slots: Sequence[SlotView]) -> None:
-        """Let the proxy stop using these slots, which are marked as leaving."""
-        self._noting(job, partial(self._observer.sync_upstream, job.service))
-        if any(
+    def _drain(self, job: _Job, slots: Sequence[SlotView], *, for_good: bool = False) -> None:
+        """Let the proxy stop using these slots, which are marked as leaving.
+
+        Raises Refused if it would go on sending requests to a working replica that leaves `for_good`.
+        """
+        serving = any(
             slot.leader and self._observer.readiness(job.service, job.inventory, slot)[0] is not False for slot in slots
-        ):
+        )
+        if serving and for_good:
+            self._observer.sync_upstream(job.service)
+        else:
+            self._noting(job, partial(self._observer.sync_upstream, job.service))
+        if serving:
             self._clock.wait(Event(), drain_s(job.service))
 
     def _to_launch(self, job: _Job, index: int) -> Service:
@@ -345,7 +352,7 @@ class ProcessActuator:
         started = False
         try:
             if job.spec.upstream is not None and emptied is None:
-                self._drain(job, occupied)
+                self._drain(job, occupied, for_good=True)
             ending = self._end(job, slots)
             started = ending.complete or bool(ending.signalled)
         finally:

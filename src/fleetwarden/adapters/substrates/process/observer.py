@@ -93,7 +93,7 @@ class ProcessObserver:
         try:
             self.sync_upstream(service)
         except Refused as error:
-            return msgspec.structs.replace(observed, detail="; ".join(filter(None, (observed.detail, str(error)))))
+            return msgspec.structs.replace(observed, warning=str(error))
         return observed
 
     def sync_upstream(self, service: Service) -> None:

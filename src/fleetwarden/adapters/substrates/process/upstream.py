@@ -79,7 +79,8 @@ class Upstreams:
                 result = probes.command_probe(upstream.reload, upstream.folder, self._environment, RELOAD_S)
                 if not result.ok:
                     detail = result.detail.replace("health command", "reload command")
-                    raise Refused(f"the proxy has not reloaded {path}: {detail}", code="upstream_failed")
+                    reason = f"the proxy has not reloaded {path}: {detail}; run it in {upstream.folder} to see why"
+                    raise Refused(reason, code="upstream_failed")
             self._loaded[service.name] = upstream, text
 
 

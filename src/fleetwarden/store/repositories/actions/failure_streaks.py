@@ -1,8 +1,9 @@
 """Consecutive failures, computed in one query over the targets' recent executions and watches.
 
 A repair whose watch failed counts as a failure at the time the watch failed, and a watched restart succeeds only once
-its watch does. A success resets the streak of the same request and of all other kinds on that target: a successful
-start clears earlier restart failures, but restarting one replica does not clear another's.
+its watch does. The repairs of several replicas replace each other's watches, so one that had to be repeated within
+its window has failed too. A success resets the streak of the same request and of all other kinds on that target:
+a successful start clears earlier restart failures, but restarting one replica does not clear another's.
 """
 
 from __future__ import annotations
@@ -30,9 +31,17 @@ def _rows() -> Statement:
     good, done = schema.executions.alias("good"), schema.outbox.alias("done")
     seen, shown = schema.deploy_watches.alias("seen"), schema.deploy_watches.alias("shown")
     pending: sa.ColumnElement[str] = sa.literal_column("'recovery_pending'")
-    watch_failed = sa.and_(
-        _is(bad.c.state, "executed"), _is(bad.c.kind, "restart_service"), _is(seen.c.status, "failed")
+    later, again = schema.deploy_watches.alias("later"), schema.outbox.alias("again")
+    repeated = sa.exists().where(
+        later.c.service == seen.c.service,
+        later.c.seq > seen.c.seq,
+        later.c.started < seen.c.deadline,
+        again.c.seq == later.c.action_seq,
+        again.c.request_digest == record.c.request_digest,
+        _is(later.c.source, "reconciler"),
     )
+    in_vain = sa.or_(_is(seen.c.status, "failed"), sa.and_(_is(seen.c.status, "replaced"), repeated))
+    watch_failed = sa.and_(_is(bad.c.state, "executed"), _is(bad.c.kind, "restart_service"), in_vain)
     bad_at = sa.case((watch_failed, seen.c.ended_at), else_=bad.c.at)
     restarted = _is(good.c.kind, "restart_service")
     good_at = sa.case((restarted, sa.func.coalesce(shown.c.ended_at, good.c.at)), else_=good.c.at)
