@@ -145,6 +145,7 @@ class SteppedSubstrate:
                 started_at=copy.started_at,
                 identity=copy.identity,
                 key=copy.key,
+                start_grace_s=READY_WITHIN_S * (self._life(copy) is Life.STARTING),
             )
             for index, copy in shown.items()
         )

@@ -433,6 +433,7 @@ class ObservedInstance(Record, gc=False):  # 10,000 per pass, and never in a ref
     # Where known: when the first and the last of its consecutive failed (if down) or passed probes began; 0 for none.
     probed: tuple[Micros, Micros] | None = None
     restarts: int = 0  # by the platform, after a crash
+    start_grace_s: float = 0.0  # while it starts: how long the platform's own health check allows for that
     outdated: bool = False  # the platform is replacing it by a replica of its current template
 
 

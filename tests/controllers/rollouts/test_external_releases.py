@@ -79,14 +79,20 @@ def test_a_rollout_without_a_ready_replica_is_reported_before_the_platform_gives
 
 
 @pytest.mark.deep
-def test_repairs_of_a_failed_release_back_off_and_do_not_hide_it(site):
+def test_repairs_of_a_failed_release_wait_for_its_rollback_back_off_and_do_not_hide_it(site):
     site.write("policy.yml", POLICY)
     site.declare("web", docker={"compose": {"project": "web", "service": "web"}}, watch={"window_s": 300})
     for image in ("app:1", "app:bad"):
         for index in range(3):
             site.substrate.launch("web", index, Revision(version=image, definition=f"definition of {image}"))
             site.run(6, step=2)
-    site.run(600, step=3)
+    site.until(site.pending, step=3)
+    site.run(20)
+    repairs = len(site.records())
+    site.run(200, step=10)
+    assert len(site.records()) == repairs
+    site.plane.approving.answer(local_admin(), site.pending()[0].id, decision="denied", reason="")
+    site.run(500, step=3)
     requests = Counter(record.request_digest for record in site.records())
     assert 3 <= max(requests.values()) <= 7  # after 10 s, 20 s and so on
     assert site.progress()["state"] == "failed"
@@ -109,6 +115,13 @@ def test_a_deploy_that_changes_nothing_condemns_nothing(site):
     site.substrate.healthy = False
     site.run(90, step=15)
     assert site.quarantined() == []
+
+
+def test_a_release_within_the_start_period_of_its_health_check_is_not_failed(site, monkeypatch):
+    site.substrate.behaviours["app:slow"] = Behaviour(boot_s=150)
+    monkeypatch.setattr("tests.simulation.stepped_substrate.READY_WITHIN_S", 200)
+    compose_up(site, "app:slow")
+    assert site.reaches("succeeded", "failed", step=16)["state"] == "succeeded"
 
 
 def test_a_newer_release_withdraws_the_pending_rollback(site):

@@ -7,7 +7,7 @@ import msgspec
 from fleetwarden.controllers.admission.context import PolicyInputs
 from fleetwarden.controllers.state.versions import rollback_after
 from fleetwarden.controllers.state.watch_finish import PENDING
-from fleetwarden.domain.actions import ActionRequest, Kind, Verdict
+from fleetwarden.domain.actions import ActionRequest, Kind, Revision, Verdict
 from fleetwarden.domain.blocks import Block, Cause
 from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, Micros
@@ -15,6 +15,7 @@ from fleetwarden.domain.lifecycles import ApprovalState
 from fleetwarden.domain.policy.difference import restated
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts import revisions
+from fleetwarden.domain.rollouts.releases import EXTERNAL, Releases, running_revisions
 from fleetwarden.domain.rollouts.watch import OnFail, WatchStatus
 from fleetwarden.ports.stores import Tx
 
@@ -41,7 +42,9 @@ def rollback_before(
     until = (watch.ended_at or 0) + ROLLBACK_FIRST
     undecided = watch.follow_up == PENDING and tx.now() < until
     revision = revisions.to_run(repair, service)
-    if not undecided and (revision is None or not service.quarantine_of(revision)):
+    never_ready = watch.source == EXTERNAL and _never_ready(tx.releases.of(service.name), revision, seen)
+    condemned = never_ready or (revision is not None and service.quarantine_of(revision))
+    if not (undecided or condemned):
         return None
     target, params = rollback_after(tx, watch, service, seen)
     if not target.version:
@@ -52,6 +55,9 @@ def rollback_before(
         reason = f"{failed} {state}"
         return Block(cause=cause, reason=reason, service=service.name, kind=Kind.ROLLBACK, until=until, ref=ref)
 
+    running = tx.outbox.rollout_of(service.name) or tx.outbox.open_of(service.name)
+    if condemned and running is not None and running.request.kind == Kind.ROLLBACK:
+        return NeededRollback(block=blocked(Cause.ROLLBACK, f"is running ({running.id})", ref=running.id), first=True)
     context = inputs.open(tx, [service.name])
     ruling, own = context.evaluate(restated(repair, Kind.ROLLBACK, params)), context.evaluate(repair).block
     spent = own if own is not None and own.cause is Cause.RATE else None  # more restarts would not help either
@@ -59,8 +65,9 @@ def rollback_before(
     for approval in context.ahead.open_approvals(service.name) or ():
         if (approval.request.kind, approval.status) == (Kind.ROLLBACK, ApprovalState.PENDING):
             ready = [known.revision for known in revisions.known_from(repair.evidence.facts) if known.ready]
+            futile = never_ready or (bool(ready) and revision not in ready)
             block = blocked(Cause.APPROVAL, f"waits for approval {approval.id}", ref=approval.id)
-            return NeededRollback(block=block, first=first or (bool(ready) and revision not in ready), until=retry_at)
+            return NeededRollback(block=block, first=first or futile, until=retry_at)
     if ruling.verdict is Verdict.DENY and (held := ruling.block) is not None:
         block = msgspec.structs.replace(held, reason=f"{failed} is blocked: {held.reason}")
     elif undecided:
@@ -68,3 +75,9 @@ def rollback_before(
     else:
         block = blocked(Cause.ROLLBACK, "has not run")
     return NeededRollback(block=block, first=first, until=retry_at)
+
+
+def _never_ready(known: Releases, revision: Revision | None, seen: ObservedService) -> bool:
+    """Whether a repair would only restart another tool's release that has failed without ever being ready."""
+    restarted = running_revisions(seen) if revision is None else [revision]
+    return restarted == [known.current] and known.current in known.failed and known.current not in known.ready

@@ -387,7 +387,8 @@ def _progressing(service: Service | None, observed: ObservedService | None, *, u
     if service is None or observed is None:
         return False
     starting = undecided and any(replica.status is InstanceStatus.STARTING for replica in observed.instances)
-    limit_s = service.capabilities.progress_deadline_s if observed.rolling_out else starting * service.start_grace_s
+    grace_s = max([service.start_grace_s, *(replica.start_grace_s for replica in observed.instances)])
+    limit_s = service.capabilities.progress_deadline_s if observed.rolling_out else starting * grace_s
     newest = max((replica.started_at or 0 for replica in observed.instances), default=0)
     return max(0, observed.observed_at - newest) < limit_s * SECOND
 

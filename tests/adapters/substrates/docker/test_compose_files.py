@@ -37,7 +37,7 @@ done
 
 def up(rig, folder, web, **more):
     web = {"image": IMAGE, "network_mode": "none", "stop_grace_period": "1s", **web}
-    file = folder / "compose.yml"
+    web, file = {key: value for key, value in web.items() if value is not None}, folder / "compose.yml"
     file.write_text(json.dumps({**more, "services": {"web": web, **more.get("services", {})}}))
     rig.docker("compose", "-p", "web", "-f", str(file), "up", "-d")
     return file
@@ -201,6 +201,37 @@ def test_a_rollback_restores_the_hooks_and_inline_configs_that_a_release_has_cha
     assert release("bad") != good
     succeeds(act(bench, Kind.ROLLBACK, service, version=IMAGE, definition=good))
     assert read(rig, "web-web-1", "/tmp/hooked", "/site") == ["good", "good"]
+    started = rig.started("web-web-1")
+    assert (release("good"), rig.started("web-web-1")) == (good, started)
+
+
+@pytest.mark.deep
+def test_compose_up_restores_a_name_that_a_rollback_could_not(bench, rig, tmp_path):
+    service = bench.service()
+    up(rig, tmp_path, {"container_name": "shop"})
+    good = bench.see(service).instances[0].definition
+    up(rig, tmp_path, {"container_name": "renamed"})
+    assert "restore the file" in act(bench, Kind.ROLLBACK, service, version=IMAGE, definition=good).detail
+    up(rig, tmp_path, {"container_name": "shop"})
+    assert rig.names() == ["shop"]
+
+
+@pytest.mark.deep
+def test_a_rollback_to_a_removed_network_stops_nothing(bench, rig, tmp_path):
+    service = bench.service()
+    up(rig, tmp_path, {"network_mode": None, "networks": ["old"]}, networks={"old": {}})
+    good = bench.see(service).instances[0].definition
+    up(rig, tmp_path, {"network_mode": None, "networks": ["new"]}, networks={"new": {}})
+    rig.docker("network", "rm", "web_old")
+    started = rig.started("web-web-1")
+    outcome = act(bench, Kind.ROLLBACK, service, version=IMAGE, definition=good)
+    assert (outcome.code, rig.started("web-web-1")) == ("configuration_changed", started)
+
+
+@pytest.mark.deep
+def test_a_starting_container_reports_the_time_that_its_health_check_allows(bench, rig, tmp_path):
+    up(rig, tmp_path, {"healthcheck": {"test": "false", "start_period": "900s"}})
+    assert bench.see(bench.service()).instances[0].start_grace_s >= 900
 
 
 @pytest.mark.deep

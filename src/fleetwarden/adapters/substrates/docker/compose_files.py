@@ -15,7 +15,7 @@ from pathlib import Path, PurePosixPath
 from typing import Any
 
 from fleetwarden.adapters.substrates.docker.container import Container
-from fleetwarden.adapters.substrates.docker.labels import COMPOSE, CONFIG_HASH, NUMBER
+from fleetwarden.adapters.substrates.docker.labels import COMPOSE, CONFIG_HASH, NUMBER, config_hash
 from fleetwarden.domain.records import Record
 
 __all__ = ["ComposeFiles", "Declared", "Hook", "files_of", "may_declare_extras"]
@@ -175,7 +175,9 @@ class ComposeFiles:
                 timeout=RUN_S,
                 check=False,
             )
-        except (OSError, ValueError, subprocess.TimeoutExpired) as error:
+        except subprocess.TimeoutExpired as error:
+            raise _Unresolved(f"docker compose config took more than {RUN_S:g} s (try again)") from error
+        except (OSError, ValueError) as error:
             raise _Unresolved(f"docker compose config could not run ({type(error).__name__})") from error
         if done.returncode and re.search("unknown (command|flag)|not a docker command", done.stderr):
             raise _Unresolved(_NO_CLI)
@@ -192,7 +194,7 @@ def _exists(file: str) -> bool:
 
 
 def _key(labels: Mapping[str, str]) -> tuple[str, ...]:
-    return tuple(labels.get(f"{COMPOSE}{name}", "") for name in ("project", "service", "config-hash"))
+    return labels.get(f"{COMPOSE}project", ""), labels.get(f"{COMPOSE}service", ""), config_hash(labels)
 
 
 def _overlay(container: Container, service: Mapping[str, Any]) -> dict[str, Any]:

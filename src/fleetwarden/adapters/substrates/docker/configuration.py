@@ -53,7 +53,7 @@ def setting_digests(body: Mapping[str, Any]) -> dict[str, str]:
         "Networks": _networks(body, json.loads(found.get(labels.NETWORKS, "{}"))),
         "Mounts": _mounts(body),
         "Labels": [item for item in found.items() if not item[0].startswith((labels.COMPOSE, "fleetwarden."))],
-        "ComposeFile": found.get(labels.CONFIG_HASH),  # covers hooks, and the secrets and configs that are copied in
+        "ComposeFile": labels.config_hash(found),  # covers hooks, and the secrets and configs that are copied in
         "Links": [(link.partition(":")[0], link.rpartition("/")[2]) for link in host.get("Links") or ()],
         "ExposedPorts": list(config.get("ExposedPorts") or ()),
         "PortBindings": list((host.get("PortBindings") or {}).items()),

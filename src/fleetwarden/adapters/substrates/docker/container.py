@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import signal
 from collections.abc import Mapping
 from datetime import datetime
@@ -37,7 +38,6 @@ CRASH_LOOP_RESTARTS = 3
 CRASH_LOOP_UPTIME: Micros = 200 * SECOND  # shorter runs make three restarts in ten minutes
 JOB_RUN_MAX: Micros = 3600 * SECOND
 PROBE_OUTPUT_MAX = 160
-START_ERROR_MAX = 200  # its cause comes last
 CLONED = ("Id", "Name", "Config", "HostConfig", "Mounts", "NetworkSettings", "ImageManifestDescriptor")
 
 
@@ -88,7 +88,7 @@ class Container(Record):
     platform: str = ""  # only the containerd image store reports it
     probed_by_plane: bool = False  # its health is that of a declared check
     check_unproven: bool = False  # that check cannot run, or has never passed for this workload
-    start_error: str = ""
+    start_error: str = ""  # the end of the engine's chain of causes
     failing: bool = False  # its latest probe failed; no event announces that
     inspection: bytes = b""  # as JSON, the parts that a clone needs
 
@@ -116,7 +116,7 @@ class Container(Record):
             health=health.get("Status", ""),
             probe_output=(health.get("Log") or [{}])[-1].get("Output", ""),
             probed=_probed(health, config.get("Healthcheck") or {}),
-            start_error=" ".join(state.get("Error", "").split())[-START_ERROR_MAX:],
+            start_error=" ".join(": ".join(state.get("Error", "").split(": ")[-2:]).split()),
             failing=bool(health.get("FailingStreak")),
             exit_code=state["ExitCode"],
             oom_killed=state["OOMKilled"],
@@ -161,6 +161,10 @@ class Container(Record):
         return self.state == "running" and self.health in ("", "healthy")
 
     @property
+    def in_first_start(self) -> bool:
+        return self.state == "running" and self.health == "starting" and not self.restart_count
+
+    @property
     def unstarted(self) -> bool:
         """Whether the plane created it and has not started it."""
         return self.state == "created" and labels.ACTION in self.labels
@@ -203,7 +207,8 @@ class Container(Record):
                 return InstanceStatus.DOWN, f"crash loop: {self.exit_description}"
             return InstanceStatus.STARTING, f"{self.exit_description}; its restart policy is restarting it"
         if self.state == "created" and self.start_error:
-            return InstanceStatus.DOWN, f"cannot start: {next(redact_output([self.start_error], self.env))}"
+            cause_text = re.sub(r" \([0-9a-f]{64}\)", "", next(redact_output([self.start_error], self.env)))
+            return InstanceStatus.DOWN, f"cannot start: {cause_text}"
         if self.unstarted:
             return InstanceStatus.DOWN, f"{UNFINISHED}: created and not started"
         return self._exit_status(cause, job=job) if self.state == "exited" else (InstanceStatus.UNKNOWN, self.state)

@@ -79,7 +79,10 @@ def _check_replaceable(
     users = (entry.name for entry in endpoint.listed for each in replicas if entry.uses_network_of(each.container))
     sharer = next(users, endpoint.sharers.get(spec.selector, ""))
     if sharer and (request.kind in ROLLOUTS or order.starts_first(service, first, declared)):
-        reason = f"{sharer} shares a namespace of {replicas[0].name}; recreate them together with docker compose up"
+        edit = f"put {request.params.get('version')} into the file, and " * (request.kind in ROLLOUTS)
+        reason = (
+            f"{sharer} shares a namespace of {replicas[0].name}; {edit}recreate them together with docker compose up"
+        )
         raise Refused(reason, code="unsupported")
     if request.kind == Kind.ROLLBACK and (wanted := revision or _named(request)).definition:
         image = configuration.image_in(wanted.definition)

@@ -21,6 +21,7 @@ NETWORKS = "fleetwarden.networks"  # JSON: the networks to connect before a cont
 ALIASES = "fleetwarden.aliases"  # JSON: the networks to connect again, with their aliases, once it is healthy
 REPLACES = "fleetwarden.replaces"  # the id of the container that this one replaces
 FORMER_IDS = "fleetwarden.former-ids"  # the short ids of the containers that this one has replaced, newest first
+RESTORED_HASH = "fleetwarden.config-hash"  # Compose's hash, on a container that Compose must not take as up to date
 SOURCE = "fleetwarden.source"  # the id of the container that this one was cloned from
 STOPPED = "fleetwarden.stopped"  # on a Swarm service that the plane emptied: its count before a stop, 0 after a scale
 
@@ -30,6 +31,11 @@ NEW, OLD = "_fleetwarden-new", "_fleetwarden-old"  # name suffixes during a repl
 def replica_name(name: str) -> str:
     """A container's name outside a replacement."""
     return name.removeprefix("/").removesuffix(NEW).removesuffix(OLD)
+
+
+def config_hash(labels: Mapping[str, str]) -> str:
+    """Identifies the service in the Compose files that a container was made from."""
+    return labels.get(CONFIG_HASH) or labels.get(RESTORED_HASH, "")
 
 
 def dependencies(labels: Mapping[str, str]) -> dict[DockerSpec, str]:

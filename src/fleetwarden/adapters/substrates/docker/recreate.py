@@ -82,10 +82,22 @@ def create_replacement(
     body = clone.replacement(source, old_image.get("Config"), declared, hold_aliases=hold_aliases, back_to=back_to)
     if earlier is None and labels.CONFIG_HASH in old.labels and version != old.version:
         body["Labels"][labels.CONFIG_HASH] = _shared_hash(operation) or compose.hash_with(old, version)
+    if earlier is not None and not _is_exact(operation, old, earlier):
+        body["Labels"] |= {labels.CONFIG_HASH: "", labels.RESTORED_HASH: labels.config_hash(earlier.labels)}
+        operation.note(
+            "its name, hooks, secrets or configs may still differ: restore the file and run docker compose up"
+        )
     platform = (platform_in(source) if earlier else pinned_platform(operation, old)) or platform_of(new_image)
     new_id = _create(operation, labels.replica_name(old.name) + labels.NEW, body, version, image_id, platform)
     new = _inspect(operation, new_id)
     return Container.from_inspection(new), clone.changed(source, new) if declared.problem else []
+
+
+def _is_exact(operation: Operation, old: Container, earlier: Container) -> bool:
+    """Whether a rollback restores all that Compose's hash covers. Otherwise Compose has to recreate the container."""
+    assert operation.served is not None
+    known = operation.served.files is not None and labels.replica_name(old.name) in operation.served.containers
+    return known or labels.config_hash(old.labels) == labels.config_hash(earlier.labels) or not earlier.number
 
 
 def _shared_hash(operation: Operation) -> str:
@@ -99,11 +111,15 @@ def _shared_hash(operation: Operation) -> str:
 def _as_earlier(operation: Operation, old: Container, source: Json, earlier: Container) -> Json:
     """If a release has renewed the anonymous volumes, the earlier ones return unless the new ones were in use."""
     before, engine = json.loads(earlier.inspection), operation.engine
+    for network in before["NetworkSettings"]["Networks"] or ():
+        if not _exists(engine, f"/networks/{network}"):
+            reason = f"the network {network} of that revision was removed; restore the file and run docker compose up"
+            raise Refused(reason, code="configuration_changed")
     own = labels.replica_name(earlier.name) == labels.replica_name(old.name)
     volumes, current = clone.anonymous_volumes(before) if own else {}, clone.anonymous_volumes(source)
     in_use = old.revision in operation.endpoint.state.revisions(operation.spec.selector)
     for path, name in volumes.items():
-        if current.get(path) == name or not _exists(engine, name):
+        if current.get(path) == name or not _exists(engine, f"/volumes/{name}"):
             continue
         if in_use and path in current:
             operation.note(f"{old.name} keeps the release's volume at {path}; the earlier one is {name[:12]}")
@@ -112,13 +128,13 @@ def _as_earlier(operation: Operation, old: Container, source: Json, earlier: Con
     return clone.as_earlier(source, before, current)
 
 
-def _exists(engine: Engine, volume: str) -> bool:
+def _exists(engine: Engine, path: str) -> bool:
     try:
-        return engine.find(f"/volumes/{volume}") is not None
+        return engine.find(path) is not None
     except EngineError as error:
         if error.status not in (401, 403):
             raise
-        return True  # a proxy hides volumes, and the engine creates a missing one
+        return True  # a proxy hides it
 
 
 def rename(operation: Operation, container: Container, suffix: str) -> None:

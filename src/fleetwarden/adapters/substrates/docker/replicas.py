@@ -107,6 +107,7 @@ def observe_containers(
             check_unproven=replica.container.fails_unproven_check,
             restart_due=replica.restart_due,
             restarts=replica.container.restart_count,
+            start_grace_s=replica.container.startup_s if replica.container.in_first_start else 0.0,
             incurable=replica.status is InstanceStatus.DOWN and replica.crash_looping,
         )
         for replica in replicas
