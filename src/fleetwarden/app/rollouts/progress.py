@@ -21,6 +21,7 @@ from fleetwarden.domain.identifiers import SECOND, Micros, rfc3339
 from fleetwarden.domain.lifecycles import OPEN_RECORDS, ApprovalState, OutboxState
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts import releases, revisions, versions
+from fleetwarden.domain.rollouts.rollback import UNRESTORED
 from fleetwarden.domain.rollouts.steps import is_rolling
 from fleetwarden.domain.rollouts.watch import DeployWatch, OnFail, WatchStatus
 from fleetwarden.ports.configuration import ConfigurationSource
@@ -208,6 +209,8 @@ def _rollback_result(tx: Tx, rollback: OutboxRecord) -> str:
         return "it is being rolled back"
     if rollback.state is not OutboxState.SUCCEEDED:
         return f"its rollback ended as {rollback.state} ({rollback.id})"
+    if rollback.outcome is not None and (rest := rollback.outcome.evidence.get(UNRESTORED)):
+        return f"it was rolled back in part: {rest}"
     watch = tx.watches.of_action(rollback.seq)
     for _ in range(RECORDS_READ):
         if watch is None or watch.replaced_by is None:

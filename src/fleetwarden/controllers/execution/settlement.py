@@ -25,6 +25,7 @@ from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
 from fleetwarden.domain.rollout_state import Rollout
 from fleetwarden.domain.rollouts.revisions import releases_edit
+from fleetwarden.domain.rollouts.rollback import UNRESTORED
 from fleetwarden.domain.rollouts.steps import outcome_of
 from fleetwarden.domain.rollouts.versions import ABORTED, CHECK_FAILED, NOT_UP, ROLLOUTS, failed_by, not_up
 from fleetwarden.ports.stores import ExecutionDraft, Tx
@@ -161,6 +162,8 @@ def _notify(tx: Tx, record: OutboxRecord, to: OutboxState, outcome: Outcome, set
             "outcome unknown: it is not retried, and is settled by observation or by an operator",
         ),
     }[to]
+    if to is OutboxState.SUCCEEDED and UNRESTORED in outcome.evidence:
+        severity, label = "error", "done in part"
     detail = f" ({outcome.detail})" if outcome.detail else ""
     tx.journal.write(
         topic="recovery" if settled_by else "notice",

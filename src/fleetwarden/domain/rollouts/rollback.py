@@ -17,7 +17,9 @@ from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts import versions
 from fleetwarden.domain.rollouts.watch import DeployWatch, WatchStatus
 
-__all__ = ["KnownVersions", "Target", "rollback_target", "verified_before", "way_back"]
+__all__ = ["UNRESTORED", "KnownVersions", "Target", "rollback_target", "verified_before", "way_back"]
+
+UNRESTORED = "unrestored"  # in a rollback's evidence: a part of the release that a person has to take back
 
 
 class Target(Record):

@@ -104,6 +104,16 @@ def test_a_rollback_restores_the_whole_pod_template_of_its_revision(bench, kube,
     assert (bench.see(service).template, bench.see(service).ready) == (stable, 1)
 
 
+def test_a_rollback_of_a_checksum_annotation_says_that_the_configuration_was_not_restored(bench, kube):
+    kube.create(replicas=1)
+    service = bench.declare()
+    stable = bench.see(service).template
+    kube.patch({"spec": {"template": {"metadata": {"annotations": {"checksum/config": "2"}}}}})
+    outcome = rollback_to(bench, service, stable)
+    assert outcome.ok
+    assert "annotation checksum/config), which was not restored" in outcome.evidence["unrestored"]
+
+
 def test_a_rollback_to_a_template_that_is_gone_sets_the_image_and_says_so(bench, kube):
     kube.create(replicas=0)
     kube.kubectl("set", "image", "deployment/web", f"*={V2}")

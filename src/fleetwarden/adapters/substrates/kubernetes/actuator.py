@@ -16,7 +16,7 @@ import msgspec
 
 from fleetwarden.adapters.substrates.kubernetes import disruption, drain, events, field_owners, repair
 from fleetwarden.adapters.substrates.kubernetes.api import WRITE_TIMEOUT_S
-from fleetwarden.adapters.substrates.kubernetes.history import template_patch
+from fleetwarden.adapters.substrates.kubernetes.history import template_patch, unrestored
 from fleetwarden.adapters.substrates.kubernetes.objects import (
     ACTION,
     PODS,
@@ -35,6 +35,7 @@ from fleetwarden.domain.actions import ACTUATED_KINDS, ActionRequest, Kind, Outc
 from fleetwarden.domain.errors import Conflict, FleetError, NotCalled, OutcomeUnknown, Refused, Retryable
 from fleetwarden.domain.fleet import InstanceStatus, Service
 from fleetwarden.domain.reconciliation.ownership import not_ours
+from fleetwarden.domain.rollouts.rollback import UNRESTORED
 from fleetwarden.domain.rollouts.versions import ROLLOUTS
 from fleetwarden.ports.actuation import ActuationCall
 from fleetwarden.ports.drain import DrainEvidence, DrainProvider
@@ -166,6 +167,8 @@ class KubernetesActuator:
             except FleetError as error:
                 detail += f"; if a failed pod blocks the rollout, delete it with kubectl: {error}"
         evidence = {"uid": workload.metadata.uid, "resource_version": workload.metadata.resource_version}
+        if request.kind == Kind.ROLLBACK and (warning := unrestored(workload, written)):
+            evidence[UNRESTORED], detail = warning, f"{detail}; {warning}"
         if drained is not None:
             evidence["drain"] = msgspec.to_builtins(drained)
         return Outcome(ok=True, detail=detail, evidence=evidence)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Mapping
 from typing import Any
 
@@ -16,7 +17,9 @@ from fleetwarden.adapters.substrates.kubernetes.objects import (
 from fleetwarden.adapters.substrates.kubernetes.spec import STATEFUL_SET, KubernetesSpec
 from fleetwarden.domain.errors import Refused
 
-__all__ = ["template_patch"]
+__all__ = ["template_patch", "unrestored"]
+
+_CONFIGURATION_MARK = re.compile("checksum|hash|restartedAt|reloader", re.IGNORECASE)
 
 
 class _Spec(Fields):
@@ -62,6 +65,18 @@ def template_patch(
             if restores(whole := {**template, "$patch": "replace"}):
                 return whole
     raise Refused("Kubernetes no longer keeps that revision")
+
+
+def unrestored(before: Workload, after: Workload) -> str:
+    """A warning if a rollback has reverted an annotation that stands for a change outside the template, or ""."""
+    old, new = (each.spec.template.metadata.annotations for each in (before, after))
+    marks = sorted({name for name, _ in old.items() ^ new.items() if _CONFIGURATION_MARK.search(name)})
+    if not marks:
+        return ""
+    return (
+        f"the release also changed a ConfigMap or Secret (see the annotation {marks[0]}), which was not restored, "
+        "so the next new pod may fail: restore it, as with helm rollback"
+    )
 
 
 def _templates(api: Api, spec: KubernetesSpec, workload: Workload) -> Iterator[dict[str, Any]]:
