@@ -22,9 +22,11 @@ __all__ = ["last_exit", "observation", "pod_status", "replica"]
 
 NEVER_READY: Micros = 600 * SECOND  # the default progress deadline
 _STARTING = ("", "ContainerCreating", "PodInitializing")
-_SIDE_EFFECTS: Mapping[str, tuple[str, ...]] = dict.fromkeys(
-    (Kind.RESTART, Kind.STOP, Kind.DEPLOY, Kind.ROLLBACK), ("files outside persistent volumes are lost",)
-)
+_LOST = "files outside persistent volumes are lost"
+_SIDE_EFFECTS: Mapping[str, tuple[str, ...]] = {
+    **dict.fromkeys((Kind.RESTART, Kind.STOP, Kind.DEPLOY), (_LOST,)),
+    Kind.ROLLBACK: (_LOST, "ConfigMaps and Secrets are not restored"),
+}
 _UNBLOCKING = {
     kind: notes if kind == Kind.STOP else ("pods that are not ready may be deleted at once", *notes)
     for kind, notes in _SIDE_EFFECTS.items()
