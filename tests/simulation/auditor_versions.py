@@ -128,7 +128,8 @@ class VersionsAuditor:
         if not row["changes_version"] or not row["version"]:
             return
         self.figures["failed"] += 1
-        if row["version"] not in self._standing(row["service"]):
+        restored = row["on_fail"] == "escalate" and row["action_seq"] is not None
+        if not restored and row["version"] not in self._standing(row["service"]):
             self._find(f"{name} failed, and version {row['version']} of {row['service']} is not set aside")
         self._back[row["seq"]] = self._fit(row)
 

@@ -79,7 +79,10 @@ BEGIN_AT = {
 }
 
 
-@pytest.mark.parametrize("fault", ALL, ids=lambda fault: fault.__name__)
+SAMPLED = [pytest.param(fault, marks=[pytest.mark.deep] * bool(index % 4)) for index, fault in enumerate(ALL)]
+
+
+@pytest.mark.parametrize("fault", SAMPLED, ids=lambda fault: fault.__name__)
 @pytest.mark.slow
 def test_the_planted_fault_is_caught(fault) -> None:
     begin = BEGIN_AT.get(fault.__name__, 0)
