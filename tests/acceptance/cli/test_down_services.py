@@ -27,7 +27,7 @@ def actions(world):
     return [(item["kind"], item["target"]) for item in reversed(world.json("actions", "list")["items"])][3:]
 
 
-@pytest.mark.parametrize("app", ["approval_required", "auto"])
+@pytest.mark.parametrize("app", ["approval_required", pytest.param("auto", marks=pytest.mark.deep)])
 def test_the_offered_command_stops_everything_in_order(world, app):
     plane = start(world, proxy="approval_required", app=app, db="approval_required")
     first = world.run("down", "--services")

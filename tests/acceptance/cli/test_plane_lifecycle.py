@@ -153,6 +153,7 @@ def test_ctrl_c_leaves_the_services_running_and_the_next_plane_takes_them_over(w
     assert world.pids("web") == before
 
 
+@pytest.mark.deep
 def test_a_second_ctrl_c_does_not_wait(world: World) -> None:
     stubborn = 'sh, -c, "trap : TERM; while true; do sleep 1; done"'
     registry = "version: 1\nservices:\n  - {name: mule, %sprocess: {command: [" + stubborn + "], stop_grace_s: 60}}\n"

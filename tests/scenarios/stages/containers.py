@@ -73,6 +73,7 @@ class ComposeStage(DockerStage):
 
 class SwarmStage(DockerStage):
     name, label = "swarm", "com.docker.swarm.service.name"
+    marks = (*DockerStage.marks, pytest.mark.deep)
     self_healing = True
 
     def create(self, service, replicas):

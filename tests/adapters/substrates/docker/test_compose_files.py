@@ -247,3 +247,19 @@ def test_a_container_that_compose_gave_up_on_is_down_and_started_only_on_request
     assert "Compose gave up on one of its dependencies" in str(automatic)
     succeeds(bench.actuator.actuate(replace(call, request=replace(call.request, source="operator"))))
     assert rig.answers("web-web-1")
+
+
+@pytest.mark.deep
+def test_a_failed_job_is_rolled_back_only_on_request_and_is_never_run_again(bench, rig, tmp_path):
+    job = {"entrypoint": ["sh", "-c", "echo $$VERSION; exit 1"], "labels": {"fleetwarden.job": "true"}}
+    up(rig, tmp_path, job)
+    service = bench.service()
+    eventually(lambda: "job failed" in bench.see(service).instances[0].detail)
+    first = bench.see(service).instances[0].definition
+    up(rig, tmp_path, job | {"image": NEXT_IMAGE})
+    eventually(lambda: "job failed" in bench.see(service).instances[0].detail)
+    call = bench.call(Kind.ROLLBACK, service, version=IMAGE, definition=first)
+    request = replace(call.request, revision=Revision(version=IMAGE, definition=first))
+    assert "runs only on request" in str(bench.actuator.refusal(replace(request, source="deploy_watch"), service))
+    assert not bench.actuator.actuate(replace(call, request=replace(request, source="operator"))).ok
+    assert rig.docker("logs", "web-web-1").split() == ["2"]

@@ -54,6 +54,8 @@ def check_containers(request: ActionRequest, service: Service, endpoint: Endpoin
     if grows and running <= endpoint.pruned.get(spec.selector, set()):
         reason = f"the engine no longer has the image of {replicas[0].name}, as after a rebuild of its tag"
         raise Refused(f"{reason}; deploy {replicas[0].container.version} first", code="image_missing")
+    if kind in ROLLOUTS and not request.is_manual and any(replica.job for replica in replicas):
+        raise _runs_job(spec)
     if replicas and is_rolling(request):
         _check_replaceable(request, service, endpoint, replicas)
     targets = [replica for replica in replicas if str(request.params.get("replica", replica.name)) == replica.name]
@@ -115,6 +117,10 @@ def _on_request_only(request: ActionRequest, what: str, reason: str) -> Refused:
     return Refused(f"{what} is restarted only on request, because {reason}: {command}", code=ON_REQUEST_ONLY)
 
 
+def _runs_job(spec: DockerSpec) -> Refused:
+    return Refused(f"{spec.selector} is a job, so another revision of it runs only on request", code=ON_REQUEST_ONLY)
+
+
 def check_other_healer(endpoint: Endpoint, replicas: Sequence[Replica]) -> None:
     for healer in endpoint.healers:
         label = healer.env.get("AUTOHEAL_CONTAINER_LABEL", "autoheal")
@@ -133,6 +139,8 @@ def check_swarm(request: ActionRequest, declared: Service, service: SwarmService
         raise Refused(reason, code="unsafe_update")
     if kind == Kind.RESTART and not request.is_manual and service.on_request_only:
         raise _on_request_only(request, spec.selector, service.on_request_only)
+    if kind in ROLLOUTS and not request.is_manual and service.runs_once:
+        raise _runs_job(spec)
     outdated = any(image_of(task["Spec"]) != service.image for task in service.running)
     if service.update_state == "paused" and outdated and kind in (Kind.SCALE, Kind.START, Kind.RESTART):
         reason = f"any write would resume the failed update of {spec.swarm}; roll back or deploy first"

@@ -61,7 +61,7 @@ def _restored(selector: str, replicas: Sequence[Replica], endpoint: Endpoint) ->
             names = differences(before.settings, other.settings) if before.image_id == other.image_id else ()
             named = ", ".join(name for name in names if name != "ComposeFile")
             return ("its settings are restored too" + f" ({named})" * bool(named),)
-    return ()
+    return ("only the image is restored",)
 
 
 def unconfirmed(service: Service, replicas: Sequence[Replica], declared: Declared | None, jobs: Sequence[str]) -> str:
