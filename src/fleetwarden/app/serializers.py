@@ -9,13 +9,13 @@ from __future__ import annotations
 from typing import TypeAlias, cast
 
 from fleetwarden.app.responses import core, fields
-from fleetwarden.app.rollouts.summary import is_paused
 from fleetwarden.domain.actions import ActionApproval, ActionDecision, ActionExecution, OutboxRecord, Vote
 from fleetwarden.domain.blocks import Block
 from fleetwarden.domain.fleet import ObservedInstance
 from fleetwarden.domain.health import FleetHealthEvidence
 from fleetwarden.domain.identifiers import JsonValue, rfc3339, show_id
 from fleetwarden.domain.lifecycles import OutboxState
+from fleetwarden.domain.rollouts.summary import is_paused
 from fleetwarden.ports.evidence import StoredCapture
 from fleetwarden.ports.stores import Freeze, JournalEntry, StoredOverride, StoredReport, StoredToken, WorkItem
 

@@ -18,7 +18,6 @@ from fleetwarden.app.fleet import overrides as fleet_overrides
 from fleetwarden.app.fleet.circuit_breaker import storm_warnings
 from fleetwarden.app.responses import core
 from fleetwarden.app.responses.overrides import ForeignChange
-from fleetwarden.app.rollouts.summary import summary
 from fleetwarden.controllers.cluster.publisher import CADENCE as HOST_OBSERVER
 from fleetwarden.controllers.cluster.shards import ShardMember
 from fleetwarden.controllers.observation.circuit_breaker import known_storms
@@ -38,6 +37,7 @@ from fleetwarden.domain.policy import freezes
 from fleetwarden.domain.reconciliation.ownership import writer_conflict
 from fleetwarden.domain.reconciliation.planner import NoAction, converge
 from fleetwarden.domain.rollouts.revisions import as_rebuilt
+from fleetwarden.domain.rollouts.summary import summary
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.ports.system import Clock

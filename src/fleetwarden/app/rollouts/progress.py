@@ -8,7 +8,6 @@ from collections.abc import Callable
 from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.responses import rollouts as responses
 from fleetwarden.app.responses.rollouts import RolloutState
-from fleetwarden.app.rollouts.summary import activity, is_paused
 from fleetwarden.controllers.observation.collector import ObservationCollector
 from fleetwarden.controllers.reconciler.controller import ReconcileStatus
 from fleetwarden.controllers.rollouts.rollback import AWAITS
@@ -23,6 +22,7 @@ from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts import releases, revisions, versions
 from fleetwarden.domain.rollouts.rollback import UNRESTORED
 from fleetwarden.domain.rollouts.steps import is_rolling
+from fleetwarden.domain.rollouts.summary import activity, is_paused
 from fleetwarden.domain.rollouts.watch import DeployWatch, OnFail, WatchStatus
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Page, Store, Tx
