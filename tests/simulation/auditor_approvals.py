@@ -149,6 +149,8 @@ class ApprovalsAuditor:
             if len(yes) < self._count(row):
                 self._find(f"{name} was granted by {', '.join(yes) or 'nobody'}, {self._count(row)} are needed")
             self.figures[f"granted by {len(yes)}"] += 1
+        elif to == "expired" and row["kind"] == "rollback_service" and row["note"].startswith("withdrawn: "):
+            self.figures["rollback proposed again"] += 1  # policy now allows it
         elif to == "expired" and row["ended_at"] < row["expires_at"]:
             early = (row["expires_at"] - row["ended_at"]) / SECOND
             self._find(f"{name} expired {early:g} s before its time was over")

@@ -696,7 +696,7 @@ def test_a_window_that_passes_during_the_next_deploy_does_not_quarantine_its_ver
     substrate.actuate = replace_one_first
     world.declare("1.2")
     world.pass_by(1)
-    assert (world.watches()[1].version, world.watches()[1].status) == ("1.1", WatchStatus.UNOBSERVED)
+    assert (world.watches()[1].version, world.watches()[1].status) == ("1.1", WatchStatus.REPLACED)
     assert (world.quarantines(), world.versions()) == ([], {"1.2"})
 
 

@@ -297,7 +297,7 @@ class _Batch:
         findings = msgspec.structs.replace(findings, checks=states)
         if outage and probe.sight.usable and probe.sight is not Sight.HEALTHY:
             probe = msgspec.structs.replace(probe, sight=Sight.AWAY, detail=outage)
-        if self._caused_by_next_action(adopted, probe):
+        if interrupted := self._caused_by_next_action(adopted, probe):
             findings = adopted.findings
             probe = Probe(at=now, sight=Sight.AWAY, detail="the next action is stopping its replicas")
         last = adopted.probes[-1] if adopted.probes else None
@@ -307,6 +307,8 @@ class _Batch:
         undecided = now >= after.deadline and not after.healthy
         if after.deadline < earliest_end and _progressing(service, self._seen.get(watch.service), undecided=undecided):
             after, new = self._extended(after, earliest_end), True
+        if after.deadline < earliest_end and interrupted and after.changes_version:  # that action's watch takes it over
+            after, new = msgspec.structs.replace(after, deadline=earliest_end), True
         ends = verdict(after, now, checks)
         if ends is not None:
             ended = end_watch(self._tx, after, ends)

@@ -277,10 +277,11 @@ WATCHES_READ = 200
 
 
 def had_no_effect(record: OutboxRecord) -> bool:
-    """Whether the action never started, could not pull its image, or was later settled as failed."""
+    """Whether the action never started, was cut short, could not pull its image, or was later settled as failed."""
     if record.state is OutboxState.ABANDONED:
         return record.approval_seq is None  # a grant is retried until it expires
-    return record.state is OutboxState.FAILED and (record.settled_by != "" or _pull_failed(record))
+    superseded = record.outcome is not None and failed_by(record.outcome, SUPERSEDED)
+    return record.state is OutboxState.FAILED and (record.settled_by != "" or superseded or _pull_failed(record))
 
 
 def _pull_failed(record: OutboxRecord) -> bool:

@@ -178,7 +178,8 @@ def _shared_outage(rollout: Rollout, view: View, situation: Situation) -> str:
     stable = rollout.ready_before or [each.id for each in view.replicas if rollout.release and not each.current]
     untouched = set(stable) - {rollout.replica, *rollout.replaced}
     others = [each.old for each in view.replicas if each.id in untouched]
-    failing = others and all(copy is not None and (copy.failing or copy.life is not Life.READY) for copy in others)
+    down = set(Life) - {Life.READY} if rollout.release else {Life.UNHEALTHY}  # a restart is itself the repair of others
+    failing = others and all(copy is not None and (copy.failing or copy.life in down) for copy in others)
     return situation.outage or ("the stable replicas fail their health checks too" if failing else "")
 
 
