@@ -159,7 +159,7 @@ def test_without_the_event_stream_every_pass_is_a_full_read_and_a_reconnect_catc
     service = container(bench)
     bench.see(service)
     bench.see(service)
-    assert sum(path.endswith("/json") for _, path in proxy.requests) == 2
+    assert sum(path.startswith("/containers/") and path.endswith("/json") for _, path in proxy.requests) == 2
     rig.crash("app")
     proxy.fault = lambda *_: None
     eventually(lambda: "web" in bench.changes and bench.see(service).status == "down")

@@ -180,8 +180,12 @@ def pruned(endpoint: Endpoint, selector: str, replicas: Sequence[Replica]) -> se
     """The short ids of the running images and the latest rollback targets that are no longer on the engine."""
     served = {configuration.image_in(revision.definition) for revision in endpoint.state.revisions(selector)[:2]}
     running = {configuration.image_in(each.container.revision.definition) for each in replicas}
+    # The list names a container's image by its reference for as long as that still resolves to it.
+    listed = {entry.id: entry.image for entry in endpoint.listed}
+    named = (each.container for each in replicas if listed.get(each.container.id) == each.container.version)
+    present = {configuration.image_in(container.revision.definition) for container in named}
     with suppress(EngineError):  # a proxy may hide images
-        return {image for image in served | running if not local_id(endpoint.engine, image)}
+        return {image for image in (served | running) - present if not local_id(endpoint.engine, image)}
     return set()
 
 
