@@ -32,12 +32,12 @@ def _rows() -> Statement:
     seen, shown = schema.deploy_watches.alias("seen"), schema.deploy_watches.alias("shown")
     pending: sa.ColumnElement[str] = sa.literal_column("'recovery_pending'")
     later, again = schema.deploy_watches.alias("later"), schema.outbox.alias("again")
+    later_digest = sa.select(again.c.request_digest).where(again.c.seq == later.c.action_seq).correlate(later)
     repeated = sa.exists().where(
         later.c.service == seen.c.service,
         later.c.seq > seen.c.seq,
         later.c.started < seen.c.deadline,
-        again.c.seq == later.c.action_seq,
-        again.c.request_digest == record.c.request_digest,
+        later_digest.scalar_subquery() == record.c.request_digest,  # as a join, PostgreSQL would scan the outbox
         _is(later.c.source, "reconciler"),
     )
     in_vain = sa.or_(_is(seen.c.status, "failed"), sa.and_(_is(seen.c.status, "replaced"), repeated))
