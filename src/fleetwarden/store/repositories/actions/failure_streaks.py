@@ -25,19 +25,26 @@ def _is(column: sa.ColumnElement[str], value: str) -> sa.ColumnElement[bool]:
     return column == sa.literal_column(f"'{value}'")
 
 
+def _digest_of(watch: sa.FromClause) -> sa.ScalarSelect[str]:
+    """Of the watched request. With a join in its place, PostgreSQL would scan the outbox."""
+    record = schema.outbox.alias()
+    return (
+        sa.select(record.c.request_digest).where(record.c.seq == watch.c.action_seq).correlate(watch).scalar_subquery()
+    )
+
+
 def _rows() -> Statement:
     target = each_of("targets")
     bad, record = schema.executions.alias("bad"), schema.outbox.alias("asked")
     good, done = schema.executions.alias("good"), schema.outbox.alias("done")
     seen, shown = schema.deploy_watches.alias("seen"), schema.deploy_watches.alias("shown")
     pending: sa.ColumnElement[str] = sa.literal_column("'recovery_pending'")
-    later, again = schema.deploy_watches.alias("later"), schema.outbox.alias("again")
-    later_digest = sa.select(again.c.request_digest).where(again.c.seq == later.c.action_seq).correlate(later)
+    later = schema.deploy_watches.alias("later")
     repeated = sa.exists().where(
         later.c.service == seen.c.service,
         later.c.seq > seen.c.seq,
         later.c.started < seen.c.deadline,
-        later_digest.scalar_subquery() == record.c.request_digest,  # as a join, PostgreSQL would scan the outbox
+        _digest_of(later) == _digest_of(seen),
         _is(later.c.source, "reconciler"),
     )
     in_vain = sa.or_(_is(seen.c.status, "failed"), sa.and_(_is(seen.c.status, "replaced"), repeated))
