@@ -263,3 +263,13 @@ def test_a_failed_job_is_rolled_back_only_on_request_and_is_never_run_again(benc
     assert "runs only on request" in str(bench.actuator.refusal(replace(request, source="deploy_watch"), service))
     assert not bench.actuator.actuate(replace(call, request=replace(request, source="operator"))).ok
     assert rig.docker("logs", "web-web-1").split() == ["2"]
+
+
+@pytest.mark.deep
+def test_a_requested_deploy_of_a_job_succeeds_when_it_completes(bench, rig, tmp_path):
+    up(rig, tmp_path, {"entrypoint": ["sh", "-c", "test $$VERSION = 2"], "labels": {"fleetwarden.job": "true"}})
+    service = bench.service()
+    eventually(lambda: "job failed" in bench.see(service).instances[0].detail)
+    call = bench.call(Kind.DEPLOY, service, version=NEXT_IMAGE)
+    succeeds(bench.actuator.actuate(replace(call, request=replace(call.request, source="operator"))))
+    assert (rig.names(), rig.inspect(".State.ExitCode", "web-web-1")) == (["web-web-1"], ["0"])

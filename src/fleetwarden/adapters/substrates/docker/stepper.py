@@ -226,6 +226,8 @@ class _Steps:
 
     def _copy(self, container: Container, *, drains: bool = False) -> Copy:
         replica = self._endpoint.replica(container)
+        if self._kind in ROLLOUTS and replica.detail == COMPLETED and container.labels.get(labels.ACTION) == self._key:
+            return Copy(life=Life.READY, identity=container.identity, checked=True)  # a job is up once it has completed
         lives = {"healthy": Life.READY, "": Life.READY, "starting": Life.STARTING}
         life = lives.get(container.health, Life.UNHEALTHY) if container.state == "running" else Life.UNHEALTHY
         if not container.alive:
