@@ -15,7 +15,7 @@ def is_paused(rollout: Rollout) -> bool:
 
 
 def activity(rollout: Rollout) -> str:
-    """What it does or waits for, without its state and counts."""
+    """Its current activity, without its state and counts."""
     if rollout.halt is not None:
         return f"halting: {rollout.halt.reason}"
     if is_paused(rollout) and rollout.paused_by:

@@ -46,7 +46,7 @@ class Background:
         return (future := self._calls.get((key, name))) is not None and not future.done()
 
     def refusal(self, key: str, name: str) -> Refused | None:
-        """What the call would have raised from `begin`, had the engine rejected it sooner."""
+        """The engine's rejection of the call, if it came after `begin` had returned."""
         error = future.exception() if (future := self._calls.get((key, name))) is not None and future.done() else None
         return error if isinstance(error, Refused) and not isinstance(error, NotCalled) else None
 

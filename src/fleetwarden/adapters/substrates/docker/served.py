@@ -1,4 +1,4 @@
-"""What a rollback needs to restore a revision whole. It may hold secrets, so it is kept in memory only."""
+"""The configurations of earlier revisions, for rollbacks. They may hold secrets, so they are kept in memory only."""
 
 from __future__ import annotations
 

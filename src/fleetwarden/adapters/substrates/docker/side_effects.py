@@ -52,7 +52,7 @@ def side_effects(
 
 
 def _restored(selector: str, replicas: Sequence[Replica], endpoint: Endpoint) -> tuple[str, ...]:
-    """What a rollback to the latest other revision does besides changing the image."""
+    """The effect on the settings of a rollback to the latest other revision."""
     for earlier in endpoint.state.revisions(selector):
         if other := next((each.container for each in replicas if each.container.revision != earlier), None):
             if (served := endpoint.served.get(selector, earlier)) is None:
