@@ -15,7 +15,7 @@ import pytest
 from fleetwarden.adapters.substrates.kubernetes.api import Api
 from fleetwarden.adapters.substrates.kubernetes.kubeconfig import Context, Kubeconfig
 from fleetwarden.adapters.substrates.kubernetes.provider import KubernetesProvider
-from fleetwarden.domain.errors import FleetError, Refused
+from fleetwarden.domain.errors import FleetError, Refused, Retryable
 from fleetwarden.domain.parsing.nodes import located
 from fleetwarden.domain.registry.parser import read_fleet
 
@@ -153,3 +153,13 @@ def test_a_socks_proxy_names_the_missing_package(monkeypatch):
     context = Context("c", "c", "", {"server": "https://127.0.0.1:6443", "proxy-url": "socks5://127.0.0.1:9"}, {})
     with pytest.raises(Refused, match="needs the package socksio"):
         context.connect({})
+
+
+@pytest.mark.parametrize("content", ["", "two\nlines"])
+def test_a_token_file_that_is_being_rewritten_is_read_again(tmp_path, content):
+    (tmp_path / "token").write_text(content)
+    context = Context("c", "c", "", {"server": "https://127.0.0.1:6443"}, {"tokenFile": str(tmp_path / "token")})
+    with pytest.raises(Retryable, match="the token of context 'c' is empty or malformed"):
+        context.connect({})
+    (tmp_path / "token").write_text("renewed\n")
+    context.connect({}).close()

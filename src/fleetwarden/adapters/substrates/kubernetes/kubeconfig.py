@@ -9,6 +9,7 @@ from __future__ import annotations
 import base64
 import json
 import os
+import re
 import subprocess
 from collections.abc import Mapping
 from contextlib import suppress
@@ -30,6 +31,7 @@ __all__ = ["IN_CLUSTER", "Context", "Kubeconfig", "require_client"]
 IN_CLUSTER = "in-cluster"
 SERVICE_ACCOUNT = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 EXEC_TIMEOUT_S = 20
+_TOKEN = re.compile(r"[!-~]+")
 _PATHS = ("certificate-authority", "client-certificate", "client-key", "tokenFile")
 
 
@@ -61,7 +63,13 @@ class Context:
             issued = self._exec(environment) if self.user.get("exec") else {}
             if token_file := self.user.get("tokenFile"):
                 issued["token"] = Path(token_file).read_text().strip()
-            user = msgspec.convert({**self.user, **issued, "exec": None, "tokenFile": None}, User)
+            fields = {**self.user, "token": self.user.get("token") or None, **issued, "exec": None, "tokenFile": None}
+            user = msgspec.convert(fields, User)
+            if user.token is not None and not _TOKEN.fullmatch(user.token):
+                # The server would never see it, so no 401 would ever replace this client.
+                raise Retryable(
+                    f"the token of context {self.name!r} is empty or malformed", hint="renew the credentials"
+                )
             verify = verify_cluster(msgspec.convert(self.cluster, Cluster), user, Path)
             if self.cluster.keys() & {"certificate-authority", "certificate-authority-data"}:
                 accept_older_ca(verify)
