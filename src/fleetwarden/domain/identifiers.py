@@ -53,6 +53,7 @@ PREFIXES = {
     "E": "event",
     "V": "watch",
     "Q": "quarantine",
+    "INC": "incident",
 }
 LONG_PREFIX = {"A": "action_approval"}
 _CANONICAL = msgspec.json.Encoder(order="sorted")

@@ -36,6 +36,7 @@ from fleetwarden.ports.desired import Baselines, ForeignChanges, ServiceOverride
 from fleetwarden.ports.epochs import Epochs
 from fleetwarden.ports.events import Events
 from fleetwarden.ports.evidence import Captures
+from fleetwarden.ports.incidents import Faults, Incidents
 from fleetwarden.ports.intents import Intents
 from fleetwarden.ports.ledger import Ledger, Texts
 from fleetwarden.ports.missing_replicas import MissingReplicas
@@ -649,6 +650,8 @@ class Tx(Protocol):
     events: Events
     deliveries: Deliveries
     blocked: BlockedServices
+    faults: Faults
+    incidents: Incidents
     watches: Watches
     quarantines: Quarantines
     releases: ReleaseHistory

@@ -24,6 +24,8 @@ __all__ = [
     "baselines",
     "blocked_services",
     "captures",
+    "chart_segments",
+    "console_sessions",
     "decisions",
     "deliveries",
     "deploy_watches",
@@ -35,6 +37,7 @@ __all__ = [
     "freezes",
     "host_sightings",
     "hosts",
+    "incidents",
     "intents",
     "journal",
     "leases",
@@ -51,6 +54,7 @@ __all__ = [
     "releases",
     "reports",
     "seals",
+    "service_faults",
     "service_overrides",
     "shadow_runs",
     "signal_marks",
@@ -90,7 +94,7 @@ def table(name: str, *parts: sa.Column[int] | sa.Column[str] | sa.Index, keep_id
 
 REVISIONS = (
     *("0001", "0002", "0003", "0004", "0005", "0006", "0007", "0008", "0009", "0010", "0011", "0012"),
-    *("0013", "0014", "0015", "0016", "0017", "0018"),
+    *("0013", "0014", "0015", "0016", "0017", "0018", "0019"),
 )
 VERSION_TABLE = "fleetwarden_schema"
 
@@ -534,7 +538,7 @@ intents = table(
     index("intents_of_action", "action_seq", where="action_seq IS NOT NULL"),
 )
 
-# The notification queue, and services whose repair is blocked.
+# The notification queue, and the services that wait to be escalated to an incident.
 deliveries = table(
     "deliveries",
     seq(),
@@ -553,6 +557,9 @@ deliveries = table(
     integer("claimed_until", null=True),
     text("error"),
     integer("ended_at", null=True),
+    sa.Column("key", sa.Text(), nullable=False, server_default=""),
+    sa.Column("fields", sa.Text(), nullable=False, server_default="{}"),
+    index("deliveries_of_key", "key", "seq"),
     index("deliveries_open", "target", "seq", where="state IN ('waiting', 'sending')"),
     index("deliveries_made", "target", "at"),
     index("deliveries_ended", "ended_at", where="ended_at IS NOT NULL"),
@@ -567,6 +574,43 @@ blocked_services = table(
     text("reason"),
     integer("told_at", null=True),
     integer("times"),
+)
+
+service_faults = table(
+    "service_faults",
+    sa.Column("service", sa.Text(), primary_key=True),
+    integer("incident_seq"),
+    text("document"),
+)
+
+incidents = table(
+    "incidents",
+    seq(),
+    integer("opened_at"),
+    text("state"),
+    text("subject"),
+    text("document"),
+    index("incidents_in_state", "state", "seq"),
+    index("incidents_of_subject", "subject", "seq"),
+    keep_ids=True,  # old incidents are pruned
+)
+
+console_sessions = table(
+    "console_sessions",
+    sa.Column("digest", sa.Text(), primary_key=True),
+    integer("ends_at"),
+    text("document"),
+    index("console_sessions_ending", "ends_at"),
+)
+
+chart_segments = table(
+    "chart_segments",
+    seq(),
+    text("service"),
+    integer("starts_at"),
+    text("points"),
+    index("chart_segments_of_service", "service", "starts_at", unique=True),
+    index("chart_segments_starting", "starts_at"),
 )
 
 # Placements, hosts and published observations. A null `host_sightings.observed_at` means unchanged as of the host's

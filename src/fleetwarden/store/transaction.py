@@ -32,6 +32,7 @@ from fleetwarden.ports import (
     watches,
 )
 from fleetwarden.ports import ledger as ledgers
+from fleetwarden.ports.incidents import Faults, Incidents
 from fleetwarden.ports.releases import ReleaseHistory
 from fleetwarden.ports.retention import Retention
 from fleetwarden.store.repositories.actions.approvals import StoredApprovals
@@ -54,6 +55,7 @@ from fleetwarden.store.repositories.autoscaling.samples import StoredPushed
 from fleetwarden.store.repositories.autoscaling.shadow import StoredShadows
 from fleetwarden.store.repositories.autoscaling.status import StoredAutoscaleRows
 from fleetwarden.store.repositories.fleet.events import StoredEvents
+from fleetwarden.store.repositories.fleet.incidents import StoredFaults, StoredIncidents
 from fleetwarden.store.repositories.fleet.notifications import StoredBlockedServices, StoredDeliveries
 from fleetwarden.store.repositories.fleet.overrides import StoredBaselines, StoredForeignChanges, StoredServiceOverrides
 from fleetwarden.store.repositories.fleet.quarantines import StoredQuarantines
@@ -121,6 +123,8 @@ class Transaction:
     missing_replicas = _Concern[missing_replicas.MissingReplicas](StoredMissingReplicas)
     deliveries = _Concern[notices.Deliveries](StoredDeliveries)
     blocked = _Concern[notices.BlockedServices](StoredBlockedServices)
+    faults = _Concern[Faults](StoredFaults)
+    incidents = _Concern[Incidents](StoredIncidents)
     allocations = _Concern[allocations.Allocations](StoredAllocations)
     versions = _Concern[versions.VersionHistory](StoredVersions)
     events = _Concern[events.Events](StoredEvents)

@@ -26,6 +26,7 @@ from fleetwarden.web.routes import (
     events,
     external,
     freezes,
+    incidents,
     intents,
     metrics,
     notifications,
@@ -53,6 +54,7 @@ PREFIX = "/api/fleet"
 OPENAPI_URL = "/api/openapi.json"
 API = (
     services.router,
+    incidents.router,
     approvals.router,
     routes_ledger.router,
     records.router,

@@ -10,6 +10,7 @@ from fleetwarden.app.context import Component, ComponentContext
 from fleetwarden.app.events.playbooks import Playbooks
 from fleetwarden.app.events.setup import EventIntake
 from fleetwarden.app.fleet.circuit_breaker import CircuitBreakerOperations
+from fleetwarden.app.incidents.setup import Incidents
 from fleetwarden.app.ledger.retention import Retention
 from fleetwarden.app.monitoring.setup import SelfMonitoring
 from fleetwarden.app.notifications.setup import Notifications
@@ -41,9 +42,11 @@ class Components:
         self.playbooks = Playbooks(parts)
         self.outside = ExternalOperations(parts)
         self.gates = RolloutGates(parts, self.outside.desk)
+        self.incidents = Incidents(parts)
         self.telling = Notifications(parts)
         self.all: Sequence[Component] = (
             self.watching,
+            self.incidents,
             self.telling,
             self.events,
             self.outside,

@@ -101,6 +101,7 @@ _LINES = msgspec.json.Decoder(tuple[Line, ...])
 def _delivery(row: Row) -> Delivery:
     values = dict(zip(_D.c.keys(), row, strict=True))
     lines, state = _LINES.decode(values["lines"]), DeliveryState(values["state"])
+    del values["key"], values["fields"]
     return Delivery(**{**values, "lines": lines, "state": state})
 
 
@@ -136,6 +137,8 @@ class StoredDeliveries:
                 claimed_until=delivery.claimed_until,
                 error=prose("message.error", delivery.error),
                 ended_at=delivery.ended_at,
+                key="",
+                fields="{}",
             )
 
     def recent(self, target: str, since: Micros) -> Sequence[Delivery]:

@@ -1,0 +1,1 @@
+"""Incidents as the API, the CLI and the console show them, and their wiring."""

@@ -1,0 +1,92 @@
+"""List and show incidents. Needs only a store."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from msgspec import to_builtins
+
+from fleetwarden.app.auth.identity import Caller, Role, require
+from fleetwarden.app.responses import incidents as responses
+from fleetwarden.app.responses.core import PageOf
+from fleetwarden.controllers.incidents.timeline import with_ledger
+from fleetwarden.domain.identifiers import parse_id, rfc3339, show_id
+from fleetwarden.domain.incidents import wording
+from fleetwarden.domain.incidents.model import PREFIX, Entry, Incident
+from fleetwarden.domain.lifecycles import ApprovalState
+from fleetwarden.ports.pages import Page
+from fleetwarden.ports.stores import Store, Tx
+
+__all__ = ["IncidentViews"]
+
+
+class IncidentViews:
+    """Each raises Forbidden or StoreUnavailable."""
+
+    def __init__(self, store: Store) -> None:
+        self._store = store
+
+    def page(self, caller: Caller, page: Page) -> PageOf[responses.Incident]:
+        """Newest first. The state `open` includes those that are recovering, and `target` is the root cause."""
+        require(caller, Role.VIEWER)
+        found = self._store.read(lambda tx: tx.incidents.list(page))
+        return {"items": [_item(each) for each in found], "next": found[-1].seq if len(found) == page.limit else None}
+
+    def show(self, caller: Caller, incident_id: str) -> responses.IncidentDetail:
+        """Raises NotFound, or Misconfigured for a malformed id."""
+        require(caller, Role.VIEWER)
+        seq = parse_id(PREFIX, incident_id)
+        return self._store.read(lambda tx: _detail(tx, tx.incidents.get(seq)))
+
+    def of_service(self, caller: Caller, name: str) -> responses.Incident | None:
+        """The open incident that the service is part of."""
+        require(caller, Role.VIEWER)
+
+        def read(tx: Tx) -> responses.Incident | None:
+            seq = tx.faults.assigned([name]).get(name)
+            return _item(tx.incidents.get(seq)) if seq else None
+
+        return self._store.read(read)
+
+
+def _item(incident: Incident) -> responses.Incident:
+    active = incident.failing or incident.storms
+    return {
+        "id": incident.id,
+        "key": incident.key,
+        "state": "resolved" if incident.resolved_at is not None else "open" if active else "recovering",
+        "kind": incident.kind,
+        "service": incident.subject,
+        "title": incident.title,
+        "opened_at": rfc3339(incident.opened_at),
+        "resolved_at": rfc3339(incident.resolved_at),
+        "notified_at": rfc3339(incident.notified_at),
+        "merged_into": None if incident.merged_into is None else show_id(PREFIX, incident.merged_into),
+        "impact": wording.impact(incident),
+        "affected": incident.affected,
+        "failing": incident.failing,
+        "cause": incident.cause,
+        "blocked_by": incident.blocked_by,
+        "progress": incident.progress,
+        "next_steps": list(to_builtins(incident.steps)),
+    }
+
+
+def _detail(tx: Tx, incident: Incident) -> responses.IncidentDetail:
+    pending: list[str] = []
+    if incident.resolved_at is None:
+        incident, members = with_ledger(tx, incident), tx.faults.assigned()
+        approvals = tx.approvals.in_state(ApprovalState.PENDING)
+        pending = [each.id for each in approvals if members.get(each.request.target) == incident.seq]
+    return {
+        **_item(incident),
+        "services": list(to_builtins(incident.services)),
+        "output": to_builtins(incident.output),
+        "approvals": pending,
+        "tried": _entries(incident.tried),
+        "timeline": _entries(sorted((*incident.entries, *incident.tried), key=lambda entry: entry.at)),
+    }
+
+
+def _entries(entries: Sequence[Entry]) -> list[responses.TimelineEntry]:
+    return [{"at": rfc3339(entry.at), "text": entry.text, "ref": entry.ref} for entry in entries]

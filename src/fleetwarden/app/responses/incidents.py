@@ -1,0 +1,85 @@
+"""Response types for incidents."""
+
+from __future__ import annotations
+
+from typing import Literal
+
+from typing_extensions import TypedDict
+
+from fleetwarden.app.responses.fields import Time
+from fleetwarden.domain.incidents.model import IncidentKind, Remedy
+
+__all__ = ["AffectedService", "Incident", "IncidentDetail", "IncidentStep", "TimelineEntry"]
+
+
+class IncidentStep(TypedDict):
+    """Something that a person can do. `ref` is the approval, replica or action concerned, or ""."""
+
+    action: Remedy
+    label: str
+    command: str
+    service: str
+    kind: str
+    ref: str
+
+
+class AffectedService(TypedDict):
+    name: str
+    group: str
+    ready: int
+    total: int
+    version: str
+    failing: bool
+
+
+class LastOutput(TypedDict):
+    """The last lines of a failing replica."""
+
+    service: str
+    replica: str
+    version: str
+    ended: str
+    lines: list[str]
+
+
+class TimelineEntry(TypedDict):
+    """`ref` is the id of the record behind it, or ""."""
+
+    at: Time
+    text: str
+    ref: str
+
+
+class Incident(TypedDict):
+    """`service` is the root cause, or "" in a storm. `key` is the deduplication key of its notifications.
+
+    While it is `recovering`, its services are healthy, but not yet for long enough.
+    """
+
+    id: str
+    key: str
+    state: Literal["open", "recovering", "resolved"]
+    kind: IncidentKind
+    service: str
+    title: str
+    opened_at: Time
+    resolved_at: Time | None
+    notified_at: Time | None
+    merged_into: str | None
+    impact: str
+    affected: int
+    failing: int
+    cause: str
+    blocked_by: str
+    progress: str
+    next_steps: list[IncidentStep]
+
+
+class IncidentDetail(Incident):
+    """`approvals` are the pending ones of its services. `tried` has the actions of the timeline, oldest first."""
+
+    services: list[AffectedService]
+    output: LastOutput | None
+    approvals: list[str]
+    tried: list[TimelineEntry]
+    timeline: list[TimelineEntry]

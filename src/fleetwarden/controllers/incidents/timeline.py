@@ -1,0 +1,79 @@
+"""The actions and approvals of an incident's services, read from the ledger and copied to it when it is resolved."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from typing import TypeVar
+
+from msgspec.structs import replace
+
+from fleetwarden.domain.actions import ActionApproval, ActionRequest, OutboxRecord
+from fleetwarden.domain.identifiers import SECOND, Micros
+from fleetwarden.domain.incidents.model import Entry, Incident
+from fleetwarden.domain.incidents.wording import action_phrase, clipped
+from fleetwarden.domain.lifecycles import OPEN_RECORDS
+from fleetwarden.domain.rollouts.watch import WatchStatus
+from fleetwarden.ports.pages import Page
+from fleetwarden.ports.stores import Tx
+
+__all__ = ["with_ledger"]
+
+R = TypeVar("R", OutboxRecord, ActionApproval)
+LEAD: Micros = 10 * SECOND  # a repair may be requested before the fault is recorded
+RECORDS_MAX = 50
+SINGLY_MAX = 12  # more services are read in one query
+
+
+def with_ledger(tx: Tx, incident: Incident) -> Incident:
+    """A copy with what was tried, and with the approvals among its entries."""
+    names, since = [each.name for each in incident.services], incident.opened_at - LEAD
+    records = _newest(tx.outbox.list, names, since)
+    if incident.release is not None and all(record.seq != incident.release for record in records):
+        records += tx.outbox.list(Page(before=incident.release + 1, limit=1))
+    tried = [_tried(tx, record) for record in records if record.request.target in names]
+    approvals = [entry for approval in _newest(tx.approvals.list, names, since) for entry in _approval(approval)]
+    return replace(incident, tried=_in_order(tried), entries=_in_order([*incident.entries, *approvals]))
+
+
+def _in_order(entries: Sequence[Entry]) -> tuple[Entry, ...]:
+    return tuple(sorted(entries, key=lambda entry: entry.at))
+
+
+def _newest(query: Callable[[Page], Sequence[R]], names: Sequence[str], since: Micros) -> list[R]:
+    targets = names if len(names) <= SINGLY_MAX else [None]
+    found = [row for name in targets for row in query(Page(target=name, since=since, limit=RECORDS_MAX))]
+    return sorted((row for row in found if row.request.target in names), key=lambda row: -row.seq)[:RECORDS_MAX]
+
+
+def _described(request: ActionRequest) -> str:
+    return f"{request.target}: {action_phrase(request.kind, request.params)}"
+
+
+def _tried(tx: Tx, record: OutboxRecord) -> Entry:
+    request, outcome = record.request, record.outcome
+    if request.dry_run:
+        result = "only simulated (dry run)"
+    elif outcome is not None and outcome.unknown_outcome and record.state in OPEN_RECORDS:
+        result = "has an unknown outcome"
+    elif record.state in OPEN_RECORDS:
+        result = "is in progress"
+    elif outcome is None:
+        result = f"did not start: {record.note}"
+    elif not outcome.ok:
+        result = f"failed: {outcome.detail or outcome.code}"
+    elif (watch := tx.watches.of_action(record.seq)) is not None and watch.status is WatchStatus.FAILED:
+        result = f"was done, then failed: {watch.reason}"
+    else:
+        result = "was done"
+    by = f" by {request.asked_by}" if request.is_manual else ""
+    text = clipped(f"{_described(request)}{by} {result}", 300)
+    return Entry(at=record.started_at or record.prepared_at, text=text, ref=record.id)
+
+
+def _approval(approval: ActionApproval) -> Iterator[Entry]:
+    action = _described(approval.request)
+    yield Entry(at=approval.created_at, text=clipped(f"{action} needs approval", 300), ref=approval.id)
+    for vote in approval.votes[:5]:
+        answer = "approved" if vote.decision == "approved" else "rejected"
+        text = f"{action} was {answer} by {vote.by}" + (f": {vote.reason}" if vote.reason else "")
+        yield Entry(at=vote.at, text=clipped(text, 300), ref=approval.id)

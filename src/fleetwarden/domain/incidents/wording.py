@@ -1,0 +1,66 @@
+"""The sentences about an incident that notifications, the CLI and the console share."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from fleetwarden.domain.actions import Kind
+from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros
+from fleetwarden.domain.incidents.model import Incident
+
+__all__ = ["action_phrase", "clipped", "duration", "impact", "listed", "sentence"]
+
+_NAMED_MAX = 5
+
+
+def sentence(text: str) -> str:
+    """One line that ends in a full stop."""
+    line = " ".join(text.split())
+    return line if not line or line[-1] in ".…?" else f"{line}."
+
+
+def clipped(text: str, characters_max: int) -> str:
+    """One line, cut between words."""
+    line = " ".join(text.replace("\0", "").split())
+    return line if len(line) <= characters_max else f"{line[:characters_max].rsplit(' ', 1)[0]} …"
+
+
+def duration(span: Micros) -> str:
+    seconds = max(0, span // SECOND)
+    if seconds < 120:
+        return f"{seconds} s"
+    return f"{seconds // 60} min" if seconds < 7200 else f"{seconds // 3600} h {seconds % 3600 // 60} min"
+
+
+def listed(names: Sequence[str], count: int = 0) -> str:
+    """`a, b and 8 more`. `count` is the total, if there are more than the names."""
+    count = max(count, len(names))
+    if count > _NAMED_MAX:
+        return f"{', '.join(names[: _NAMED_MAX - 2])} and {count - len(names[: _NAMED_MAX - 2])} more"
+    return " and ".join(filter(None, (", ".join(names[:-1]), *names[-1:])))
+
+
+def action_phrase(kind: str, params: Mapping[str, JsonValue]) -> str:
+    """`rollback to 1.1`, `restart of replica 0`."""
+    version, replicas, replica = params.get("version"), params.get("replicas"), params.get("replica")
+    if kind == Kind.ROLLBACK:
+        return f"rollback to {version}" if version else "rollback"
+    if kind == Kind.DEPLOY and version:
+        return f"deploy of {version}"
+    if kind == Kind.SCALE:
+        return f"scaling to {replicas}"
+    name = kind.removesuffix("_service").replace("_", " ")
+    return name if replica is None else f"{name} of replica {replica}"
+
+
+def impact(incident: Incident) -> str:
+    """The services that fail, or that failed."""
+    current = [each for each in incident.services if each.failing]
+    if not incident.failing:
+        return f"Affected: {listed([each.name for each in incident.services], incident.affected)}" * bool(
+            incident.services
+        )
+    if incident.failing == 1 and current:
+        return f"{current[0].name}: {current[0].ready} of {current[0].total} ready"
+    names = listed([each.name for each in current], incident.failing)
+    return f"{incident.failing} services are failing: {names}"

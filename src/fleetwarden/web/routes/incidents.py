@@ -1,0 +1,55 @@
+"""Routes that list and show incidents."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+from fastapi import APIRouter, Depends, Request
+from starlette.responses import Response
+
+from fleetwarden.app.responses import core, incidents
+from fleetwarden.domain.incidents.model import PREFIX
+from fleetwarden.presentation.postmortem import markdown
+from fleetwarden.web.api.auth import AnyCaller, Plane
+from fleetwarden.web.api.fields import short_id
+from fleetwarden.web.api.queries import no_query, page_from, query_parameters
+from fleetwarden.web.api.responses import answer
+
+__all__ = ["router"]
+
+router = APIRouter(tags=["fleet"])
+_FILTERS, _STATES = ("target", "state"), ("open", "resolved")
+IncidentId = Annotated[str, short_id(PREFIX)]
+
+
+class Markdown(Response):
+    media_type = "text/markdown"
+
+
+@router.get(
+    "/incidents", response_model=core.PageOf[incidents.Incident], openapi_extra=query_parameters(_FILTERS, _STATES)
+)
+def list_incidents(caller: AnyCaller, plane: Plane, request: Request) -> Response:
+    """Incidents, newest first; `target` is the service that is the root cause.
+
+    Role: viewer.
+    """
+    return answer(plane.remedies.incidents.views.page(caller, page_from(request, _FILTERS, _STATES)))
+
+
+@router.get("/incidents/{incident}", response_model=incidents.IncidentDetail, dependencies=[Depends(no_query)])
+def show_incident(caller: AnyCaller, plane: Plane, incident: IncidentId) -> Response:
+    """An incident with its services, the failing replica's last output, and its timeline.
+
+    Role: viewer.
+    """
+    return answer(plane.remedies.incidents.views.show(caller, incident))
+
+
+@router.get("/incidents/{incident}/markdown", response_class=Markdown, dependencies=[Depends(no_query)])
+def export_incident(caller: AnyCaller, plane: Plane, incident: IncidentId) -> Response:
+    """The same as Markdown, for a post-mortem.
+
+    Role: viewer.
+    """
+    return Markdown(markdown(plane.remedies.incidents.views.show(caller, incident)))
