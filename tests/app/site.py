@@ -12,7 +12,7 @@ from tests.acceptance.cli.world import AUTO
 
 PASSES = (
     "configuration", "configuration_monitor", "fleet_reconciler", "worker", "action_executor", "deploy_watch",
-    "fleet_autoscaler", "blocked_repairs",
+    "fleet_autoscaler", "service_faults", "incidents",
 )  # fmt: skip
 
 

@@ -76,7 +76,6 @@ from fleetwarden.controllers.maintenance.sealer import Sealer
 from fleetwarden.controllers.observation.capture import CaptureCollector
 from fleetwarden.controllers.observation.collector import Observation, ObservationCollector
 from fleetwarden.controllers.observation.health import DependencyHealthMonitor
-from fleetwarden.controllers.observation.outages import OutageTracker
 from fleetwarden.controllers.reconciler.backoff import ProposalFilter
 from fleetwarden.controllers.reconciler.controller import CADENCE as RECONCILER
 from fleetwarden.controllers.reconciler.controller import Reconciler
@@ -221,7 +220,6 @@ class Plane:
         age = max(2.0 * settings.fleet_reconciler_interval, 30.0)
         self.supervision = DependencyHealthMonitor(store, max_age_s=age, envelope=self._health)
         self.supervision.configured(store.read(lambda tx: tx.now()), files.current())
-        self._outages = OutageTracker(store)
         self.readiness = Readiness(self.supervision, files)
         shared = self.neighbours
         host = "" if shared is None else shared.host
@@ -399,6 +397,7 @@ class Plane:
             by_hand=self.by_hand,
             refusal=self.refusal,
             push=trigger,
+            captures=self._capturing,
             reconciler_lease=self._reconciler_lease,
         )
 
@@ -496,8 +495,6 @@ class Plane:
     def _on_observation(self, services: Sequence[Service], observation: Observation) -> None:
         """Update health from an observation, even on a standby plane."""
         self.supervision.looked(observation, self.sightings.asked(services))
-        if not self.settings.fleet_reconciler:
-            self._outages.observe(observation)
 
     def _pushed(self, _: LeaseFence | None) -> int:
         assert self.push is not None

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 from fleetwarden.app.settings import Settings
 from fleetwarden.controllers.admission.gate import Gate
+from fleetwarden.controllers.observation.capture import CaptureCollector
 from fleetwarden.controllers.observation.collector import ObservationCollector
 from fleetwarden.controllers.reconciler.backoff import ProposalFilter
 from fleetwarden.controllers.reconciler.controller import Reconciler
@@ -36,6 +37,7 @@ class ComponentContext:
     store: Store
     configuration: ConfigurationSource
     sightings: ObservationCollector
+    captures: CaptureCollector
     readiness: Readiness
     health: Callable[[], FleetHealthEvidence]
     gate: Gate

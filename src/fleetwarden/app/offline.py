@@ -6,6 +6,7 @@ from fleetwarden.adapters.files.checkpoints import CheckpointFile
 from fleetwarden.adapters.files.folder import ConfigurationFolder
 from fleetwarden.adapters.system import SystemClock
 from fleetwarden.app.actions.administration import Administration
+from fleetwarden.app.incidents.operations import IncidentViews
 from fleetwarden.app.ledger.export import LedgerExport
 from fleetwarden.app.listing import Lists
 from fleetwarden.app.plugins.substrates import providers
@@ -50,6 +51,7 @@ class Offline:
             self.store, configuration, observations, Wakeups(), frozenset, watch_window_s=settings.deploy_watch_window
         )
         self.lists = Lists(self.store)
+        self.incidents = IncidentViews(self.store)
         self.ledger = LedgerExport(self.store, CheckpointFile(settings.fleet_data_dir))
         self.administration = Administration(
             self.store, recovery, configuration.freeze_file, lambda: configuration.current().fleet

@@ -20,6 +20,7 @@ from fleetwarden.cli.commands.doctor import doctor, validate
 from fleetwarden.cli.commands.freeze import freeze
 from fleetwarden.cli.commands.handover import handover
 from fleetwarden.cli.commands.import_hpa import importing
+from fleetwarden.cli.commands.incidents import incidents
 from fleetwarden.cli.commands.lab import lab
 from fleetwarden.cli.commands.ledger import ledger
 from fleetwarden.cli.commands.mcp import mcp
@@ -44,7 +45,7 @@ __all__ = ["app"]
 SUMMARY_MAX = 300  # characters
 SECTIONS = {
     "Get started": "demo init discover import validate up down",
-    "Inspect": "status explain logs history versions plan doctor",
+    "Inspect": "status incidents explain logs history versions plan doctor",
     "Change a service": "restart start stop scale deploy rollback rollout override adopt reassert action",
     "Policy and safety": "approvals policy freeze storm quarantine recover",
     "Autoscaling": "signals intents shadow handover backtest tune lab campaign",
@@ -130,6 +131,7 @@ app.command("reassert")(reassert)
 app.command("handover")(handover)
 app.command("doctor")(doctor)
 for _group in (
+    incidents,
     approvals,
     override,
     rollout,

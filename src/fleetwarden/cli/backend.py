@@ -132,6 +132,7 @@ class LocalBackend:
         from fleetwarden.app.auth.identity import local_admin
 
         self._lists, self._administration = offline.lists, offline.administration
+        self._incidents = offline.incidents
         self._store = offline.store
         self._ledger = offline.ledger
         self._caller = local_admin()
@@ -157,9 +158,13 @@ class LocalBackend:
             given["since"] = instant(datetime.fromisoformat(str(given["since"])))
         if "cursor" in given:
             given["before"] = int(given.pop("cursor"))
+        if topic == "incidents":
+            return dict(self._incidents.page(self._caller, Page(**given)))
         return dict(self._lists.page(self._caller, topic, Page(**given)))
 
     def show(self, topic: str, name: str) -> Item:
+        if topic == "incidents":
+            return dict(self._incidents.show(self._caller, name))
         return dict(self._lists.show(self._caller, topic, name))
 
     def ledger_page(self, cursor: str | None) -> Item:

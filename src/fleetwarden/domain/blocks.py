@@ -199,9 +199,14 @@ class Block(Record, gc=False):
         return self._filled(self.info.command)
 
     @property
+    def condition(self) -> str:
+        """The condition that ends the block."""
+        return self._filled(self.info.condition)
+
+    @property
     def remedy(self) -> str:
         """The condition that ends the block, with its command."""
-        return f"{self._filled(self.info.condition)} ({self.command})"
+        return f"{self.condition} ({self.command})"
 
     def _filled(self, template: str) -> str:
         return template.format(service=self.service, kind=self.kind, ref=self.ref, until=rfc3339(self.until))

@@ -91,7 +91,7 @@ class Deliveries(Protocol):
 
 
 class BlockedRow(Record):
-    """A down service whose repair has been blocked from `since`. `told_at` is the last notification time."""
+    """A service that was escalated at `since`, until its fault is recorded. `told_at` and `times` are not read."""
 
     service: str
     since: Micros

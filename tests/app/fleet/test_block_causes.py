@@ -27,7 +27,6 @@ from fleetwarden.controllers.admission.preconditions import Stage
 from fleetwarden.domain.blocks import CAUSES, Cause
 from fleetwarden.domain.health import FleetHealthEvidence, HealthStatus
 from fleetwarden.domain.identifiers import SECOND, moment
-from fleetwarden.ports.stores import Page
 from fleetwarden.store.repositories.autoscaling.cooldowns import StoredCooldowns
 from fleetwarden.testing import Answer, Delivery, FakeSubstrate
 from fleetwarden.web.server import serve
@@ -111,10 +110,9 @@ class Fleet(Site):
         }
 
     def notified(self):
-        """The notifications about a blocked repair of `web`, newest first."""
-        entries = self.plane.store.read(lambda tx: tx.journal.list(Page(kind="notice", limit=500)))
-        details = [entry.detail for entry in entries if entry.subject == "web"]
-        return [detail for detail in details if detail.get("incident") == "blocked_repair" and not detail["closed"]]
+        """The commands of the next steps of `web`'s incident, if somebody was notified of it."""
+        incident = self.plane.remedies.incidents.views.of_service(ADMIN, "web")
+        return [step["command"] for step in incident["next_steps"]] if incident and incident["notified_at"] else []
 
     def type(self, command):
         """Run a printed command line through the real CLI and server, with its gaps filled in."""
@@ -277,7 +275,7 @@ def start_of_a_quarantined_version(fleet):
     """No version was ever ready, so there is no stable one to start instead."""
     fleet.policy(tier="forbidden")
     fleet.substrate.broken |= {"1", "2"}
-    fleet.passes = without("blocked_repairs")
+    fleet.passes = without("incidents")
     fleet.start(version="1", watch=WATCH)
     fleet.services(version="2", watch=WATCH)
     fleet.run(12)
@@ -361,7 +359,7 @@ def lost_call_that_may_still_arrive(fleet):
     fleet.start()
     fleet.deliveries.append(Delivery(lands=False))
     fleet.crash()
-    fleet.run(20, step=10, passes=without("blocked_repairs"))
+    fleet.run(20, step=10, passes=without("incidents"))
 
 
 @scenario(Cause.NOT_READY)
@@ -597,8 +595,8 @@ def test_the_views_and_the_notification_agree_and_the_remedy_unblocks(fleet, cau
     views = fleet.views()
     assert {name: block and block["cause"] for name, block in views.items()} == dict.fromkeys(views, cause)
     [command] = {block["command"] for block in views.values()}
-    notified = [(detail["cause"], detail["command"]) for detail in fleet.notified()]
-    assert notified == ([(cause, command)] if SCENARIOS[cause].reach == NOTIFIED else [])
+    if SCENARIOS[cause].reach == NOTIFIED:
+        assert command in fleet.notified()
     assert_remedy_unblocks(fleet, cause, command, bring_about)
 
 

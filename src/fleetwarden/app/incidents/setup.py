@@ -2,12 +2,61 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from fleetwarden.app.context import Component, ComponentContext
 from fleetwarden.app.incidents.operations import IncidentViews
+from fleetwarden.app.settings import Settings
+from fleetwarden.controllers.incidents import controller, recorder
+from fleetwarden.controllers.runtime.scheduler import Subscription
+from fleetwarden.domain.actions import LeaseFence
+from fleetwarden.domain.identifiers import SECOND
+from fleetwarden.domain.incidents.faults import Delays
 
 __all__ = ["Incidents"]
 
+EVERY_S = 1.0
+
 
 class Incidents(Component):
+    """With the reconciler on, each plane records the faults of its shards. Otherwise the leader records them all."""
+
     def __init__(self, parts: ComponentContext) -> None:
+        self._parts = parts
+        self._reconciling = parts.settings.fleet_reconciler
+        self._fence: LeaseFence | None = None
         self.views = IncidentViews(parts.store)
+        self._controller = controller.IncidentController(parts.store)
+        self._recorder = recorder.FaultRecorder(
+            parts.store,
+            parts.configuration,
+            status=parts.reconciler.standing if self._reconciling else None,
+            seen=parts.sightings.last,
+            lease=parts.reconciler_lease if self._reconciling else lambda: self._fence,
+            captures=parts.captures,
+            acting=parts.acting,
+            delays=_delays(parts.settings),
+        )
+
+    def subscriptions(self) -> Sequence[Subscription]:
+        lead = Subscription(name=controller.CADENCE, interval_s=EVERY_S, run=self._lead, vital=False)
+        record = Subscription(name=recorder.CADENCE, interval_s=EVERY_S, run=self._record, leased=False, vital=False)
+        return [record, lead] if self._reconciling else [lead]
+
+    def _record(self, _: LeaseFence | None) -> int:
+        if changed := self._recorder.run():
+            self._parts.wakes.wake(controller.CADENCE)
+        return changed
+
+    def _lead(self, fence: LeaseFence | None) -> int:
+        if not self._reconciling:
+            self._fence = fence
+            self._recorder.run()
+        return self._controller.run(fence)
+
+
+def _delays(settings: Settings) -> Delays:
+    if "BLOCKED_PAGE_S" not in settings.sources:
+        return Delays()
+    delay = int(settings.blocked_page_s * SECOND)
+    return Delays(person=delay, outage=delay, other=delay)

@@ -1,4 +1,4 @@
-"""Wiring for notifications: the injected notifier, `notify.yml` targets and blocked-repair alerts.
+"""Wiring for notifications: the injected notifier and the targets of `notify.yml`.
 
 Each target is served on its own thread, so one that fails or hangs blocks neither a pass nor other targets.
 """
@@ -14,14 +14,11 @@ from fleetwarden.adapters.notifications.apprise_channel import AppriseChannel
 from fleetwarden.app.context import Component, ComponentContext
 from fleetwarden.app.notifications.operations import NotificationOperations
 from fleetwarden.app.plugins import discovery
-from fleetwarden.controllers.notifications import blocked_repairs
-from fleetwarden.controllers.notifications.blocked_repairs import BlockedRepairs
 from fleetwarden.controllers.notifications.delivery import NotificationSender
 from fleetwarden.controllers.notifications.relay import BATCH_MAX, CADENCE, NotificationRelay
 from fleetwarden.controllers.notifications.routing import NotificationRouter
 from fleetwarden.controllers.runtime.scheduler import Subscription
 from fleetwarden.domain.actions import LeaseFence
-from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.notifications.grouping import Delivery
 from fleetwarden.domain.notifications.parser import TARGETS_MAX
 from fleetwarden.ports.notices import Channel
@@ -48,32 +45,13 @@ class Notifications(Component):
         self.delivering = NotificationSender(
             parts.store, self.file, self.channel, self._dispatch, sender=parts.settings.fleet_host, link=self._link
         )
-        self.blocked = BlockedRepairs(
-            parts.store,
-            parts.configuration,
-            standings=parts.reconciler.standings,
-            seen=parts.sightings.last,
-            lease=parts.reconciler_lease,
-            after=int(parts.settings.blocked_page_s * SECOND),
-        )
         self.views = NotificationOperations(parts.store, self.file, self.channel, parts.settings.fleet_host)
 
     def subscriptions(self) -> Sequence[Subscription]:
-        every = [
+        return [
             Subscription(name=CADENCE, interval_s=EVERY_S, run=self._relay, vital=False),
             Subscription(name=MESSAGES, interval_s=1.0, run=self._messages, vital=False),
         ]
-        if self._parts.settings.fleet_reconciler:
-            every.append(
-                Subscription(
-                    name=blocked_repairs.CADENCE,
-                    interval_s=EVERY_S,
-                    run=lambda _: self.blocked.run(),
-                    leased=False,
-                    vital=False,
-                )
-            )
-        return every
 
     def warnings(self) -> Sequence[str]:
         return self.views.warnings()

@@ -204,7 +204,8 @@ class NotificationSettings(BaseModel):
         ge=1,
         le=86_400,
         alias="BLOCKED_PAGE_S",
-        description="Notify when the repair of a down service has been blocked this long.",
+        description="Notify of a failing service after this long. Unless it is set, a repair that waits for a person "
+        "is notified at once, and a service with no ready replica after 60 s.",
     )
     fleet_public_url: WebUrl | None = Field(
         default=None, alias="FLEET_PUBLIC_URL", description="The console's address, for links in notifications."

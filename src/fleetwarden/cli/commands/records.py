@@ -13,7 +13,7 @@ from fleetwarden.cli.context import Call, connected
 from fleetwarden.cli.durations import since_of
 from fleetwarden.cli.options import group
 
-__all__ = ["GROUPS"]
+__all__ = ["GROUPS", "CursorOption", "LimitOption", "SinceOption"]
 
 _ABOUT = {
     "intents": "List scale intents, the history of autoscaling.",

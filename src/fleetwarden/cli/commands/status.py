@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import Annotated
 
 import typer
 
 from fleetwarden.cli.client import quoted
 from fleetwarden.cli.context import Call, connected
-from fleetwarden.domain.errors import FleetError, Misconfigured
+from fleetwarden.domain.errors import FleetError, Misconfigured, NotFound
 
 __all__ = ["ServiceArgument", "explain", "status"]
 
@@ -42,6 +43,7 @@ def status(
 
 def _show(call: Call, service: str | None, pid: int | None, *, address: bool) -> None:
     from fleetwarden.cli.render import status as render_status
+    from fleetwarden.cli.render.incidents import show_open
 
     if pid is not None and service is None:
         raise Misconfigured("--pid needs a service", hint=f"such as {call.command('status web --pid 0')}")
@@ -55,6 +57,10 @@ def _show(call: Call, service: str | None, pid: int | None, *, address: bool) ->
             call.show_json(body)
         else:
             render_status.show_status(call.screen, body)
+            if body.get("approvals_waiting") or any(each["status"] != "up" for each in body.get("services", ())):
+                with suppress(NotFound):  # an older plane
+                    found = plane.get("/incidents", {"state": "open", "limit": 10})
+                    show_open(call.screen, found["items"], call.command)
         return
     item = plane.get(f"/services/{quoted(service)}")
     if pid is not None:

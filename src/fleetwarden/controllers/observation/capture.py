@@ -41,18 +41,29 @@ class CaptureCollector:
         request = record.request
         if request.kind not in CAPTURED or request.dry_run or service is None:
             return None
+        return self._capture(
+            service, frozenset({str(request.params["replica"])}) if "replica" in request.params else None
+        )
+
+    def of_replica(self, service: Service, replica: str) -> Sequence[Mapping[str, JsonValue]]:
+        """Capture one replica, if it can be read. Never raises."""
+        instances: Sequence[Mapping[str, JsonValue]] = (self._capture(service, frozenset({replica})) or {}).get(
+            "instances", ()
+        )
+        return instances
+
+    def _capture(self, service: Service, only: frozenset[str] | None) -> Mapping[str, JsonValue] | None:
         source = self._sources.get(service.substrate)
         if source is None:
             return None
-        only = frozenset({str(request.params["replica"])}) if "replica" in request.params else None
         try:
             found = source.capture(service, only, lines_max=LINES_MAX, bytes_max=BYTES_MAX)
             return _body(service, found)
         except FleetError as error:
-            log.warning("evidence not captured", action=record.id, error=str(error))
+            log.warning("evidence not captured", service=service.name, error=str(error))
             return {"instances": [], "problem": redact(f"not captured: {error}")}
         except Exception as error:  # may be third-party code
-            log.exception("evidence not captured", action=record.id)
+            log.exception("evidence not captured", service=service.name)
             return {"instances": [], "problem": redact(f"not captured: {type(error).__name__}: {error}")}
 
     def last_lines(self, service: Service) -> Mapping[str, JsonValue]:

@@ -1,8 +1,8 @@
 """Open and close the circuit breaker from observations of the fleet.
 
 Breaker state is stored, so all planes share it and it survives restarts. Failure history is in memory, so a fleet that
-was already down at startup does not trip it. The policy engine enforces it. Opening pages once, and closing sends a
-notice.
+was already down at startup does not trip it. The policy engine enforces it. Opening and closing write a notice, and the
+storm's incident sends the page.
 """
 
 from __future__ import annotations
@@ -154,14 +154,14 @@ def describe_scope(scope: str) -> str:
 
 
 def _notify(tx: Tx, before: Storms, after: Storms) -> None:
-    """Page once for newly opened breakers, unless the fleet's was already open, and report closed ones."""
+    """Report newly opened breakers, unless the fleet's was already open, and closed ones."""
     opened = {scope: breaker for scope, breaker in after.open.items() if scope not in before.open}
     if opened and FLEET not in before.open:
         summary = "; ".join(_describe(scope, breaker) for scope, breaker in opened.items())
         tx.journal.write(
             topic="notice",
             actor="storm breaker",
-            severity="critical",
+            severity="warning",
             summary=f"storm: {summary}. Automatic actions are denied until the fleet has been stable for 5 minutes, "
             "or: fleetwarden storm clear --reason …",
             detail={"incident": INCIDENT, "storm": sorted(opened), **_group(opened)},

@@ -1,4 +1,4 @@
-"""Updates fleet conditions from an observation: circuit breakers, outages and group health.
+"""Updates fleet conditions from an observation: circuit breakers and group health.
 
 A pass records them before proposing anything, and the gate reads them.
 """
@@ -8,7 +8,6 @@ from __future__ import annotations
 from fleetwarden.controllers.observation.circuit_breaker import CircuitBreaker
 from fleetwarden.controllers.observation.collector import Observation
 from fleetwarden.controllers.observation.group_health import GroupHealth
-from fleetwarden.controllers.observation.outages import OutageTracker
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.policy.circuit_breaker import StormLimits
@@ -22,7 +21,6 @@ class Condition:
 
     def __init__(self, store: Store, *, limits: StormLimits | None = None, max_age_s: float = 240.0) -> None:
         self._storms = CircuitBreaker(store, limits=limits or StormLimits())
-        self._outages = OutageTracker(store)
         self._groups = GroupHealth(store, max_age_s=max_age_s)
 
     def run(self, fleet: Fleet, look: Observation, fence: LeaseFence) -> None:
@@ -30,5 +28,4 @@ class Condition:
         if fleet.error:
             return
         self._storms.run(fleet, look, fence)
-        self._outages.observe(look)
         self._groups.run(fleet, look, fence)

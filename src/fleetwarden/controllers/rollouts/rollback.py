@@ -22,7 +22,7 @@ from fleetwarden.controllers.reconciler.controller import request_for
 from fleetwarden.controllers.runtime.worker import Step
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.versions import rollback_after
-from fleetwarden.controllers.state.watch_finish import FollowUpResult, describe_watch
+from fleetwarden.controllers.state.watch_finish import NO_ACTION, FollowUpResult, describe_failure
 from fleetwarden.controllers.state.watch_start import ATTEMPTS_MAX, key_of_attempt
 from fleetwarden.domain.actions import ActionRequest, Kind, LeaseFence, Source
 from fleetwarden.domain.blocks import Block
@@ -256,8 +256,8 @@ class WatchFollowUp:
         return Step.later(wait_s, why)
 
     def _escalated(self, watch: DeployWatch, why: str, *, severity: str = "critical") -> Step:
-        return self._result_with_notice(watch, severity, f"no action is taken: {why}")
+        return self._result_with_notice(watch, severity, NO_ACTION + why)
 
     def _result_with_notice(self, watch: DeployWatch, severity: str, what: str, *, action: int = 0) -> Step:
-        summary = f"{describe_watch(watch)} failed: {what}"
+        summary = f"{describe_failure(watch)}: {what}"
         return FollowUpResult(after_s=None, note=what, severity=severity, told=summary, action=action)

@@ -1,4 +1,4 @@
-"""Notifies when an action keeps failing.
+"""Escalates a service when an action keeps failing.
 
 The notice is written in the transaction of the failure that reaches the threshold, so each streak gets exactly one, on
 any plane. Backoff is computed separately from the same ledger.
@@ -6,10 +6,10 @@ any plane. Backoff is computed separately from the same ledger.
 
 from __future__ import annotations
 
-from fleetwarden.controllers.observation.circuit_breaker import severity_in
-from fleetwarden.controllers.observation.outages import page_severity
+from fleetwarden.controllers.state.escalations import escalate_service
 from fleetwarden.domain.actions import OutboxRecord, Outcome
 from fleetwarden.domain.identifiers import rfc3339
+from fleetwarden.domain.incidents.faults import REPEATED_FAILURE
 from fleetwarden.domain.reconciliation.backoff import ESCALATE_AT, SPAN, escalation, streak_of
 from fleetwarden.ports.stores import Tx
 
@@ -22,14 +22,16 @@ def escalate(tx: Tx, record: OutboxRecord, outcome: Outcome) -> bool:
     row = streak_of(request, tx.executions.failing([request.target], tx.now() - SPAN))
     if row is None or row.count != ESCALATE_AT:
         return False
+    summary = escalation(row, outcome.detail or outcome.code)
+    escalate_service(tx, request.target, REPEATED_FAILURE, summary)
     tx.journal.write(
         topic="notice",
         actor=request.asked_by,
         subject=request.target,
-        severity=page_severity(tx, request.target, severity_in(tx, "critical", request.group)),
-        summary=escalation(row, outcome.detail or outcome.code),
+        severity="error",
+        summary=summary,
         detail={
-            "incident": "repeated_failure",
+            "incident": REPEATED_FAILURE,
             "action": record.id,
             "failures": row.count,
             "first_at": rfc3339(row.first_at),

@@ -7,21 +7,22 @@ from __future__ import annotations
 
 import msgspec
 
-from fleetwarden.controllers.observation.circuit_breaker import severity_in
-from fleetwarden.controllers.observation.outages import end_outages, page_severity
 from fleetwarden.controllers.runtime.worker import Step
+from fleetwarden.controllers.state.escalations import escalate_service
 from fleetwarden.controllers.state.failure_streaks import escalate
 from fleetwarden.controllers.state.quarantine import quarantine
 from fleetwarden.domain.actions import Kind, Outcome, Revision
 from fleetwarden.domain.identifiers import show_id
+from fleetwarden.domain.incidents.wording import action_phrase
 from fleetwarden.domain.rollouts import releases
 from fleetwarden.domain.rollouts.releases import EXTERNAL
 from fleetwarden.domain.rollouts.watch import DeployWatch, OnFail, WatchStatus, WatchVerdict, proves
 from fleetwarden.ports.stores import Tx
 
-__all__ = ["PENDING", "FollowUpResult", "describe_watch", "end_watch", "notify_watch"]
+__all__ = ["NO_ACTION", "PENDING", "FollowUpResult", "describe_failure", "end_watch", "notify_watch"]
 
 PENDING = "pending"
+NO_ACTION = "no action is taken: "  # begins the follow-up that is left to people
 
 
 class FollowUpResult(Step, frozen=True, kw_only=True):
@@ -60,36 +61,39 @@ def end_watch(tx: Tx, watch: DeployWatch, verdict: WatchVerdict) -> DeployWatch:
         notify_watch(
             tx,
             ended,
-            "error" if follows and not external else "critical",
-            f"{describe_watch(ended)} failed: {verdict.reason}{aside}",
+            "error" if follows and not ended.changes_version else "critical",
+            f"{describe_failure(ended)}: {verdict.reason}{aside}",
         )
         if ended.kind == Kind.RESTART and ended.action_seq is not None:
             escalate(tx, tx.outbox.get(ended.action_seq), Outcome(ok=False, detail="down again within its watch"))
     elif verdict.status is WatchStatus.UNOBSERVED:
-        notify_watch(tx, ended, "warning", f"{describe_watch(ended)} had no usable observation: {verdict.reason}")
-    elif verdict.status is WatchStatus.SUCCESS and ended.probes and ended.probes[-1].ready >= ended.probes[-1].total:
-        end_outages(tx, [ended.service])
+        notify_watch(
+            tx, ended, "warning", f"{ended.service} could not be judged after {_occasion(ended)}: {verdict.reason}"
+        )
     return ended
 
 
-def describe_watch(watch: DeployWatch) -> str:
-    """The watch as the beginning of a sentence."""
-    action = f" after {show_id('X', watch.action_seq)} ({watch.kind})" if watch.action_seq is not None else ""
-    version = f" of version {watch.version}" if watch.changes_version and watch.version else ""
-    action = " after a release outside fleetwarden" if watch.source == EXTERNAL else action
-    return f"watch {watch.id} of {watch.service}{version}{action}"
+def describe_failure(watch: DeployWatch) -> str:
+    """The beginning of a sentence about a failed watch."""
+    version = f" {watch.version}" if watch.changes_version and watch.version else ""
+    return f"{watch.service}{version} failed after {_occasion(watch)}"
+
+
+def _occasion(watch: DeployWatch) -> str:
+    return "a release outside fleetwarden" if watch.source == EXTERNAL else f"its {action_phrase(watch.kind, {})}"
 
 
 def notify_watch(tx: Tx, watch: DeployWatch, severity: str, summary: str) -> None:
-    """Write a notice that cites the watch. During a storm it does not page."""
+    """Write a notice that cites the watch. A critical one escalates the service, whose incident sends the page."""
     action = {} if watch.action_seq is None else {"action": show_id("X", watch.action_seq)}
-    group = "" if watch.action_seq is None else tx.outbox.get(watch.action_seq).request.group
+    if severity == "critical":
+        escalate_service(tx, watch.service, "failed_watch", summary)
     tx.journal.write(
         topic="notice",
         actor="deploy_watch",
         subject=watch.service,
-        severity=page_severity(tx, watch.service, severity_in(tx, severity, group)),
-        summary=summary,
+        severity="error" if severity == "critical" else severity,
+        summary=f"{summary} (watch {watch.id})",
         detail={
             "watch": watch.id,
             **action,

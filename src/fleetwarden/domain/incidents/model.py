@@ -69,11 +69,12 @@ class Fault(Record):
     """A service from its failure until it has stayed healthy, as the plane that reconciles it reports it.
 
     - `title`: one sentence with the service and its state.
-    - `needs`: every service that it depends on, also indirectly.
+    - `opens_at`: when it becomes an incident; later than `since` only for a routine start that is blocked.
+    - `needs`: every service that it depends on, also indirectly. Its repair `waits_for` one of them, or "".
     - `managed`: the plane is responsible for it. Others never notify by themselves.
-    - `urgent`: nothing more happens without a person, so waiting before a notification gains nothing.
+    - `notify_at`, `critical`: when it is worth a notification, if ever, and whether that is a page.
     - `progress`: what the plane is doing about it, or "".
-    - `escalation`: why the plane has handed it to people, at `escalated_at`.
+    - `escalation`: after what the plane has handed it to people, at `escalated_at`.
     - `healthy_since`: set while it recovers. `relapsed`: it has failed again after a recovery.
     """
 
@@ -92,7 +93,12 @@ class Fault(Record):
     blocked_by: str = ""
     progress: str = ""
     steps: tuple[NextStep, ...] = ()
-    urgent: bool = False
+    waits_for: str = ""
+    opens_at: Micros = 0
+    notify_at: Micros | None = None
+    critical: bool = False
+    frozen: bool = False
+    was_down: bool = False
     release: int | None = None  # the action that rolled out the failed release
     escalation: str = ""
     escalated_at: Micros | None = None
@@ -123,7 +129,6 @@ class Incident(Record):
     """One outage, from the first fault to the recovery of the last service.
 
     - `subject`: the service that is the root cause, or "" for a storm.
-    - `headline`: the latest title while it was failing. `title` is the current one.
     - `services`: the first few hundred; `affected` counts all, and `failing` those that have not recovered.
     - `storms`: the scopes of the open circuit breakers that it covers.
     - `release`: the action that rolled out the failed release. `tried` is filled in when it is resolved.
@@ -137,7 +142,6 @@ class Incident(Record):
     kind: IncidentKind
     subject: str = ""
     title: str
-    headline: str = ""
     services: tuple[Affected, ...] = ()
     affected: int = 0
     failing: int = 0

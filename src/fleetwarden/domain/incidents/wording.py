@@ -48,7 +48,7 @@ def action_phrase(kind: str, params: Mapping[str, JsonValue]) -> str:
     if kind == Kind.DEPLOY and version:
         return f"deploy of {version}"
     if kind == Kind.SCALE:
-        return f"scaling to {replicas}"
+        return "scaling" if replicas is None else f"scaling to {replicas}"
     name = kind.removesuffix("_service").replace("_", " ")
     return name if replica is None else f"{name} of replica {replica}"
 

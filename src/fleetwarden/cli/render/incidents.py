@@ -1,0 +1,65 @@
+"""Incidents in the terminal."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from datetime import datetime
+from typing import Any
+
+from fleetwarden.cli.terminal import Screen
+from fleetwarden.presentation.times import ago, localised, shown
+
+__all__ = ["show_incident", "show_incidents", "show_open"]
+
+_TONES = {"open": "bad", "recovering": "warn", "resolved": "good"}
+Item = Mapping[str, Any]
+
+
+def _summary(incident: Item) -> str:
+    return ". ".join([incident["title"], *(step["label"] for step in incident["next_steps"][:1])])
+
+
+def show_incidents(screen: Screen, items: Sequence[Item], now: datetime | None) -> None:
+    rows = [
+        [each["id"], "merged" if each["merged_into"] else each["state"], ago(each["opened_at"], now), _summary(each)]
+        for each in sorted(items, key=lambda each: each["state"] == "resolved")
+    ]
+    if rows:
+        screen.table(("ID", "STATE", "OPENED", "SUMMARY"), rows, tones=_TONES)
+    else:
+        screen.line("no incidents")
+
+
+def show_open(screen: Screen, items: Sequence[Item], command: Callable[[str], str]) -> None:
+    """The lines of `status` for the incidents that have not recovered."""
+    for each in (each for each in items if each["state"] == "open"):
+        screen.line(f"! {_summary(each)} ({command('incidents show ' + each['id'])})", indent=2, tone="bad")
+
+
+def show_incident(screen: Screen, incident: Item, now: datetime | None, words: Callable[[object], str]) -> None:
+    """`words` adapts the commands in a text to this invocation."""
+    screen.line(incident["title"], indent=2, tone=_TONES[incident["state"]])
+    ended = f", resolved {shown(incident['resolved_at'], now)}" if incident["resolved_at"] else ""
+    facts = {
+        "Incident": f"{incident['id']}, {incident['state']}: opened {shown(incident['opened_at'], now)}{ended}",
+        "Merged into": incident["merged_into"],
+        "Impact": incident["impact"],
+        "Cause": incident["cause"],
+        "Now": incident["progress"],
+        "Blocked by": incident["blocked_by"],
+        "Approvals": " ".join(incident["approvals"]) if incident["approvals"][1:] else "",
+    }
+    for name, value in facts.items():
+        if value:
+            screen.continued(f"{name:<12}", words(localised(value, now)), indent=12)
+    for number, step in enumerate(incident["next_steps"]):
+        screen.continued(f"{'Or' if number else 'Next step':<12}", step["label"], indent=12)
+        screen.line(f"{'':<14}{words(step['command'])}", indent=14)
+    if output := incident["output"]:
+        screen.line()
+        screen.line(f"Last output of {output['service']}, replica {output['replica']}:")
+        for line in output["lines"]:
+            screen.line(f"  {line}", indent=4)
+    screen.line()
+    rows = [[shown(each["at"], now), each["ref"], localised(each["text"], now)] for each in incident["timeline"]]
+    screen.table(("TIME", "RECORD", "EVENT"), rows)

@@ -1,0 +1,122 @@
+"""Keep one incident for each group of faults, and write its notices.
+
+It reads only the store, and a notice is written with the incident that records it, so a new leader neither repeats nor
+loses one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from functools import partial
+
+from fleetwarden.controllers.incidents.timeline import with_ledger
+from fleetwarden.controllers.observation.circuit_breaker import known_storms
+from fleetwarden.domain.actions import LeaseFence
+from fleetwarden.domain.identifiers import SECOND, Micros
+from fleetwarden.domain.incidents import lifecycle
+from fleetwarden.domain.incidents.grouping import Group, grouped
+from fleetwarden.domain.incidents.model import Incident, Remedy
+from fleetwarden.domain.incidents.wording import sentence
+from fleetwarden.ports.stores import Store, Tx
+
+__all__ = ["CADENCE", "KEPT_FOR", "KEPT_MAX", "IncidentController"]
+
+CADENCE = "incidents"
+KEPT_FOR: Micros = 90 * 86_400 * SECOND
+KEPT_MAX = 2000
+NAMED_MAX = 50
+
+
+class IncidentController:
+    def __init__(self, store: Store) -> None:
+        self._store = store
+
+    def run(self, fence: LeaseFence | None) -> int:
+        """Return the number of incidents that changed. Raises StoreUnavailable or Fenced."""
+        if not self._store.read(_changes):
+            return 0
+        return self._store.transact("incidents", partial(_write, fence))
+
+
+def _changes(tx: Tx) -> list[tuple[Group, Mapping[str, int]]]:
+    """The groups whose incident is out of date."""
+    now, incidents, storms = tx.now(), tx.incidents.open(), known_storms(tx).open
+    faults = {name: fault for name, fault in tx.faults.all().items() if fault.opens_at <= now}
+    assigned = tx.faults.assigned() if faults else {}
+
+    def current(group: Group) -> bool:
+        if len(group.incidents) != 1 or not (group.faults or group.storms):
+            return False
+        [incident] = group.incidents
+        return (
+            all(assigned.get(fault.service) == incident.seq for fault in group.faults)
+            and lifecycle.advanced(group, now) == incident
+            and not lifecycle.severity_due(incident, group, now)
+        )
+
+    return [(group, assigned) for group in grouped(faults, assigned, incidents, storms, now) if not current(group)]
+
+
+def _write(fence: LeaseFence | None, tx: Tx) -> int:
+    if fence is not None:
+        tx.leases.check(fence)
+    now, changes = tx.now(), _changes(tx)
+    for group, assigned in changes:
+        if not (group.faults or group.storms):
+            for incident in group.incidents:
+                after = _close(tx, lifecycle.resolved(incident, now))
+                _notify(tx, after, "info", f"Resolved: {after.title}")
+            continue
+        incident = lifecycle.advanced(group, now)
+        if not incident.seq:
+            incident = tx.incidents.put(incident)
+            tx.incidents.prune(now - KEPT_FOR, keep=KEPT_MAX)
+        if severity := lifecycle.severity_due(incident, group, now):
+            incident = lifecycle.notified(incident, severity, now)
+            steps = [step.label for step in incident.steps[:1]]
+            _notify(
+                tx,
+                incident,
+                severity,
+                " ".join(map(sentence, filter(None, [incident.title, incident.progress, *steps]))),
+            )
+        tx.incidents.put(incident)
+        joined = [fault.service for fault in group.faults if assigned.get(fault.service) != incident.seq]
+        tx.faults.assign(joined, incident.seq)
+        for other in group.incidents[1:]:
+            after = tx.incidents.put(lifecycle.merged(other, incident, now))
+            _notify(tx, after, "info", f"{other.subject or 'This'} is now part of a wider incident: {incident.title}")
+    return len(changes)
+
+
+def _close(tx: Tx, incident: Incident) -> Incident:
+    return tx.incidents.put(with_ledger(tx, incident))
+
+
+def _notify(tx: Tx, incident: Incident, severity: str, summary: str) -> None:
+    """The end of an incident that nobody was notified of is no news."""
+    if incident.notified_at is None:
+        return
+    step = incident.steps[0] if incident.steps else None
+    closed = incident.resolved_at is not None
+    tx.journal.write(
+        topic="notice",
+        actor="incident",
+        subject=incident.subject,
+        severity=severity,
+        summary=summary.removesuffix("."),
+        detail={
+            "incident": "incident",
+            "id": incident.id,
+            "key": incident.key,
+            "closed": closed,
+            "link": f"/incidents/{incident.id}",
+            "type": incident.kind.value,
+            "services": [each.name for each in incident.services[:NAMED_MAX]],
+            "groups": list(incident.groups),
+            "cause": "" if closed else incident.cause,
+            "blocked_by": "" if step is not None and step.action is Remedy.APPROVE else incident.blocked_by,
+            "command": "" if step is None else step.command,
+            "approval": step.ref if step is not None and step.action is Remedy.APPROVE else "",
+        },
+    )

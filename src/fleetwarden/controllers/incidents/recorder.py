@@ -1,0 +1,145 @@
+"""Record the faults of the services that this plane reconciles, from its last observations and statuses.
+
+Only the reconciling plane knows what blocks a repair and can read a local process's output, so it reports both to the
+store. A healthy fleet costs one read and no write.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+
+import structlog
+from msgspec.structs import replace
+
+from fleetwarden.controllers.incidents.situations import situations
+from fleetwarden.controllers.observation.capture import CaptureCollector
+from fleetwarden.controllers.reconciler.controller import ReconcileStatus
+from fleetwarden.domain.actions import LeaseFence
+from fleetwarden.domain.fleet import ObservedService, Service, ServiceStatus
+from fleetwarden.domain.incidents.faults import Delays, assess, ended, failed_replicas, is_failing
+from fleetwarden.domain.incidents.model import Fault, Output
+from fleetwarden.domain.sharding import covered_by
+from fleetwarden.ports.configuration import Configuration, ConfigurationSource
+from fleetwarden.ports.notices import BlockedRow
+from fleetwarden.ports.stores import Store, Tx
+
+__all__ = ["CADENCE", "FaultRecorder"]
+
+log = structlog.get_logger(__name__)
+CADENCE = "service_faults"
+CAPTURES_MAX = 3  # in one pass
+WITH_OUTPUT_MAX = 50  # faults; the output of more would not be read
+LINES_MAX = 20
+LINE_MAX = 300
+
+
+class FaultRecorder:
+    """`status` is None if the reconciler is off. `lease` is None while another plane reconciles."""
+
+    def __init__(
+        self,
+        store: Store,
+        configuration: ConfigurationSource,
+        *,
+        status: Callable[[str], ReconcileStatus | None] | None,
+        seen: Callable[[], Mapping[str, ObservedService]],
+        lease: Callable[[], LeaseFence | None],
+        captures: CaptureCollector,
+        acting: frozenset[str],
+        delays: Delays,
+    ) -> None:
+        self._store = store
+        self._configuration = configuration
+        self._status = status
+        self._seen = seen
+        self._lease = lease
+        self._captures = captures
+        self._acting = acting
+        self._delays = delays
+        self._captured: dict[str, object] = {}  # by service: the failure whose output was last read
+
+    def run(self) -> int:
+        """Return the number of faults that changed. Raises StoreUnavailable, or Fenced if the lease is lost."""
+        files, seen = self._configuration.current(), self._seen()
+        known, escalated = self._store.read(lambda tx: (tx.faults.all(), tx.blocked.all()))
+        self._captured = {name: failure for name, failure in self._captured.items() if name in known}
+        names = {*known, *escalated}
+        if self._status is not None:  # otherwise only escalations are the plane's concern
+            names.update(
+                name for name, each in seen.items() if each.status is not ServiceStatus.UP and self._suspect(each)
+            )
+        if not names or files.fleet.error or (fence := self._lease()) is None:
+            return 0
+        own = sorted(filter(covered_by(fence), names))
+        after = self._store.read(lambda tx: self._assessed(tx, files, own, known, escalated, seen))
+        if len(known) <= WITH_OUTPUT_MAX:
+            after |= self._with_output(after, files.fleet.services, seen)
+        changed = {name: fault for name, fault in after.items() if fault != known.get(name)}
+        taken = [name for name in after if name in escalated]
+        if changed or taken:
+            self._store.transact("service_faults", partial(_write, fence, changed, taken))
+        return len(changed)
+
+    def _suspect(self, observed: ObservedService) -> bool:
+        status = None if self._status is None else self._status(observed.name)
+        idle = status is None or status.code in ("stopped", "scaled_to_zero")
+        return not idle and is_failing(observed)
+
+    def _assessed(
+        self,
+        tx: Tx,
+        files: Configuration,
+        names: Sequence[str],
+        known: Mapping[str, Fault],
+        escalated: Mapping[str, BlockedRow],
+        seen: Mapping[str, ObservedService],
+    ) -> dict[str, Fault | None]:
+        fleet, status = files.fleet, self._status
+        removed = [name for name in names if name not in fleet.services and name not in fleet.rejected]
+        after = {
+            name: ended(known[name], f"{name} is no longer declared", tx.now()) if name in known else None
+            for name in removed
+        }
+        statuses = {name: None if status is None else status(name) for name in names if name in fleet.services}
+        # A plane that has just taken over has no status yet, and must not report that nothing blocks the repair.
+        blocks = {
+            name: None if each is None else each.block
+            for name, each in statuses.items()
+            if status is None or each is not None
+        }
+        for situation in situations(tx, files, blocks, known, escalated, seen, self._acting):
+            name = situation.service.name
+            after[name] = assess(known.get(name), situation, self._delays)
+        return after
+
+    def _with_output(
+        self, faults: Mapping[str, Fault | None], services: Mapping[str, Service], seen: Mapping[str, ObservedService]
+    ) -> dict[str, Fault]:
+        """Read the output once for each failure of a replica, of root causes first."""
+        found: dict[str, Fault] = {}
+        for fault in sorted(filter(None, faults.values()), key=lambda fault: len(fault.needs)):
+            name, observed = fault.service, seen.get(fault.service)
+            if observed is None or name not in services or len(found) >= CAPTURES_MAX:
+                continue
+            failed = failed_replicas(observed) if fault.healthy_since is None else []
+            failure = [(each.id, each.identity, each.restarts) for each in failed[:1]]
+            if failure and self._captured.get(name) != failure:
+                self._captured[name] = failure
+                found[name] = replace(fault, output=self._output(services[name], failed[0].id) or fault.output)
+        return found
+
+    def _output(self, service: Service, replica: str) -> Output | None:
+        for each in self._captures.of_replica(service, replica):
+            if lines := tuple(line[:LINE_MAX].replace("\0", "") for line in each["lines"][-LINES_MAX:]):
+                version, how = each["version"], each["ended"]
+                return Output(service=service.name, replica=replica, version=version, ended=how, lines=lines)
+        return None
+
+
+def _write(fence: LeaseFence, changed: Mapping[str, Fault | None], taken: Sequence[str], tx: Tx) -> None:
+    tx.leases.check(fence)
+    for fault in filter(None, changed.values()):
+        tx.faults.put(fault)
+    tx.faults.forget([name for name, fault in changed.items() if fault is None])
+    tx.blocked.forget(taken)

@@ -1,0 +1,119 @@
+"""Read from the store what the fault of a service is judged by."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping
+
+from fleetwarden.controllers.observation.collector import SOURCE as FROM_ALERTS
+from fleetwarden.controllers.state.desired import effective_configuration
+from fleetwarden.controllers.state.versions import rollback_after
+from fleetwarden.controllers.state.watch_finish import NO_ACTION, PENDING
+from fleetwarden.domain.actions import ActionApproval, Kind, OutboxRecord, Revision
+from fleetwarden.domain.blocks import Block
+from fleetwarden.domain.fleet import Mode, ObservedService, Service, ServiceStatus
+from fleetwarden.domain.identifiers import SECOND, Micros
+from fleetwarden.domain.incidents.faults import Escalation, FailedRelease, Situation
+from fleetwarden.domain.incidents.model import Fault
+from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
+from fleetwarden.domain.rollouts import versions
+from fleetwarden.domain.rollouts.releases import EXTERNAL, running_revisions
+from fleetwarden.domain.rollouts.watch import WatchStatus
+from fleetwarden.ports.configuration import Configuration
+from fleetwarden.ports.notices import BlockedRow
+from fleetwarden.ports.pages import Page
+from fleetwarden.ports.stores import Tx
+
+__all__ = ["situations"]
+
+RECURS_WITHIN: Micros = 3600 * SECOND
+NEEDS_MAX = 200
+
+
+def situations(
+    tx: Tx,
+    files: Configuration,
+    blocks: Mapping[str, Block | None],
+    known: Mapping[str, Fault],
+    escalated: Mapping[str, BlockedRow],
+    seen: Mapping[str, ObservedService],
+    acting: Collection[str],
+) -> Iterator[Situation]:
+    """One for each service of `blocks`. Only a failed release and a recovery cost queries of their own."""
+    if not (names := list(blocks)):
+        return
+    services = effective_configuration(tx, files, names).fleet.services
+    approvals, executions = tx.approvals.open_of_each(names), tx.executions.latest_by_target(names)
+    records = {record.request.target: record for record in tx.outbox.rollouts()} | dict(tx.outbox.open_of_each(names))
+    troubled = {each.subject for each in tx.incidents.list(Page(since=tx.now() - RECURS_WITHIN, limit=100))}
+    for name in names:
+        service, observed, fault, row = services[name], seen.get(name), known.get(name), escalated.get(name)
+        pending = tuple(each for each in approvals.get(name, ()) if each.status is ApprovalState.PENDING)
+        granted = next((each.request for each in approvals.get(name, ()) if each not in pending), None)
+        record, last = records.get(name), executions.get(name)
+        running = record.request if record is not None and _in_progress(record) else None
+        outdated = observed is not None and last is not None and last.ok and last.at > observed.observed_at
+        judged = row is not None or (fault is not None and fault.escalated_at is not None)
+        yield Situation(
+            now=tx.now(),
+            service=service,
+            observed=observed,
+            needs=_needs(service, services),
+            block=blocks[name],
+            approvals=pending,
+            running=running or (granted if blocks[name] is None else None),
+            changing=(outdated and last is not None and not last.dry_run)
+            or (running is not None and (running.is_manual or running.kind != Kind.RESTART)),
+            escalation=None if row is None else Escalation(at=row.since, code=row.code, reason=row.reason),
+            release=_failed_release(tx, service, observed, pending) if judged and observed is not None else None,
+            verified_at=_verified_at(tx, name) if fault is not None and fault.healthy_since is not None else 0,
+            recurs=name in troubled,
+            simulated=service.mode is Mode.DRY_RUN or service.substrate not in acting,
+            final=observed is not None and observed.source == FROM_ALERTS,
+        )
+
+
+def _in_progress(record: OutboxRecord) -> bool:
+    return record.state is not OutboxState.RECOVERY_PENDING and not record.request.dry_run
+
+
+def _needs(service: Service, services: Mapping[str, Service]) -> tuple[str, ...]:
+    found = list(service.depends_on)
+    for name in found:  # grows while it is walked
+        if name in services and len(found) < NEEDS_MAX:
+            found += [each for each in services[name].depends_on if each not in found]
+    return tuple(found)
+
+
+def _verified_at(tx: Tx, name: str) -> Micros:
+    for watch in tx.watches.list(Page(target=name, limit=1)):
+        if watch.status is WatchStatus.SUCCESS and watch.probes and watch.probes[-1].ready >= watch.probes[-1].total:
+            return watch.ended_at or 0
+    return 0
+
+
+def _failed_release(
+    tx: Tx, service: Service, observed: ObservedService, pending: Collection[ActionApproval]
+) -> FailedRelease | None:
+    watch = tx.watches.newest_change(service.name)
+    if watch is None or watch.status is not WatchStatus.FAILED or watch.follows_rollback:
+        return None
+    revision, at = Revision(version=watch.version, definition=watch.definition), watch.ended_at or 0
+    revisions = running_revisions(observed)
+    runs = any(map(revision.matches, revisions)) if revisions else watch.version in versions.running(observed)
+    waiting = watch.follow_up == PENDING or any(each.request.kind == Kind.ROLLBACK for each in pending)
+    quarantined = bool(service.quarantine_of(revision))
+    rejected = any(each.request.kind == Kind.ROLLBACK for each in tx.approvals.rejected([service.name], at))
+    # Another tool's release has no quarantine that a person could clear.
+    kept = (rejected or watch.source == EXTERNAL or not quarantined) and not waiting
+    return FailedRelease(
+        at=at,
+        version=watch.version,
+        reason=watch.reason,
+        action=watch.action_seq,
+        runs=runs,
+        accepted=kept and observed.status is ServiceStatus.UP and tx.outbox.rollout_of(service.name) is None,
+        undecided=watch.follow_up == PENDING,
+        quarantined=quarantined,
+        follow_up=watch.follow_up.removeprefix(NO_ACTION) if watch.follow_up.startswith(NO_ACTION) else "",
+        back_to=rollback_after(tx, watch, service, observed)[0].version if runs and not waiting else "",
+    )

@@ -1,0 +1,317 @@
+"""Decide whether a service has a fault, when it is worth a notification, and when it has recovered.
+
+A crash loop is up for moments, so a fault ends only after a successful watch or a while of health.
+"""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind
+from fleetwarden.domain.blocks import Block, Cause
+from fleetwarden.domain.fleet import (
+    DesiredState,
+    InstanceStatus,
+    Mode,
+    ObservedInstance,
+    ObservedService,
+    Presence,
+    Service,
+    ServiceStatus,
+)
+from fleetwarden.domain.identifiers import SECOND, Micros
+from fleetwarden.domain.incidents import remedies
+from fleetwarden.domain.incidents.model import Fault, IncidentKind, NextStep
+from fleetwarden.domain.incidents.wording import action_phrase, clipped, duration
+from fleetwarden.domain.records import Record
+
+__all__ = [
+    "REPEATED_FAILURE",
+    "Delays",
+    "Escalation",
+    "FailedRelease",
+    "Situation",
+    "assess",
+    "ended",
+    "failed_replicas",
+    "is_failing",
+]
+
+STABLE: Micros = 30 * SECOND
+STABLE_AFTER_RELAPSE: Micros = 300 * SECOND
+SHOWN_MIN: Micros = 4 * SECOND  # a fault that has ended stays this long, for its incident to take the last report
+FOLLOW_UP_MAX: Micros = 20 * SECOND  # a failed release waits this long for its rollback to be decided
+REPEATED_FAILURE = "repeated_failure"
+TEXT_MAX = 500
+_APPROVALS = (Cause.APPROVAL, Cause.WINDOW, Cause.LIMIT)
+_FREEZES = (Cause.FREEZE, Cause.FREEZE_FILE, Cause.RESTORED)
+_FOR_A_PERSON = (*_APPROVALS, Cause.RATE, Cause.RATE_ZERO, Cause.UNKNOWN_OUTCOME)
+_REPAIRS = (Kind.ROLLBACK, Kind.RESTART, Kind.START)  # in the order in which their approvals are offered
+
+
+class Delays(Record):
+    """The time from a fault to its notification: if it waits for a person, if no replica is ready, and otherwise."""
+
+    person: Micros = 0
+    outage: Micros = 60 * SECOND
+    other: Micros = 300 * SECOND
+
+
+class Escalation(Record):
+    """The plane has handed the service to people. `code` says after what."""
+
+    at: Micros
+    code: str
+    reason: str
+
+
+class FailedRelease(Record):
+    """The latest release, which failed its watch at `at`.
+
+    `runs`: it still runs. `accepted`: a person has decided to keep it. `undecided`: its rollback is not yet proposed.
+    `follow_up` says why nothing is done, and `back_to` is the version that a rollback would restore.
+    """
+
+    at: Micros
+    version: str
+    reason: str
+    action: int | None = None
+    runs: bool = False
+    accepted: bool = False
+    undecided: bool = False
+    quarantined: bool = False
+    follow_up: str = ""
+    back_to: str = ""
+
+
+class Situation(Record):
+    """Everything about one service at `now`.
+
+    - `running`: the request that is being executed. `changing`: the observation may show that, and no failure.
+    - `verified_at`: when a watch last succeeded with every replica ready.
+    - `recurs`: it had an incident a short while ago.
+    - `simulated`: its actions are dry runs. `final`: the observation will not be repeated, as with a resolved alert.
+    """
+
+    now: Micros
+    service: Service
+    observed: ObservedService | None
+    needs: tuple[str, ...] = ()
+    block: Block | None = None
+    approvals: tuple[ActionApproval, ...] = ()
+    running: ActionRequest | None = None
+    changing: bool = False
+    escalation: Escalation | None = None
+    release: FailedRelease | None = None
+    verified_at: Micros = 0
+    recurs: bool = False
+    simulated: bool = False
+    final: bool = False
+
+
+def failed_replicas(observed: ObservedService) -> list[ObservedInstance]:
+    return [each for each in observed.instances if each.status is InstanceStatus.DOWN or each.incurable]
+
+
+def is_failing(observed: ObservedService) -> bool:
+    return observed.status is ServiceStatus.DOWN or (
+        observed.status is ServiceStatus.DEGRADED and bool(failed_replicas(observed))
+    )
+
+
+def assess(known: Fault | None, situation: Situation, delays: Delays) -> Fault | None:
+    """The service's fault after this observation, or None if it has none."""
+    service, observed, now = situation.service, situation.observed, situation.now
+    if (reason := _excused(service, observed)) and not (situation.escalation and service.wanted):
+        return None if known is None else ended(known, f"{service.name} {reason}", now)
+    if observed is None or observed.status is ServiceStatus.UNKNOWN:
+        if situation.escalation is None:
+            return known
+        observed = ObservedService(name=service.name, observed_at=now, source="", status=ServiceStatus.UNKNOWN)
+    if known is None:
+        if situation.escalation is None and not _begins(situation, observed):
+            return None
+        since = now if situation.escalation is None else min(now, situation.escalation.at)
+        known = Fault(service=service.name, since=since, kind=IncidentKind.DEGRADED, title="")
+        known = replace(known, relapsed=situation.recurs, opens_at=since + delays.other)
+    fault = _measured(known, situation, observed)
+    release = situation.release
+    if release is not None and not (release.runs and not release.accepted) and release.at < fault.since - SHOWN_MIN:
+        release = None  # an earlier story
+    unresolved = release is not None and release.runs and not release.accepted
+    if observed.status is ServiceStatus.UP and not unresolved:
+        return _recovering(fault, situation, observed, release)
+    if fault.title and not (
+        is_failing(observed) or unresolved or situation.escalation
+    ):  # it starts, and may fail again
+        return fault if fault.healthy_since is not None else replace(fault, **_plan(situation, observed, None))
+    return _failing(fault, situation, observed, release if release is not None and release.runs else None, delays)
+
+
+def ended(fault: Fault, title: str, now: Micros) -> Fault | None:
+    """A fault that ends without a recovery."""
+    if fault.title != title or fault.healthy_since is None:
+        return _healthy(fault, title, now)
+    return None if now - fault.healthy_since >= SHOWN_MIN else fault
+
+
+def _excused(service: Service, observed: ObservedService | None) -> str:
+    if service.desired is DesiredState.STOPPED:
+        return "is now meant to be stopped"
+    if observed is not None and service.count_as_found and observed.presence is Presence.STOPPED_BY_OTHER:
+        return "was stopped outside fleetwarden"
+    return "is now scaled to 0" if service.replicas == 0 and not (observed and observed.total) else ""
+
+
+def _begins(situation: Situation, observed: ObservedService) -> bool:
+    if observed.presence is not Presence.STARTED:
+        return _block(situation) is not None
+    return is_failing(observed) and not situation.changing
+
+
+def _block(situation: Situation) -> Block | None:
+    """The block of its repair. The last pass may be older than the answer to an approval."""
+    block = situation.block
+    if block is None or not block.info.needs_person or (block.cause in _APPROVALS and not situation.approvals):
+        return None
+    return None if situation.running is not None and block.cause is not Cause.UNKNOWN_OUTCOME else block
+
+
+def _measured(fault: Fault, situation: Situation, observed: ObservedService) -> Fault:
+    service, escalation = situation.service, situation.escalation
+    if escalation is not None:
+        fault = replace(fault, escalation=escalation.code, escalated_at=escalation.at, opens_at=fault.since)
+        fault = replace(fault, cause=clipped(escalation.reason, TEXT_MAX))
+    return replace(
+        fault,
+        group=service.group,
+        needs=situation.needs,
+        managed=service.mode is not Mode.OBSERVE or fault.escalated_at is not None,
+        ready=observed.ready,
+        total=observed.total or service.replicas,
+        version=observed.version or fault.version,
+    )
+
+
+def _failing(
+    fault: Fault, situation: Situation, observed: ObservedService, release: FailedRelease | None, delays: Delays
+) -> Fault:
+    block, failed = _block(situation), failed_replicas(observed)
+    kind = IncidentKind.FAILED_RELEASE if release else IncidentKind.DEGRADED if observed.ready else IncidentKind.DOWN
+    cause = next((each.detail for each in failed if each.detail), observed.detail) or fault.cause
+    for_a_person = bool(_approvals(situation)) or (block is not None and block.cause in _FOR_A_PERSON)
+    frozen = block is not None and block.cause in _FREEZES
+    first_start = observed.presence is Presence.NEVER_STARTED
+    routine = first_start or (observed.presence is not Presence.STARTED and not for_a_person)
+    if routine or frozen:
+        notify_at = fault.since + delays.other
+    else:
+        notify_at = fault.since + (delays.person if for_a_person else delays.other if observed.ready else delays.outage)
+    if release is not None:
+        notify_at = min(notify_at, release.at + FOLLOW_UP_MAX * release.undecided)
+        handled = release.undecided or (situation.running is not None and not _approvals(situation))
+    else:
+        handled = fault.escalated_at is None
+        notify_at = notify_at if fault.escalated_at is None else min(notify_at, fault.escalated_at)
+    return replace(
+        fault,
+        kind=kind,
+        title=_title(fault, observed, release),
+        cause=clipped(release.reason if release is not None else cause, TEXT_MAX),
+        opens_at=fault.opens_at if routine else fault.since,
+        notify_at=notify_at,
+        critical=not (observed.ready and handled),
+        frozen=frozen,
+        was_down=fault.was_down or not observed.ready,
+        release=fault.release if release is None else release.action,
+        relapsed=fault.relapsed or fault.healthy_since is not None,
+        healthy_since=None,
+        **_plan(situation, observed, release),
+    )
+
+
+def _title(fault: Fault, observed: ObservedService, release: FailedRelease | None) -> str:
+    if observed.status is ServiceStatus.UNKNOWN:
+        return f"{fault.service} has failed and cannot be observed"
+    if observed.presence is not Presence.STARTED:
+        return f"{fault.service} is not started"
+    if release is not None:
+        state = f"{release.version} failed" if release.version else "has a failed release"
+    elif fault.escalation == REPEATED_FAILURE:
+        state = "keeps failing"
+    else:
+        state = "is degraded" if observed.ready else "is down"
+    return f"{fault.service} {state}, {fault.ready} of {fault.total} ready"
+
+
+def _approvals(situation: Situation) -> list[ActionApproval]:
+    """The pending approvals that would repair the service, the most useful first."""
+    ref = "" if situation.block is None else situation.block.ref
+    useful = [each for each in situation.approvals if each.request.kind in _REPAIRS or each.id == ref]
+    return sorted(useful, key=lambda each: (each.request.kind != Kind.ROLLBACK, each.id != ref))
+
+
+def _plan(situation: Situation, observed: ObservedService, release: FailedRelease | None) -> dict[str, object]:
+    """The fields that say what blocks the repair, what the plane is doing, and what a person can do."""
+    name, block, running = situation.service.name, _block(situation), situation.running
+    failed = failed_replicas(observed)
+    steps: list[NextStep] = [remedies.approve(each) for each in _approvals(situation)[:2]]
+    progress, blocked_by = "", "" if block is None else block.reason
+    if running is not None:
+        progress = f"The {action_phrase(running.kind, running.params)} is in progress"
+    elif block is not None and block.cause is Cause.BACKOFF:
+        progress = "Restarts have not helped and are backing off"
+        steps.append(remedies.inspect(name))
+    if block is not None and block.cause not in (*_APPROVALS, Cause.ROLLBACK):
+        step = remedies.for_block(block, failed[0].id if len(failed) == 1 and observed.ready else "")
+        steps.insert(0 if block.info.postpones else len(steps), step)
+    if release is not None and running is None:
+        if not (release.undecided or any(step.kind == Kind.ROLLBACK for step in steps)):
+            blocked_by = release.follow_up or blocked_by
+            fix = remedies.inspect(name, "There is no good version to roll back to: deploy a fix")
+            steps.insert(0, remedies.roll_back(name, release.back_to) if release.back_to else fix)
+        if release.quarantined:
+            steps.append(remedies.clear_quarantine(name, release.version))
+    if situation.simulated or situation.service.mode is Mode.OBSERVE:
+        how = "observes" if situation.service.mode is Mode.OBSERVE else "simulates actions on"
+        steps = [remedies.inspect(name, f"The plane only {how} it: repair it by hand")]
+    elif not (progress or steps) and observed.status is not ServiceStatus.UP:
+        progress = "A repair is due" if failed else "It is starting"
+    return {
+        "steps": tuple(dict.fromkeys(steps or [remedies.inspect(name)])),
+        "progress": progress,
+        "blocked_by": clipped(blocked_by, TEXT_MAX),
+        "waits_for": block.ref if block is not None and block.cause is Cause.DEPENDENCY else "",
+    }
+
+
+def _recovering(
+    fault: Fault, situation: Situation, observed: ObservedService, release: FailedRelease | None
+) -> Fault | None:
+    now, name, ready = situation.now, fault.service, f"{fault.ready} of {fault.total} ready"
+    if fault.opens_at > now:
+        return None
+    if fault.healthy_since is None or situation.escalation is not None:
+        if release is not None:
+            runs = "and is kept" if release.runs else f"and {observed.version or 'the earlier version'} runs again"
+            title = f"{name} {release.version or 'had a release that'} failed {runs}, {ready}"
+            fault = replace(fault, kind=IncidentKind.FAILED_RELEASE, release=release.action)
+            fault = replace(fault, cause=clipped(release.reason, TEXT_MAX))
+        elif situation.escalation is not None:
+            title = f"{name} failed after its last action, but is up, {ready}"
+        else:
+            state = "down" if fault.was_down else "degraded"
+            title = f"{name} has recovered after {duration(now - fault.since)} {state}, {ready}"
+        critical = situation.escalation is not None and release is None
+        fault = replace(_healthy(fault, title, now), notify_at=fault.escalated_at, critical=critical)
+        return fault if situation.escalation is None else replace(fault, steps=(remedies.inspect(name),))
+    healthy_for = (now if situation.final else observed.observed_at) - fault.healthy_since
+    verified = situation.final or situation.verified_at > max(fault.since, fault.escalated_at or 0)
+    stable = verified or healthy_for >= (STABLE_AFTER_RELAPSE if fault.relapsed else STABLE)
+    return None if stable and now - fault.healthy_since >= SHOWN_MIN else fault
+
+
+def _healthy(fault: Fault, title: str, now: Micros) -> Fault:
+    return replace(
+        fault, title=title, healthy_since=now, notify_at=None, steps=(), progress="", blocked_by="", waits_for=""
+    )

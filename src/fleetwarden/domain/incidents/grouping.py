@@ -1,0 +1,102 @@
+"""Group faults by root cause. A fault never leaves its incident, so groups only grow or merge."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Hashable, Iterable, Mapping
+
+from fleetwarden.domain.identifiers import SECOND, Micros
+from fleetwarden.domain.incidents.model import Fault, Incident, IncidentKind
+from fleetwarden.domain.policy.circuit_breaker import FLEET, RECENT, Breaker, group_scope
+from fleetwarden.domain.records import Record
+
+__all__ = ["Group", "grouped"]
+
+BURST: Micros = 60 * SECOND
+SEPARATE_MAX = 3  # more unrelated failures within a burst are one incident, whether or not a breaker opens
+
+
+class Group(Record):
+    """Faults and open breakers with one cause. The first of `incidents` goes on, and the others are merged into it."""
+
+    faults: tuple[Fault, ...] = ()
+    storms: Mapping[str, Breaker] = {}
+    incidents: tuple[Incident, ...] = ()
+
+
+class _Sets:
+    """Disjoint sets of services, incidents (by number) and breakers (by a tuple of their scope)."""
+
+    def __init__(self) -> None:
+        self._parent: dict[Hashable, Hashable] = {}
+
+    def find(self, item: Hashable) -> Hashable:
+        while (parent := self._parent.get(item, item)) != item:
+            self._parent[item] = self._parent.get(parent, parent)
+            item = parent
+        return item
+
+    def join(self, first: Hashable, others: Iterable[Hashable]) -> None:
+        for other in others:
+            self._parent[self.find(other)] = self.find(first)
+
+
+def grouped(
+    faults: Mapping[str, Fault],
+    assigned: Mapping[str, int],
+    incidents: Collection[Incident],
+    storms: Mapping[str, Breaker],
+    now: Micros,
+) -> list[Group]:
+    """Every fault, open incident and open breaker is in exactly one group."""
+    sets, by_number = _Sets(), {incident.seq: incident for incident in incidents}
+    for incident in incidents:
+        sets.join(incident.seq, [(scope,) for scope in incident.storms if scope in storms])
+    if FLEET in storms:
+        sets.join((FLEET,), [(scope,) for scope in storms])
+    for name, fault in faults.items():
+        new = assigned.get(name) not in by_number
+        if not new:
+            sets.join(name, [assigned[name]])
+        sets.join(name, [cause for cause in fault.needs if _explains(faults.get(cause), fault, new=new)])
+        if fault.waits_for:  # which may not have failed its own health check yet
+            sets.join(name, [fault.waits_for])
+        for scope in storms.keys() & {FLEET, group_scope(fault.group)}:
+            if new or fault.since >= storms[scope].since - RECENT:
+                sets.join(name, [(scope,)])
+    _join_burst(sets, faults.values(), incidents, now)
+
+    members: dict[Hashable, tuple[list[Fault], dict[str, Breaker], list[Incident]]] = defaultdict(lambda: ([], {}, []))
+    for fault in sorted(faults.values(), key=lambda fault: (fault.since, fault.service)):
+        members[sets.find(fault.service)][0].append(fault)
+    for scope, breaker in storms.items():
+        members[sets.find((scope,))][1][scope] = breaker
+    for incident in sorted(incidents, key=lambda each: (each.paged_at is None, each.notified_at is None, each.seq)):
+        members[sets.find(incident.seq)][2].append(incident)
+    return [
+        Group(faults=tuple(found), storms=open_, incidents=tuple(known)) for found, open_, known in members.values()
+    ]
+
+
+def _explains(dependency: Fault | None, fault: Fault, *, new: bool) -> bool:
+    """A dependant often fails its health check only after its dependency has recovered."""
+    if dependency is None or not dependency.was_down:
+        return False
+    if dependency.healthy_since is None:
+        return new or fault.healthy_since is None
+    return new and fault.since < dependency.healthy_since + BURST
+
+
+def _join_burst(sets: _Sets, faults: Iterable[Fault], incidents: Collection[Incident], now: Micros) -> None:
+    """Failures that nobody has been notified of join each other and the latest that somebody has."""
+    recent = {
+        sets.find(fault.service)
+        for fault in faults
+        if now - fault.since < BURST and fault.kind is not IncidentKind.FAILED_RELEASE
+    }
+    growing = [each for each in incidents if sets.find(each.seq) in recent]
+    if len(recent) <= SEPARATE_MAX and not any(each.affected > SEPARATE_MAX and not each.subject for each in growing):
+        return
+    notified = sorted((each for each in growing if each.notified_at is not None), key=lambda each: each.grew_at)
+    joining = [*(each.seq for each in notified[-1:]), *recent - {sets.find(each.seq) for each in notified}]
+    sets.join(joining[0], joining[1:])

@@ -1,0 +1,220 @@
+"""Advance an incident from its group of faults, and decide when to notify.
+
+An incident notifies once when it is due, again under the same key if a person has something new to do or after four
+hours, and once when it is resolved.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from msgspec.structs import replace
+
+from fleetwarden.domain.identifiers import SECOND, Micros
+from fleetwarden.domain.incidents import remedies
+from fleetwarden.domain.incidents.grouping import Group
+from fleetwarden.domain.incidents.model import Affected, Entry, Fault, Incident, IncidentKind, NextStep, Remedy
+from fleetwarden.domain.incidents.wording import listed
+
+__all__ = ["CRITICAL", "REMIND_AFTER", "advanced", "merged", "notified", "resolved", "severity_due"]
+
+CRITICAL, ERROR = "critical", "error"
+GATHER: Micros = 3 * SECOND  # without a new service, before the first notification
+GATHER_MAX: Micros = 30 * SECOND
+UPDATE_AFTER: Micros = 60 * SECOND
+PAGE_AGAIN_AFTER: Micros = 900 * SECOND  # an earlier update is only an error: the person is still awake
+REMIND_AFTER: Micros = 4 * 3600 * SECOND
+WIDE = 3  # so many services without a ready replica are notified at once
+SERVICES_MAX = 500
+STEPS_MAX = 4
+ENTRIES_FIRST, ENTRIES_LAST = 20, 40
+
+
+def advanced(group: Group, now: Micros) -> Incident:
+    """The incident of a group that has faults or open breakers; with seq 0 if it is new."""
+    opened_at = min([*(fault.since for fault in group.faults), *(breaker.since for breaker in group.storms.values())])
+    before = group.incidents[0] if group.incidents else Incident(opened_at=opened_at, kind=IncidentKind.DOWN, title="")
+    failing = [fault for fault in group.faults if fault.healthy_since is None]
+    leading = sorted(_roots(failing), key=lambda fault: _asks(fault.steps) == "")
+    after = _with_cause(_with_services(before, group, now), group)
+    lead = leading[0] if leading else None
+    after = replace(
+        after,
+        title=_title(after, group, failing, leading),
+        storms=tuple(sorted(group.storms)),
+        steps=_steps(group, leading),
+        progress="" if lead is None or leading[1:] else lead.progress,
+        blocked_by="" if lead is None or (leading[1:] and _asks(lead.steps) == "") else lead.blocked_by,
+    )
+    if group.storms:
+        after = replace(after, blocked_by="", progress="Automatic repairs are paused until 5 minutes are stable")
+    if after.title != before.title:
+        after = _logged(after, now if before.seq else opened_at, after.title)
+    if after.blocked_by and _asks(after.steps) != _asks(before.steps) and after.steps[0].action is not Remedy.APPROVE:
+        after = _logged(after, now, f"Blocked: {after.blocked_by}")
+    return after
+
+
+def _roots(faults: Sequence[Fault]) -> list[Fault]:
+    """Those that depend on none of the others."""
+    names = {fault.service for fault in faults}
+    return [fault for fault in faults if names.isdisjoint(fault.needs)]
+
+
+def _with_services(incident: Incident, group: Group, now: Micros) -> Incident:
+    services = {each.name: replace(each, failing=False) for known in group.incidents for each in known.services}
+    for fault in group.faults:
+        services[fault.service] = Affected(
+            name=fault.service,
+            group=fault.group,
+            ready=fault.ready,
+            total=fault.total,
+            version=fault.version,
+            failing=fault.healthy_since is None,
+        )
+    affected = max(incident.affected, len(services))
+    scopes = {scope.partition(":")[2] for scope in group.storms}
+    return replace(
+        incident,
+        services=tuple(sorted(services.values(), key=lambda each: not each.failing)[:SERVICES_MAX]),
+        affected=affected,
+        failing=sum(fault.healthy_since is None for fault in group.faults),
+        groups=tuple(sorted({*incident.groups, *(fault.group for fault in group.faults), *scopes})[:SERVICES_MAX]),
+        grew_at=now if affected > incident.affected or not incident.seq else incident.grew_at,
+    )
+
+
+def _with_cause(incident: Incident, group: Group) -> Incident:
+    """The root cause stays on the record when its service recovers before the others."""
+    roots = _roots(group.faults)
+    stormy = bool(group.storms) or incident.kind is IncidentKind.STORM
+    if not roots:
+        return replace(incident, kind=IncidentKind.STORM)
+    root = roots[0]
+    if incident.subject and not stormy and all(incident.subject in fault.needs for fault in roots):
+        return incident
+    single = len(roots) == 1 and (incident.affected == len(group.faults) or incident.subject == root.service)
+    if single and not stormy:
+        worst = incident.seq and incident.subject == root.service and root.kind is IncidentKind.DEGRADED
+        kind, output = incident.kind if worst else root.kind, root.output or incident.output
+        return replace(incident, subject=root.service, kind=kind, cause=root.cause, output=output, release=root.release)
+    awaited = {fault.waits_for for fault in roots}
+    cause = incident.cause if incident.seq and not incident.subject else ""
+    return replace(
+        incident,
+        subject=awaited.pop() if len(awaited) == 1 and not stormy else "",
+        kind=IncidentKind.STORM if stormy else IncidentKind.DOWN if root.was_down else root.kind,
+        cause=cause or (root.cause and f"{root.service}: {root.cause}"),
+        output=incident.output or next((fault.output for fault in roots if fault.output), None),
+    )
+
+
+def _title(incident: Incident, group: Group, failing: Sequence[Fault], leading: Sequence[Fault]) -> str:
+    names = listed([fault.service for fault in failing])
+    if group.storms:
+        state = f"{_services(len(failing))} failing ({names})" if failing else "every service has recovered"
+        return f"Storm: {state}, and the circuit breaker is open"
+    if len(leading) == 1:
+        others = len(failing) - 1
+        dependants = f"; {_services(others)} failing with it" if others else ""
+        return leading[0].title + dependants
+    if failing:
+        shared = f" that depend on {incident.subject}" if incident.subject else ""
+        return f"{len(failing)} services{shared} are failing: {names}"
+    if incident.affected == 1:
+        return group.faults[0].title
+    return _recovered(incident)
+
+
+def _recovered(incident: Incident) -> str:
+    if incident.affected <= 1:
+        return f"{incident.subject} no longer fails" if incident.subject else "The storm is over"
+    others = sum(each.name != incident.subject for each in incident.services)
+    if incident.subject and incident.kind is not IncidentKind.STORM:
+        return f"{incident.subject} and its {others} dependant{'s' * (others > 1)} have recovered"
+    return f"All {incident.affected} services have recovered"
+
+
+def _services(count: int) -> str:
+    return "1 service is" if count == 1 else f"{count} services are"
+
+
+def _steps(group: Group, leading: Sequence[Fault]) -> tuple[NextStep, ...]:
+    steps = [remedies.clear_breaker()] if group.storms else []
+    if len(leading) == 1 and not group.storms:
+        return leading[0].steps[:STEPS_MAX]
+    if not leading:
+        return tuple(steps or next((fault.steps for fault in group.faults if fault.steps), ()))
+    firsts = [fault.steps[0] for fault in leading if fault.steps]
+    approvals = [step for step in firsts if step.action is Remedy.APPROVE]
+    if approvals[1:]:
+        steps.append(remedies.approve_all(len(approvals)))
+        firsts = [step for step in firsts if step.action is not Remedy.APPROVE]
+    distinct = {step.command: step for step in firsts if not (group.storms and step.action is Remedy.CLEAR_BREAKER)}
+    steps += [replace(step, label=f"{step.service}: {step.label}") for step in list(distinct.values())[:STEPS_MAX]]
+    return tuple(steps[:STEPS_MAX])
+
+
+def _asks(steps: Sequence[NextStep]) -> str:
+    """The identity of what only a person can do, or ""."""
+    return f"{steps[0].action}:{steps[0].ref}" if steps and steps[0].action is not Remedy.INSPECT else ""
+
+
+def _logged(incident: Incident, at: Micros, text: str) -> Incident:
+    entries = (*incident.entries, Entry(at=at, text=text))
+    if len(entries) > ENTRIES_FIRST + ENTRIES_LAST:
+        entries = (*entries[:ENTRIES_FIRST], *entries[-ENTRIES_LAST:])
+    return replace(incident, entries=entries)
+
+
+def severity_due(incident: Incident, group: Group, now: Micros) -> str:
+    """The severity of the notification to send now, or ""."""
+    managed = [fault for fault in group.faults if fault.managed]
+    due = [fault for fault in managed if fault.notify_at is not None and fault.notify_at <= now]
+    down = sum(not fault.ready and fault.healthy_since is None for fault in managed)
+    wide = bool(group.storms) or (down >= WIDE and not any(fault.frozen for fault in managed))
+    if not (due or wide):
+        return ""
+    severity = CRITICAL if wide or any(fault.critical for fault in due) else ERROR
+    if incident.notified_at is None:
+        unexplained = all(fault.waits_for for fault in _roots(group.faults)) and not group.storms
+        gathering = now - incident.grew_at < GATHER or unexplained
+        return "" if gathering and now - incident.opened_at < GATHER_MAX else severity
+    if severity == CRITICAL and incident.paged_at is None:
+        return severity
+    if now - incident.notified_at >= REMIND_AFTER and (incident.failing or incident.storms):
+        return severity
+    if _asks(incident.steps) in ("", incident.notified_of) or now - incident.notified_at < UPDATE_AFTER:
+        return ""
+    return ERROR if incident.paged_at is not None and now - incident.paged_at < PAGE_AGAIN_AFTER else severity
+
+
+def notified(incident: Incident, severity: str, now: Micros) -> Incident:
+    paged_at = now if severity == CRITICAL else incident.paged_at
+    after = replace(incident, notified_at=now, notified_of=_asks(incident.steps), paged_at=paged_at)
+    return _logged(after, now, f"Notification written ({severity})")
+
+
+def resolved(incident: Incident, now: Micros) -> Incident:
+    title = _recovered(incident) if incident.failing or incident.storms else incident.title
+    return _logged(_closed(incident, title, now), now, "Resolved")
+
+
+def merged(incident: Incident, into: Incident, now: Micros) -> Incident:
+    after = replace(_closed(incident, incident.title, now), merged_into=into.seq)
+    return _logged(after, now, f"Merged into {into.id}")
+
+
+def _closed(incident: Incident, title: str, now: Micros) -> Incident:
+    services = tuple(replace(each, failing=False) for each in incident.services)
+    return replace(
+        incident,
+        resolved_at=now,
+        title=title,
+        services=services,
+        failing=0,
+        storms=(),
+        steps=(),
+        progress="",
+        blocked_by="",
+    )

@@ -1,0 +1,84 @@
+"""The next steps of a failing service: what a person can do about its block, its approvals or its failed release."""
+
+from __future__ import annotations
+
+from fleetwarden.domain.actions import ActionApproval, Kind
+from fleetwarden.domain.blocks import Block, Cause
+from fleetwarden.domain.incidents.model import NextStep, Remedy
+from fleetwarden.domain.incidents.wording import action_phrase
+
+__all__ = ["approve", "approve_all", "clear_breaker", "clear_quarantine", "for_block", "inspect", "roll_back"]
+
+_VERBS = {Kind.ROLLBACK.value: "roll it back"}
+_BY_CAUSE = {  # the labels are templates for {action}, {verb} and {ref}
+    Cause.FREEZE: (Remedy.LIFT_FREEZE, "Lift the freeze that blocks its {action}"),
+    Cause.FREEZE_FILE: (Remedy.INSPECT, "Remove the FREEZE file, which blocks its {action}"),
+    Cause.BREAKER: (Remedy.CLEAR_BREAKER, "Clear the circuit breaker, which blocks its {action}"),
+    Cause.FORBIDDEN: (Remedy.INSPECT, "Policy forbids its {action}: change the rule, or repair it by hand"),
+    Cause.RATE: (Remedy.BREAK_GLASS, "Its {action} budget is spent: break glass to {verb}"),
+    Cause.QUARANTINE: (Remedy.CLEAR_QUARANTINE, "Clear the quarantine that blocks its {action}"),
+    Cause.BACKOFF: (Remedy.PROPOSE, "Try the {action} again now"),
+    Cause.REJECTED: (Remedy.PROPOSE, "Its {action} was rejected: request it again when it is safe"),
+    Cause.ON_REQUEST: (Remedy.PROPOSE, "It is not repaired automatically: {verb} when that is safe"),
+    Cause.DEPENDENCY: (Remedy.INSPECT, "Check its dependency {ref}"),
+    Cause.ROLLBACK: (Remedy.ROLL_BACK, "Roll it back"),
+    Cause.DRIFT: (Remedy.RESOLVE_DRIFT, "Adopt or revert the change made outside fleetwarden"),
+    Cause.INCURABLE: (Remedy.INSPECT, "It is not restarted automatically: find and remove the cause"),
+    Cause.UNKNOWN_OUTCOME: (Remedy.SETTLE, "Check whether its last action took effect, and settle it"),
+    Cause.UNSUPPORTED: (Remedy.INSPECT, "The plane cannot {verb}: repair it by hand"),
+}
+
+
+def for_block(block: Block, replica: str) -> NextStep:
+    """`replica` is the only failed one, or ""."""
+    kind = block.kind or Kind.RESTART
+    action = action_phrase(kind, {})
+    remedy, template = _BY_CAUSE.get(block.cause, (Remedy.INSPECT, ""))
+    label = template.format(action=action, verb=_VERBS.get(kind, f"{action} it"), ref=block.ref)
+    one = replica if kind == Kind.RESTART and remedy in (Remedy.PROPOSE, Remedy.BREAK_GLASS) else ""
+    return NextStep(
+        action=remedy,
+        label=label or f"Its {action} is blocked until {block.condition}",
+        command=block.command.replace(" --", f" --param replica={one} --", 1) if one else block.command,
+        service=block.ref if block.cause is Cause.DEPENDENCY else block.service,
+        kind=kind,
+        ref=block.ref if remedy is Remedy.SETTLE else one,
+    )
+
+
+def approve(approval: ActionApproval) -> NextStep:
+    request = approval.request
+    return NextStep(
+        action=Remedy.APPROVE,
+        label=f"Approve the {action_phrase(request.kind, request.params)}" + " (dry run)" * request.dry_run,
+        command=f"fleetwarden approvals grant {approval.id}",
+        service=request.target,
+        kind=request.kind,
+        ref=approval.id,
+    )
+
+
+def approve_all(count: int) -> NextStep:
+    return NextStep(action=Remedy.APPROVE, label=f"Approve the {count} repairs", command="fleetwarden approvals list")
+
+
+def roll_back(service: str, version: str) -> NextStep:
+    command = f"fleetwarden rollback {service} --reason …"
+    return NextStep(
+        action=Remedy.ROLL_BACK, label=f"Roll back to {version}", command=command, service=service, kind=Kind.ROLLBACK
+    )
+
+
+def clear_quarantine(service: str, version: str) -> NextStep:
+    command = f"fleetwarden quarantine clear {service} --reason …"
+    label = f"If {version} is not at fault, clear its quarantine"
+    return NextStep(action=Remedy.CLEAR_QUARANTINE, label=label, command=command, service=service)
+
+
+def clear_breaker() -> NextStep:
+    label = "Once the cause is fixed, clear the circuit breaker"
+    return NextStep(action=Remedy.CLEAR_BREAKER, label=label, command="fleetwarden storm clear --reason …")
+
+
+def inspect(service: str, label: str = "Read its logs") -> NextStep:
+    return NextStep(action=Remedy.INSPECT, label=label, command=f"fleetwarden logs {service}", service=service)

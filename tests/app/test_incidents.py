@@ -1,0 +1,274 @@
+"""Incidents on a whole plane: one for each root cause, one page, one resolve."""
+
+import json
+
+import pytest
+
+from fleetwarden.app.auth.identity import local_admin
+from fleetwarden.controllers.incidents import controller
+from fleetwarden.domain.incidents.lifecycle import REMIND_AFTER
+from fleetwarden.ports.stores import Page
+from fleetwarden.presentation.postmortem import markdown
+from tests.app.site import Site
+
+ADMIN = local_admin()
+WATCH = {"window_s": 20, "poll_s": 1, "grace_s": 1}
+DEPENDANTS = [f"app{number}" for number in range(10)]
+
+
+class OnCall(Site):
+    def policy(self, **tiers):
+        limits = {"rate_limit": {"max": 99, "window_s": 3600}, "blast_radius": {"max_targets": 999, "window_s": 3600}}
+        rules = [
+            {"kind": f"{kind}_service", **(rule if isinstance(rule, dict) else {"tier": rule})}
+            for kind, rule in tiers.items()
+        ]
+        self.write("policy.yml", json.dumps({"version": 1, "defaults": {"tier": "auto", **limits}, "rules": rules}))
+
+    def services(self, **entries):
+        listed = [{"name": name, "watch": WATCH, **fields} for name, fields in entries.items()]
+        self.write("fleet.yml", json.dumps({"version": 1, "services": listed}))
+
+    def start(self, **entries):
+        self.services(**entries)
+        for name, fields in entries.items():
+            self.substrate.boot(name, fields.get("replicas", 1), version=fields.get("version", ""))
+        self.restart()
+
+    def stack(self):
+        self.start(db={}, **{name: {"depends_on": ["db"]} for name in DEPENDANTS})
+
+    def incidents(self):
+        views = self.plane.remedies.incidents.views
+        found = [views.show(ADMIN, each["id"]) for each in reversed(views.page(ADMIN, Page())["items"])]
+        return [each for each in found if not each["merged_into"]]
+
+    def notices(self):
+        entries = self.plane.store.read(lambda tx: tx.journal.list(Page(kind="notice", limit=500)))
+        return [entry for entry in reversed(entries) if entry.actor == "incident" or entry.severity == "critical"]
+
+    def messages(self):
+        return [(entry.severity, entry.summary) for entry in self.notices()]
+
+    def approve(self):
+        for approval in self.pending():
+            self.plane.approving.answer(ADMIN, approval.job_id, decision="approved", reason="")
+
+    def release(self, **tiers):
+        self.policy(**tiers)
+        self.start(shop={"replicas": 2, "version": "1.1"})
+        self.services(shop={"replicas": 2, "version": "1.2"})
+        self.substrate.broken.add("1.2")
+        self.run(20)
+
+
+@pytest.fixture
+def fleet(tmp_path):
+    made = OnCall(tmp_path)
+    made.policy()
+    yield made
+    made.stop()
+
+
+def test_a_crash_that_needs_approval_is_one_page_and_one_resolve_under_one_key(fleet):
+    fleet.policy(restart="approval_required")
+    fleet.start(web={})
+    fleet.substrate.crash("web", 0)
+    fleet.run(10)
+    [incident], [approval] = fleet.incidents(), fleet.pending()
+    assert fleet.messages() == [("critical", "web is down, 0 of 1 ready. Approve the restart of replica 0")]
+    assert (incident["state"], incident["approvals"]) == ("open", [approval.id])
+    assert incident["next_steps"][0]["command"] == f"fleetwarden approvals grant {approval.id}"
+    assert incident["output"]["lines"]
+    fleet.approve()
+    fleet.run(8)
+    assert fleet.incidents()[0]["state"] == "recovering"
+    fleet.run(40)
+    [incident], (page, resolve) = fleet.incidents(), fleet.notices()
+    assert (incident["state"], incident["next_steps"]) == ("resolved", [])
+    assert resolve.summary.startswith("Resolved: web has recovered after ")
+    assert [(each.detail["key"], each.detail["closed"]) for each in (page, resolve)] == [
+        (incident["key"], False),
+        (incident["key"], True),
+    ]
+    assert [entry["text"] for entry in incident["tried"]] == ["web: restart of replica 0 was done"]
+    assert f"| web: restart of replica 0 was approved by {ADMIN.person} | {approval.id} |" in markdown(incident)
+
+
+def test_a_crash_that_the_plane_repairs_is_recorded_and_wakes_nobody(fleet):
+    fleet.start(web={})
+    fleet.substrate.crash("web", 0)
+    fleet.run(2, passes=("fleet_reconciler", "service_faults", "incidents"))
+    fleet.run(60)
+    assert ([each["state"] for each in fleet.incidents()], fleet.messages()) == (["resolved"], [])
+
+
+def test_deploys_restarts_and_stops_that_go_well_are_no_incidents(fleet):
+    fleet.start(web={"version": "1"})
+    fleet.services(web={"version": "2"})
+    fleet.run(30)
+    fleet.propose("restart")
+    fleet.run(30)
+    fleet.services(web={"version": "2", "desired": "stopped"})
+    fleet.run(30)
+    assert (fleet.calls(), fleet.incidents()) == (["deploy", "restart", "stop"], [])
+
+
+@pytest.mark.parametrize("first", ["db", "dependants"])
+def test_a_hung_database_with_ten_dependants_is_one_incident_also_across_restarts(fleet, first):
+    fleet.policy(restart="approval_required")
+    fleet.stack()
+    for name in ["db", *DEPENDANTS] if first == "db" else [*DEPENDANTS, "db"]:
+        fleet.substrate.sicken(name, 0)
+        if name == "db":
+            fleet.run(2)
+    fleet.run(10)
+    fleet.restart()
+    fleet.run(120, step=10)
+    [incident] = fleet.incidents()
+    assert (incident["service"], incident["failing"]) == ("db", 11)
+    assert fleet.messages() == [
+        ("critical", "db is down, 0 of 1 ready; 10 services are failing with it. Approve the restart of replica 0")
+    ]
+    fleet.approve()
+    fleet.run(4)
+    for name in DEPENDANTS:
+        fleet.substrate.heal(name, 0)
+    fleet.restart()
+    fleet.run(60)
+    assert fleet.messages()[1:] == [("info", "Resolved: db and its 10 dependants have recovered")]
+    assert [(each["service"], each["state"]) for each in fleet.incidents()] == [("db", "resolved")]
+
+
+def test_unrelated_failures_are_separate_incidents(fleet):
+    fleet.policy(restart="approval_required")
+    fleet.start(web={}, mail={}, cron={})
+    fleet.substrate.crash("web", 0)
+    fleet.substrate.crash("mail", 0)
+    fleet.run(10)
+    assert sorted(each["service"] for each in fleet.incidents()) == ["mail", "web"]
+    assert len({entry.detail["key"] for entry in fleet.notices()}) == 2
+
+
+def test_a_storm_is_one_incident_that_leads_through_the_breaker_and_the_approvals(fleet):
+    names = [f"s{number:02}" for number in range(12)]
+    fleet.policy(restart="approval_required")
+    fleet.start(**{name: {} for name in names})
+    for name in names:
+        fleet.substrate.crash(name, 0)
+    fleet.run(10)
+    [incident], [(severity, summary)] = fleet.incidents(), fleet.messages()
+    assert (incident["kind"], incident["next_steps"][0]["action"], severity) == ("storm", "clear_breaker", "critical")
+    assert summary.startswith("Storm: 12 services are failing (s00, s01, s02 and 9 more)")
+    fleet.plane.remedies.storms.clear(ADMIN, reason="fixed")
+    fleet.run(10)
+    [incident] = fleet.incidents()
+    assert (incident["next_steps"][0]["label"], len(incident["approvals"])) == ("Approve the 12 repairs", 12)
+    fleet.approve()
+    fleet.run(80)
+    assert fleet.messages()[1:] == [("info", "Resolved: All 12 services have recovered")]
+
+
+def test_many_failures_below_the_threshold_of_the_breaker_are_one_page(fleet):
+    fleet.environment["FLEET_STORM_MIN"] = "50"
+    fleet.policy(restart="approval_required")
+    fleet.start(**{name: {} for name in DEPENDANTS})
+    for wave in (DEPENDANTS[:5], DEPENDANTS[5:6], DEPENDANTS[6:]):
+        for name in wave:
+            fleet.substrate.crash(name, 0)
+        fleet.run(10)
+    assert ([each["failing"] for each in fleet.incidents()], len(fleet.messages())) == ([10], 1)
+
+
+def test_a_failed_release_names_its_version_and_its_rollback(fleet):
+    fleet.release(rollback="approval_required", restart="forbidden")
+    assert fleet.messages() == [("critical", "shop 1.2 failed, 1 of 2 ready. Approve the rollback to 1.1")]
+    [incident] = fleet.incidents()
+    assert [step["action"] for step in incident["next_steps"]] == ["approve", "clear_quarantine"]
+    assert incident["tried"][0]["text"].startswith("shop: deploy of 1.2 ")
+    fleet.approve()
+    fleet.run(60)
+    assert fleet.messages()[1:] == [("info", "Resolved: shop 1.2 failed and 1.1 runs again, 2 of 2 ready")]
+
+
+def test_a_failed_release_that_is_rolled_back_by_itself_is_still_reported(fleet):
+    fleet.release()
+    fleet.run(60)
+    assert [severity for severity, _ in fleet.messages()] == ["error", "info"]
+    assert [each["kind"] for each in fleet.incidents()] == ["failed_release"]
+
+
+def test_a_spent_budget_offers_to_break_glass(fleet):
+    fleet.policy(restart={"tier": "auto", "rate_limit": {"max": 1, "window_s": 3600}})
+    fleet.start(web={})
+    for _ in range(2):
+        fleet.substrate.crash("web", 0)
+        fleet.run(60)
+    assert fleet.messages() == [
+        ("critical", "web is down, 0 of 1 ready. Its restart budget is spent: break glass to restart it")
+    ]
+    assert fleet.incidents()[-1]["next_steps"][0]["action"] == "break_glass"
+
+
+def test_a_crash_loop_pages_once(fleet):
+    fleet.start(web={})
+    for _ in range(12):
+        fleet.substrate.crash("web", 0)
+        fleet.run(16, step=4)
+    assert [severity for severity, _ in fleet.messages()].count("critical") == 1
+    assert len(fleet.incidents()) == 1
+
+
+def test_a_frozen_service_pages_late_then_every_four_hours_and_its_removal_resolves_it(fleet):
+    fleet.start(web={}, other={})
+    fleet.plane.administration.freeze(ADMIN, reason="maintenance", for_s=None, scope="all", value="")
+    fleet.substrate.crash("web", 0)
+    fleet.run(280, step=20)
+    assert fleet.messages() == []
+    fleet.run(60, step=20)
+    page = ("critical", "web is down, 0 of 1 ready. Lift the freeze that blocks its restart")
+    assert fleet.messages() == [page]
+    fleet.run(REMIND_AFTER // 10**6, step=3600)
+    fleet.services(other={})
+    fleet.run(12)
+    assert fleet.messages() == [page, page, ("info", "Resolved: web is no longer declared")]
+
+
+def test_an_explicit_delay_holds_back_the_page_of_an_approval(fleet):
+    fleet.environment["BLOCKED_PAGE_S"] = "120"
+    fleet.policy(restart="approval_required")
+    fleet.start(web={})
+    fleet.substrate.crash("web", 0)
+    fleet.run(110, step=10)
+    assert fleet.messages() == []
+    fleet.run(30, step=10)
+    assert len(fleet.messages()) == 1
+
+
+def test_an_observed_service_has_an_incident_but_sends_no_page(fleet):
+    fleet.start(web={"mode": "observe"})
+    fleet.substrate.crash("web", 0)
+    fleet.run(400, step=40)
+    assert ([each["state"] for each in fleet.incidents()], fleet.messages()) == (["open"], [])
+
+
+def test_a_first_start_that_waits_for_approval_is_no_incident_at_first(fleet):
+    fleet.policy(start="approval_required")
+    fleet.services(web={})
+    fleet.restart()
+    fleet.run(200, step=20)
+    assert (len(fleet.pending()), fleet.incidents()) == (1, [])
+    fleet.run(140, step=20)
+    assert fleet.messages() == [("critical", "web is not started. Approve the start")]
+
+
+def test_only_the_newest_resolved_incidents_are_kept(fleet, monkeypatch):
+    monkeypatch.setattr(controller, "KEPT_MAX", 1)
+    fleet.policy(restart="forbidden")
+    fleet.start(web={})
+    for _ in range(4):
+        fleet.substrate.crash("web", 0)
+        fleet.run(4)
+        fleet.substrate.revive("web", 0)
+        fleet.run(400, step=50)
+    assert [each["id"] for each in fleet.incidents()] == ["INC-3", "INC-4"]
