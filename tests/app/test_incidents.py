@@ -73,13 +73,14 @@ def fleet(tmp_path):
 def test_a_crash_that_needs_approval_is_one_page_and_one_resolve_under_one_key(fleet):
     fleet.policy(restart="approval_required")
     fleet.start(web={})
+    fleet.substrate.said["web", 0] = ["cannot import a module"]
     fleet.substrate.crash("web", 0)
     fleet.run(10)
     [incident], [approval] = fleet.incidents(), fleet.pending()
     assert fleet.messages() == [("critical", "web is down, 0 of 1 ready. Approve the restart of replica 0")]
     assert (incident["state"], incident["approvals"]) == ("open", [approval.id])
     assert incident["next_steps"][0]["command"] == f"fleetwarden approvals grant {approval.id}"
-    assert incident["output"]["lines"]
+    assert incident["output"]["lines"] == ["cannot import a module"]
     fleet.approve()
     fleet.run(8)
     assert fleet.incidents()[0]["state"] == "recovering"

@@ -259,14 +259,3 @@ def test_a_deployment_wired_by_the_four_setters_heals_scales_and_notifies(site):
         assert site.run(passes=list(site.plane.loop.states)) == 5
     assert list(site.substrate.instances("delegated").values()) == [True] * 8
     assert any("restart_service delegated" in str(notification) for notification in received)
-
-
-def test_services_that_wait_for_a_dead_dependency_do_not_page_again(site):
-    site.write("policy.yml", rule("restart", "forbidden"))
-    site.write("fleet.yml", "version: 1\nservices: [{name: app, depends_on: [web]}, {name: web}]")
-    site.restart()
-    site.run(320, step=20)
-    for name in ("web", "app"):
-        site.substrate.crash(name, 0)
-    site.run(360, step=20)
-    assert (site.notifications("web")[0], site.notifications("app")[0]) == ("critical", "error")

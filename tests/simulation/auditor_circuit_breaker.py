@@ -66,7 +66,7 @@ class CircuitBreakerAuditor:
         self._cleared |= name == "storm_clear"
         changes, self._changes = self._changes, []
         told, self._told = self._told, []
-        pages = [entry for entry in told if entry["severity"] == "critical"]
+        openings = [entry for entry in told if (entry["actor"], entry["severity"]) == ("storm breaker", "warning")]
         expected = 0
         for after, at in changes:
             before, self.open = self.open, after
@@ -82,8 +82,8 @@ class CircuitBreakerAuditor:
                     self._find(f"the storm of {scope or 'the fleet'} began anew while it lasted")
                 elif None not in (was["calm_since"], now := after[scope]["calm_since"]) and was["calm_since"] != now:
                     self._find(f"the calm in the storm of {scope or 'the fleet'} was dated anew")
-        if len(pages) != expected:
-            self._find(f"{len(pages)} pages went out for {expected} openings of the storm breaker")
+        if len(openings) != expected:
+            self._find(f"{len(openings)} notices went out for {expected} openings of the storm breaker")
 
     def on_fell(self, data: Mapping[str, Any], records: Rows) -> None:
         """Enough simultaneous failures without an action in flight must open the breaker."""

@@ -596,7 +596,9 @@ def test_the_views_and_the_notification_agree_and_the_remedy_unblocks(fleet, cau
     assert {name: block and block["cause"] for name, block in views.items()} == dict.fromkeys(views, cause)
     [command] = {block["command"] for block in views.values()}
     if SCENARIOS[cause].reach == NOTIFIED:
-        assert command in fleet.notified()
+        fleet.run(0 if fleet.notified() else 4)
+        root_cause = "fleetwarden policy explain restart_service db"
+        assert (root_cause if cause is Cause.DEPENDENCY else command) in fleet.notified()
     assert_remedy_unblocks(fleet, cause, command, bring_about)
 
 

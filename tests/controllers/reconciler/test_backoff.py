@@ -66,7 +66,7 @@ def test_three_failures_in_a_row_are_told_once_and_then_it_is_left_alone_for_gro
     assert notices(timed, "in a row") == []
     fail(timed, 1)
     [told] = notices(timed, "in a row")
-    assert "restart_service lone failed 3 times in a row" in told
+    assert "lone: its restart failed 3 times in a row" in told
     for pause in (1, 2, 4, 8):
         assert once(timed) == 0
         timed.clock.advance(pause * INTERVAL_S - 1)
@@ -74,13 +74,14 @@ def test_three_failures_in_a_row_are_told_once_and_then_it_is_left_alone_for_gro
         timed.clock.advance(1)
         assert once(timed) == 1
     assert len(notices(timed, "in a row")) == 1
-    assert {entry.severity for entry in journal(timed) if "in a row" in entry.summary} == {"critical"}
+    assert {entry.severity for entry in journal(timed) if "in a row" in entry.summary} == {"error"}
 
 
 def test_the_third_failure_is_told_in_the_transaction_that_writes_it(broken: Bench) -> None:
     fail(broken, 3)
     [told] = [entry for entry in journal(broken) if "in a row" in entry.summary]
-    assert (told.severity, told.subject, told.topic) == ("critical", "lone", "notice")
+    assert (told.severity, told.subject, told.topic) == ("error", "lone", "notice")
+    assert broken.store.read(lambda tx: tx.blocked.all())["lone"].code == "repeated_failure"
     assert (told.detail["incident"], told.detail["failures"]) == ("repeated_failure", 3)
     assert once(broken) == 0
 

@@ -81,8 +81,7 @@ def test_a_signal_check_that_fails_under_overload_removes_no_healthy_replica(sql
         world.round()
         bench.watch()
     assert [row.intent.desired_replicas for row in world.intents()] == [6]
-    journal = bench.store.read(lambda tx: tx.journal.list(Page(limit=500)))
-    assert [entry.severity for entry in journal].count("critical") == 1
+    assert list(bench.store.read(lambda tx: tx.blocked.all())) == ["web"]  # escalated to an incident
 
 
 def test_replicas_that_wait_for_capacity_stay_while_the_load_needs_them(sqlite):

@@ -225,7 +225,7 @@ def test_no_observation_is_no_verdict_and_never_a_rollback(world: Watched) -> No
     world.run_out()
     assert world.newest().status is WatchStatus.UNOBSERVED
     assert (world.rollbacks(), world.quarantines(), world.newest().usable) == (0, [], 0)
-    assert any("had no usable observation" in notice for notice in world.bench.notices())
+    assert any("app could not be judged after its deploy" in notice for notice in world.bench.notices())
 
 
 def test_what_is_down_within_the_grace_period_is_given_time(world: Watched) -> None:

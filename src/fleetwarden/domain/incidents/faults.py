@@ -298,7 +298,7 @@ def _recovering(
             fault = replace(fault, kind=IncidentKind.FAILED_RELEASE, release=release.action)
             fault = replace(fault, cause=clipped(release.reason, TEXT_MAX))
         elif situation.escalation is not None:
-            title = f"{name} failed after its last action, but is up, {ready}"
+            title = f"{name} is up, {ready}, but its last action failed"
         else:
             state = "down" if fault.was_down else "degraded"
             title = f"{name} has recovered after {duration(now - fault.since)} {state}, {ready}"

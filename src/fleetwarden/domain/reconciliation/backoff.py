@@ -74,6 +74,6 @@ def escalation(streak: Streak, detail: str) -> str:
     """Return the notice text for a streak that reached the threshold."""
     suffix = f" (last: {detail})" if detail else ""
     return (
-        f"{streak.kind} {streak.target} failed {streak.count} times in a row{suffix}:"
+        f"{streak.target}: its {streak.kind.removesuffix('_service')} failed {streak.count} times in a row{suffix}:"
         f" retrying with exponential backoff, at most {PAUSE_MAX_S / 60:.0f} minutes apart"
     )
