@@ -15,7 +15,16 @@ from tests.kubernetes_rig.metrics import WINDOW_S, pod_sample, ready_for_s
 from tests.trial.experiment import Sampler, side_by_side
 from tests.trial.scenarios import LONG, SCENARIOS
 from tests.trial.shapes import KUBERNETES, Service, Shape
-from tests.trial.verdict import LAG_SAMPLES, Count, Result, excess, scaling_harms, shortfall
+from tests.trial.verdict import (
+    LAG_SAMPLES,
+    Count,
+    Result,
+    excess,
+    first_message,
+    message_harms,
+    scaling_harms,
+    shortfall,
+)
 from tests.trial.waiting import wait_for
 
 REQUEST_MILLICORES, TARGET_PERCENT = 10, 50  # a small request, so that many arms fit on one node
@@ -130,7 +139,7 @@ class ParityCase:
         with side_by_side(shape, site, checkout, folder, comparison.launch) as (arms, plane):
             comparison.begin()
             self.scenario(comparison)
-            actions = plane.actions()
+            actions, notices = plane.actions(), plane.notices()
         for arm in arms:
             del site.metrics[arm.kube.name]
         hpa, managed = comparison.sampler.series
@@ -142,7 +151,7 @@ class ParityCase:
             "Excess": f"{excess(hpa)} / {excess(managed)}",
             "Actions": str(actions),
         }
-        return Result(figures, scaling_harms(hpa, managed))
+        return Result(figures, scaling_harms(hpa, managed) + message_harms(notices), first_message(notices))
 
 
 def steps(counts):

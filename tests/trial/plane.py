@@ -11,7 +11,12 @@ from tests.acceptance.cli.world import World
 from tests.trial.waiting import PATIENCE_S, wait_for
 
 # About a tenth of each default.
-SHORTENED = {"FLEET_RECONCILER_INTERVAL": "1", "DEPLOY_WATCH_WINDOW": "30", "DEPLOY_WATCH_POLL": "2"}
+SHORTENED = {
+    "FLEET_RECONCILER_INTERVAL": "1",
+    "DEPLOY_WATCH_WINDOW": "30",
+    "DEPLOY_WATCH_POLL": "2",
+    "BLOCKED_PAGE_S": "6",
+}
 # Of 120 and 300 s.  A platform must still have time to replace a replica on a busy machine.
 SWARM_HEALING_S, KUBERNETES_HEALING_S = 40, 30
 # With the blast radius that the manual recommends for repairs.
@@ -98,6 +103,10 @@ class Plane(World):
     def actions(self):
         """The number of actions that it executed.  This is shown and never judged; it fails if the plane has died."""
         return len(self.ask("/executions?limit=200")["items"])
+
+    def notices(self):
+        """Oldest first."""
+        return self.ask("/journal?kind=notice&limit=500")["items"][::-1]
 
     def save_histories(self):
         """Keep the plane's own account, for whoever investigates a verdict."""

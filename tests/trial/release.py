@@ -9,7 +9,7 @@ from tests.trial.arms.proxied import NginxArm, TraefikArm
 from tests.trial.load import Load
 from tests.trial.plane import Plane
 from tests.trial.shapes import COMPOSE, PROCESS, Service, Shape
-from tests.trial.verdict import Result, release_harms
+from tests.trial.verdict import Result, first_message, message_harms, release_harms
 from tests.trial.waiting import wait_for
 
 ARMS = {PROCESS: NginxArm, COMPOSE: TraefikArm}
@@ -72,7 +72,7 @@ class ReleaseCase:
             arm.start_under(plane)
             with self.loaded(arm) as managed:
                 self.with_plane(managed, plane)
-            actions = plane.actions()
+            actions, notices = plane.actions(), plane.notices()
             plane.save_histories()
         (folder / "failed.txt").write_text("".join(f"{load.failed()}\n" for load in (*loads, managed)))
         figures = {
@@ -80,7 +80,7 @@ class ReleaseCase:
             "Failed with the plane": managed.summary(),
             "Actions": str(actions),
         }
-        return Result(figures, release_harms(managed.responses))
+        return Result(figures, release_harms(managed.responses) + message_harms(notices), first_message(notices))
 
     def run_alone(self, site, folder):
         with closing(TraefikArm(self.shape, site, folder)) as arm:

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from tests.trial.experiment import Sampler, side_by_side
 from tests.trial.faults import FAULTS, Fault
 from tests.trial.shapes import KUBERNETES, SHAPES, Shape
-from tests.trial.verdict import Outcome, Result, repair_harms
+from tests.trial.verdict import Outcome, Result, first_message, message_harms, repair_harms
 
 PATIENCE_SAMPLES = 90  # for a recovery that is due
 STABLE_SAMPLES = 8  # longer than the gap between two steps of a rollout
@@ -45,12 +45,12 @@ class RepairCase:
             )
             for arm, outcome in zip(arms, (alone, managed), strict=True):
                 assert arm.journal() or outcome.fewest_ready < self.shape.size, "the fault had no effect"
-            actions = plane.actions()
+            actions, notices = plane.actions(), plane.notices()
         (folder / "samples.txt").write_text(f"{alone}\n{managed}\n")
         harms = repair_harms(
             alone, managed, hang=self.fault.hang, collateral=self.shape.collateral, hidden=self.shape.hidden
         )
-        return Result(figures(alone, managed, actions), harms)
+        return Result(figures(alone, managed, actions), harms + message_harms(notices), first_message(notices))
 
     def observe(self, arms):
         fault, sampler = self.fault, Sampler(arms, lambda arm: arm.sample())

@@ -33,6 +33,17 @@ def render(results):
     statuses = {name: status(name, result) for name, result in results.items()}
     if known := [name for name, found in statuses.items() if found == "known failure"]:
         blocks.append("\n".join(f"- {name}: {KNOWN_FAILURES[name]}" for name in known))
+    messages = {name: each.message for name, each in results.items() if isinstance(each, Result) and each.message}
+    if messages:
+        rows = [
+            (
+                name,
+                each["severity"],
+                *(text.replace("|", "/") for text in (each["summary"], each["detail"].get("cause", ""))),
+            )
+            for name, each in messages.items()
+        ]
+        blocks.append("\n".join(map(row, (("Case", "Severity", "First message", "Cause"), ["---"] * 4, *rows))))
     counts = ", ".join(f"{found}: {count}" for found, count in Counter(statuses.values()).most_common())
     return "\n\n".join([*blocks, f"Cases: {len(results)}; {counts}."]) + "\n"
 

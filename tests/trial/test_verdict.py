@@ -8,7 +8,16 @@ from tests.trial.known_failures import KNOWN_FAILURES
 from tests.trial.load import Response
 from tests.trial.runner import CASES
 from tests.trial.shapes import SHAPES
-from tests.trial.verdict import Count, Outcome, Result, Sample, release_harms, repair_harms, scaling_harms
+from tests.trial.verdict import (
+    Count,
+    Outcome,
+    Result,
+    Sample,
+    message_harms,
+    release_harms,
+    repair_harms,
+    scaling_harms,
+)
 
 
 def outcome(ready, *, failed=0, disruptions=0):
@@ -107,3 +116,23 @@ def test_every_shape_fault_and_known_failure_belongs_to_a_case():
         crossed = {case.fault.name for case in repair.CASES if case.shape is shape}
         assert crossed
         assert crossed >= set(shape.only)
+
+
+def notice(summary, actor="incident", severity="critical", command="fleetwarden logs web"):
+    detail = {"services": ["web"], "command": command}
+    return {"summary": summary, "actor": actor, "severity": severity, "target": "web", "detail": detail}
+
+
+@pytest.mark.parametrize(
+    ("notices", "harms"),
+    [
+        ([notice("web failed after its restart", "deploy_watch", "error"), notice("web is down. Read its logs")], []),
+        ([notice("watch V-6 of web failed", "deploy_watch", "error")], ["a message leads with a record id"]),
+        (
+            [notice("It is down", command="")],
+            ["the first message has no next step", "the first message names no service"],
+        ),
+    ],
+)
+def test_the_first_message_says_what_is_wrong_and_what_to_do(notices, harms):
+    assert message_harms(notices) == harms

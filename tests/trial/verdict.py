@@ -4,6 +4,7 @@ Both arms are sampled together, at most once a second.  Tolerances count samples
 machine's load as everything else does.
 """
 
+import re
 from dataclasses import dataclass
 from itertools import pairwise
 from typing import NamedTuple
@@ -65,6 +66,26 @@ def repair_harms(alone, managed, *, hang, collateral=0, hidden=False):
     return harms
 
 
+def first_message(notices):
+    """The first notice that the manual's route sends. An incident speaks for the errors of its services."""
+    incidents = [notice for notice in notices if notice["actor"] == "incident"]
+    covered = {name for notice in incidents for name in notice["detail"]["services"]}
+    others = (each for each in notices if each["severity"] in ("critical", "error") and each["target"] not in covered)
+    return min([*incidents, *others], key=notices.index, default=None)
+
+
+def message_harms(notices):
+    harms = {"a message leads with a record id" for each in notices if re.match(r"(\w+ )?[A-Z]+-\d", each["summary"])}
+    first = first_message(notices)
+    if first is not None and first["actor"] == "incident":
+        detail = first["detail"]
+        if not any(name in first["summary"] for name in detail["services"]):
+            harms.add("the first message names no service")
+        if not (detail["command"] or "runs again" in first["summary"]):
+            harms.add("the first message has no next step")
+    return sorted(harms)
+
+
 def release_harms(responses):
     """Of the managed arm.  There is no tolerance."""
     assert any(response.slow for response in responses), "no slow request was sent"
@@ -107,3 +128,4 @@ def withdrawals(counts):
 class Result(NamedTuple):
     figures: dict[str, str]  # by column of the table
     harms: list[str]
+    message: dict | None = None  # the first one

@@ -78,10 +78,13 @@ def _detail(tx: Tx, incident: Incident) -> responses.IncidentDetail:
         incident, members = with_ledger(tx, incident), tx.faults.assigned()
         approvals = tx.approvals.in_state(ApprovalState.PENDING)
         pending = [each.id for each in approvals if members.get(each.request.target) == incident.seq]
+    output = to_builtins(incident.output)
+    if output is not None:
+        output["lines"] = list(output["lines"])
     return {
         **_item(incident),
         "services": list(to_builtins(incident.services)),
-        "output": to_builtins(incident.output),
+        "output": output,
         "approvals": pending,
         "tried": _entries(incident.tried),
         "timeline": _entries(sorted((*incident.entries, *incident.tried), key=lambda entry: entry.at)),

@@ -137,7 +137,9 @@ def assess(known: Fault | None, situation: Situation, delays: Delays) -> Fault |
     fault = _measured(known, situation, observed)
     release = situation.release
     if release is not None and not (release.runs and not release.accepted) and release.at < fault.since - SHOWN_MIN:
-        release = None  # an earlier story
+        release = None  # it failed before this fault began
+    if release is not None:
+        fault = replace(fault, failed_version=release.version, release=release.action)
     unresolved = release is not None and release.runs and not release.accepted
     if observed.status is ServiceStatus.UP and not unresolved:
         return _recovering(fault, situation, observed, release)
@@ -223,7 +225,6 @@ def _failing(
         critical=not (observed.ready and handled),
         frozen=frozen,
         was_down=fault.was_down or not observed.ready,
-        release=fault.release if release is None else release.action,
         relapsed=fault.relapsed or fault.healthy_since is not None,
         healthy_since=None,
         **_plan(situation, observed, release),
@@ -292,17 +293,19 @@ def _recovering(
     if fault.opens_at > now:
         return None
     if fault.healthy_since is None or situation.escalation is not None:
-        if release is not None:
-            runs = "and is kept" if release.runs else f"and {observed.version or 'the earlier version'} runs again"
-            title = f"{name} {release.version or 'had a release that'} failed {runs}, {ready}"
-            fault = replace(fault, kind=IncidentKind.FAILED_RELEASE, release=release.action)
-            fault = replace(fault, cause=clipped(release.reason, TEXT_MAX))
+        if fault.failed_version is not None:
+            other = observed.version if observed.version != fault.failed_version else ""
+            runs = (
+                "is kept" if release is not None and release.runs else f"{other or 'its earlier revision'} runs again"
+            )
+            title = f"{name} {fault.failed_version or 'had a release that'} failed and {runs}, {ready}"
+            fault = replace(fault, cause=fault.cause if release is None else clipped(release.reason, TEXT_MAX))
         elif situation.escalation is not None:
             title = f"{name} is up, {ready}, but its last action failed"
         else:
             state = "down" if fault.was_down else "degraded"
             title = f"{name} has recovered after {duration(now - fault.since)} {state}, {ready}"
-        critical = situation.escalation is not None and release is None
+        critical = situation.escalation is not None and fault.failed_version is None
         fault = replace(_healthy(fault, title, now), notify_at=fault.escalated_at, critical=critical)
         return fault if situation.escalation is None else replace(fault, steps=(remedies.inspect(name),))
     healthy_for = (now if situation.final else observed.observed_at) - fault.healthy_since

@@ -97,6 +97,7 @@ def _with_cause(incident: Incident, group: Group) -> Incident:
     if single and not stormy:
         worst = incident.seq and incident.subject == root.service and root.kind is IncidentKind.DEGRADED
         kind, output = incident.kind if worst else root.kind, root.output or incident.output
+        kind = kind if root.failed_version is None else IncidentKind.FAILED_RELEASE
         return replace(incident, subject=root.service, kind=kind, cause=root.cause, output=output, release=root.release)
     awaited = {fault.waits_for for fault in roots}
     cause = incident.cause if incident.seq and not incident.subject else ""

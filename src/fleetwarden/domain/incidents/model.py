@@ -99,7 +99,8 @@ class Fault(Record):
     critical: bool = False
     frozen: bool = False
     was_down: bool = False
-    release: int | None = None  # the action that rolled out the failed release
+    failed_version: str | None = None  # of a failed release, "" if it has none
+    release: int | None = None  # the action that rolled it out
     escalation: str = ""
     escalated_at: Micros | None = None
     healthy_since: Micros | None = None
