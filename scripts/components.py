@@ -188,6 +188,15 @@ COMPONENTS = {
             conda=True,
         ),
         Component(
+            name="ntfy",
+            used_for="notifications received by a real ntfy server",
+            packages=("ntfy",),
+            elsewhere="the ntfy server, 2.11 or newer, on PATH",
+            find=lambda: _on_path(str(CONDA / "ntfy/bin/ntfy")) or _on_path("ntfy"),
+            usable=lambda: _on_path("micromamba") is not None,
+            conda=True,
+        ),
+        Component(
             name="debootstrap",
             used_for="the base image on which the deployment recipes are tested",
             packages=("debootstrap",),
