@@ -46,7 +46,7 @@ def test_a_rollback_has_succeeded_only_after_its_watch(site):
     site.until(lambda: site.progress()["message"].endswith("it was rolled back, and watch V-3 is running"), within_s=20)
     site.until(lambda: site.progress()["message"].endswith("its rollback has succeeded"), within_s=90, step=15)
     site.plane.remedies.quarantining.clear(local_admin(), "web", reason="fixed")
-    assert site.notices()[-1] == "local admin cleared the quarantine of version 2 of web: fixed"
+    assert site.notices()[-1] == "web: local admin cleared the quarantine of version 2: fixed"
 
 
 def test_a_rollback_did_not_help_if_the_watch_of_a_repair_after_it_fails(site):

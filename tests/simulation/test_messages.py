@@ -16,6 +16,7 @@ import pytest
 
 from fleetwarden.controllers.notifications import delivery, routing
 from fleetwarden.controllers.notifications.delivery import NotificationSender
+from fleetwarden.controllers.notifications.formatting import message_of
 from fleetwarden.controllers.notifications.routing import NotificationRouter
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.errors import FleetError, Retryable, StoreUnavailable
@@ -160,7 +161,7 @@ class History:
             said: Counter[str] = Counter()
             numbers: dict[str, tuple[int, int]] = {}
             for at, message in took:
-                words = [line.split("  ")[1] for line in message.body.splitlines() if "Z  <" in line]
+                words = [word for word in message.body.split() if word.startswith("<")]
                 said.update(words)
                 found += [f"{target} was told {word}, which nobody wrote" for word in words if word not in known]
                 rest = [line for line in message.body.splitlines() if line.startswith("and ")]
@@ -208,13 +209,12 @@ def _mark_first(real: Callable[..., int]) -> Callable[..., int]:
     return spread
 
 
-def _settled_before(_: Callable[..., bool]) -> Callable[..., bool]:
+def _settled_before(_: Callable[..., None]) -> Callable[..., None]:
     """A sender that records a message as sent before sending it."""
 
-    def send(self: NotificationSender, claimed: Any) -> bool:
+    def send(self: NotificationSender, claimed: Any) -> None:
         self._store.transact("settle_message", lambda tx: delivery._settle(claimed, "", tx))
-        self._channel.send(self._source.current().targets[claimed.target], delivery.message_of(claimed, "p"))
-        return True
+        self._channel.send(self._source.current().targets[claimed.target], message_of(claimed, "p"))
 
     return send
 

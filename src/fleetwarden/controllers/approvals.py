@@ -48,6 +48,8 @@ from fleetwarden.domain.errors import Conflict, Refused
 from fleetwarden.domain.fleet import DesiredState, Fleet, ObservedService, Service, ServiceStatus
 from fleetwarden.domain.identifiers import rfc3339
 from fleetwarden.domain.lifecycles import OPEN_RECORDS, ApprovalState, IntentState
+from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.notifications.wording import headline
 from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.policy.external import executed_externally
 from fleetwarden.domain.reconciliation.planner import with_evidence
@@ -245,8 +247,9 @@ class ApprovalService:
                 actor="gate",
                 subject=current.request.target,
                 severity="warning",
-                summary=f"approval {current.id} ({current.request.kind} {current.request.target}) expired: {note}",
-                detail={"approval": current.id},
+                summary=f"{headline(current.request)} will not run, because its approval expired: {note}; "
+                f"request it again if it is still needed ({current.id})",
+                detail={**NoticeKind.APPROVAL.detail(), "approval": current.id},
             )
             return 1
 

@@ -9,28 +9,52 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Protocol
 
-from fleetwarden.domain.identifiers import Micros
+from fleetwarden.domain.errors import Refused
+from fleetwarden.domain.identifiers import JsonValue, Micros
 from fleetwarden.domain.notifications.grouping import Delivery, DeliveryState
 from fleetwarden.domain.notifications.parser import NotifyDocument, Target
 from fleetwarden.domain.records import Record
 from fleetwarden.ports.pages import Page
 
-__all__ = ["BlockedRow", "BlockedServices", "Channel", "Deliveries", "Message", "NotifySource", "TargetCount"]
+__all__ = [
+    "BlockedRow",
+    "BlockedServices",
+    "Channel",
+    "Deliveries",
+    "Message",
+    "MessageRejected",
+    "NotifySource",
+    "TargetCount",
+]
 
 
 class Message(Record):
-    """An outgoing notification. `title` is one line and `body` is plain text."""
+    """An outgoing notification. `title` is one line and `body` is plain text.
+
+    `id` is the same for every attempt. `key` names the alert that it opens or, if `resolved`, closes. `action` is the
+    link or command in the body, which must survive shortening. `fields` is the same content for programs.
+    """
 
     severity: str
     title: str
     body: str
+    id: str = ""
+    key: str = ""
+    resolved: bool = False
+    link: str = ""
+    action: str = ""
+    fields: Mapping[str, JsonValue] = {}
+
+
+class MessageRejected(Refused):
+    """The target works, but refuses this message."""
 
 
 class Channel(Protocol):
     """Transport for sending notifications to a target."""
 
     def send(self, target: Target, message: Message) -> None:
-        """Deliver within 10 s. On failure, raises Retryable or Misconfigured with a reason that contains no secrets."""
+        """Deliver within 10 s. Raises MessageRejected, Retryable or Misconfigured, with no secret in the reason."""
 
 
 class NotifySource(Protocol):
@@ -65,6 +89,9 @@ class Deliveries(Protocol):
     def open(self, target: str, *, limit: int = 500) -> Sequence[Delivery]:
         """A target's messages that are not delivered and not dead, oldest first."""
 
+    def unresolved(self, key: str) -> Sequence[str]:
+        """Return the targets whose latest message under this key is not a resolve."""
+
     def open_targets(self) -> Sequence[str]:
         """Return the targets with undelivered messages."""
 
@@ -87,7 +114,7 @@ class Deliveries(Protocol):
         """Raises NotFound."""
 
     def prune(self, before: Micros, *, limit: int = 500) -> int:
-        """Delete messages that finished before `before` and return the count."""
+        """Delete messages that finished before `before` and return the count. An open alert's last one stays."""
 
 
 class BlockedRow(Record):

@@ -185,7 +185,9 @@ def test_break_glass_bypasses_freezes_and_notifies(free: World) -> None:
     free.work()
     assert free.called() == ["restart_service web"]
     [loud] = [one for one in free.client().get("/journal").json()["items"] if one["severity"] == "critical"]
-    assert loud["summary"].startswith("admin-person used break-glass for restart_service web (allow): maintenance")
+    assert loud["summary"].startswith(
+        "web: the restart was requested with break-glass by admin-person (allow): maintenance"
+    )
 
 
 def test_breaking_the_glass_never_passes_forbidden(free: World) -> None:

@@ -16,7 +16,8 @@ import pytest
 
 from fleetwarden.adapters.deadlines import DeadlineChannel, DeadlineNotifier
 from fleetwarden.adapters.notifications import apprise_channel
-from fleetwarden.adapters.notifications.apprise_channel import AppriseChannel, _Listening, library_problem
+from fleetwarden.adapters.notifications.apprise_channel import _Listening, library_problem
+from fleetwarden.adapters.notifications.channel import TargetChannel
 from fleetwarden.adapters.system import SystemClock
 from fleetwarden.domain.errors import Misconfigured, Retryable
 from fleetwarden.domain.notifications.parser import Target
@@ -94,7 +95,7 @@ def hook() -> Iterator[Hook]:
 
 
 def test_a_web_hook_gets_the_words_as_they_are_and_its_address_from_a_file(hook: Hook, tmp_path: Path) -> None:
-    channel = AppriseChannel(tmp_path, no_plugin)
+    channel = TargetChannel(tmp_path, no_plugin)
     (tmp_path / "hook.url").write_text(hook.url + "\n")
     target = Target(name="oncall", url_file="hook.url")
     channel.send(target, MESSAGE)
@@ -115,7 +116,7 @@ def test_mail_goes_out(tmp_path: Path) -> None:
         threading.Thread(target=server.handle_request, daemon=True).start()
         port = server.server_address[1]
         url = f"mailto://127.0.0.1:{port}?mode=insecure&from=plane@example.org&to=team@example.org"
-        AppriseChannel(tmp_path, no_plugin).send(
+        TargetChannel(tmp_path, no_plugin).send(
             Target(name="mail", url=url), msgspec.structs.replace(MESSAGE, body="<b>x</b>")
         )
     [mail] = got
@@ -136,7 +137,7 @@ def test_a_failure_says_why_and_never_where(
         "no form": f"nosuchservice://{SECRET}/x",
     }
     with pytest.raises((Retryable, Misconfigured)) as caught:
-        AppriseChannel(tmp_path, no_plugin).send(Target(name="oncall", url=urls[what]), MESSAGE)
+        TargetChannel(tmp_path, no_plugin).send(Target(name="oncall", url=urls[what]), MESSAGE)
     assert "oncall" in str(caught.value)
     printed = capsys.readouterr()
     assert SECRET not in str(caught.value) + printed.out + printed.err + caplog.text
@@ -146,7 +147,7 @@ def test_a_failure_says_why_and_never_where(
 
 def test_words_of_the_library_are_not_taken_while_several_messages_are_on_their_way(hook: Hook, tmp_path: Path) -> None:
     hook.status = 500
-    channel, target = AppriseChannel(tmp_path, no_plugin), Target(name="oncall", url=hook.url)
+    channel, target = TargetChannel(tmp_path, no_plugin), Target(name="oncall", url=hook.url)
     with _Listening(apprise_channel._library()) as other, pytest.raises(Retryable) as caught:
         channel.send(target, MESSAGE)
     assert (str(caught.value), other.detail("x1://elsewhere")) == ("oncall did not accept the message", "")
@@ -157,7 +158,7 @@ def test_a_missing_library_is_reported_with_a_hint(tmp_path: Path, monkeypatch: 
     monkeypatch.setattr(apprise_channel, "_LIBRARY", "no_such_library_here")
     assert "pip install 'fleetwarden[notify]'" in library_problem()
     with pytest.raises(Misconfigured, match="is not installed"):
-        AppriseChannel(tmp_path, no_plugin).send(Target(name="oncall", url="json://127.0.0.1:1"), MESSAGE)
+        TargetChannel(tmp_path, no_plugin).send(Target(name="oncall", url="json://127.0.0.1:1"), MESSAGE)
 
 
 class Hanging:

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from fleetwarden.adapters.notifications.apprise_channel import AppriseChannel
+from fleetwarden.adapters.notifications.channel import TargetChannel
 from fleetwarden.app.events.playbooks import with_installed
 from fleetwarden.app.plugins import discovery
 from fleetwarden.app.plugins.injection import Injected
@@ -77,7 +77,7 @@ def install(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Install
 
 def test_an_installed_notifier_receives_its_routed_messages(install: Install, tmp_path: Path) -> None:
     install("[fleetwarden.notifiers]\npagers = acme_fleet_parts:Pager\nempty = acme_fleet_parts:Nothing\n")
-    channel = AppriseChannel(tmp_path, discovery.notifier)
+    channel = TargetChannel(tmp_path, discovery.notifier)
     channel.send(Target(name="oncall", plugin="pagers"), Message(severity="error", title="t", body="b"))
     [message] = sys.modules["acme_fleet_parts"].TOLD
     assert (message.severity, message.summary, message.detail) == ("error", "t", {"body": "b"})

@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from fleetwarden.controllers.notifications.delivery import message_of
+from fleetwarden.controllers.notifications.formatting import message_of
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.notifications.grouping import (
     LINES_MAX,

@@ -38,11 +38,13 @@ def test_every_route_that_matches_is_used_and_each_target_once() -> None:
     document = read(GOOD)
     assert document.targets["oncall"] == Target(name="oncall", url_file="oncall.url", line=3)
     assert document.routes[1] == Route(to=("pager",), group="db-*")
-    assert document.told("web", "critical") == ("oncall", "chat")
-    assert document.told("web", "warning") == ()
-    assert document.told("db-1", "info") == ("pager",)
-    assert document.told("db-1", "critical") == ("pager", "oncall")
-    assert document.told("", "critical") == ("oncall",)  # a route with a group is not for what has none
+    assert document.recipients(["web"], "critical", "action") == ("oncall", "chat")
+    assert document.recipients(["web"], "warning", "action") == ()
+    assert document.recipients(["db-1"], "info", "action") == ("pager",)
+    assert document.recipients(["db-1"], "critical", "action") == ("pager", "oncall")
+    assert document.recipients([""], "critical", "action") == (
+        "oncall",
+    )  # a route with a group is not for what has none
     assert read("version: 1\n") == NotifyDocument(digest="d")
 
 

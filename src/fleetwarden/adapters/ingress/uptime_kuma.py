@@ -7,6 +7,7 @@ may contain passwords.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from typing import Any, Final
 
@@ -28,6 +29,7 @@ _KEPT: Final = {
     "docker_container": "container",
     "pathName": "path",
 }
+_MESSAGE: Final = re.compile(r"\[(?P<name>.{1,300}?)\] \[(?P<status>(?:\S{1,4} )?(?:Down|Up))\](?: |$)")
 _ADDRESS: Final = ("url", "hostname", "port")
 
 
@@ -41,7 +43,12 @@ def is_notice(body: Mapping[str, Any]) -> bool:
 
 
 def from_template(body: Mapping[str, Any]) -> Mapping[str, Any] | None:
-    """Convert a custom body with the template variables `name`, `status` and `msg` to a heartbeat."""
+    """Convert a custom body with the template variables `name`, `status` and `msg` to a heartbeat.
+
+    `msg` alone is enough, since it starts with the other two: `[billing] [🔴 Down] connect refused`.
+    """
+    if isinstance(body.get("msg"), str) and (stated := _MESSAGE.match(body["msg"])):
+        body = {**body, **{key: body.get(key) or stated[key] for key in ("name", "status")}}
     state = first_text(body.get("status")).lower().rpartition(" ")[2]  # the variable starts with an emoji
     if state not in _PHASES or not body.get("name"):
         return None

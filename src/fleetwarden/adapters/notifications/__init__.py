@@ -1,1 +1,1 @@
-"""Notification channels: Apprise URLs and the log."""
+"""Notification channels: webhooks, pagers, Apprise URLs and the log."""

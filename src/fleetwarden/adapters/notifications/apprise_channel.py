@@ -1,30 +1,38 @@
-"""Delivers notifications through Apprise (chat, email, webhooks and more) or a notifier plugin.
+"""Delivers notifications to the services that Apprise knows: chat, email, pagers and more.
 
-Target URLs are secret: they are read on demand, and logs and errors name only the target. Errors include Apprise's log
-output with secrets and URLs removed. Apprise is imported on first use, so it is not needed without `notify.yml`.
+Errors include Apprise's log output with secrets and URLs removed. Apprise is imported on first use, so it is not needed
+without `notify.yml`.
 """
 
 from __future__ import annotations
 
 import importlib
+import json
 import logging
+import re
 import threading
-from collections.abc import Callable, Mapping
-from pathlib import Path
+from collections.abc import Mapping
 from typing import Any, ClassVar, Self
 
+from fleetwarden.adapters.notifications.pagers import send_to_opsgenie, send_to_pagerduty
+from fleetwarden.adapters.notifications.posting import REJECTIONS
 from fleetwarden.domain.errors import Misconfigured, Retryable
-from fleetwarden.domain.notifications.parser import Target
+from fleetwarden.domain.notifications.fitting import fit
+from fleetwarden.domain.notifications.grouping import CRITICAL
 from fleetwarden.domain.redaction import redact
-from fleetwarden.ports.notices import Message
-from fleetwarden.ports.system import Notice, Notifier
+from fleetwarden.ports.notices import Message, MessageRejected
 
-__all__ = ["AppriseChannel", "library_problem"]
+__all__ = ["AppriseService", "library_problem"]
 
-ADDRESS_BYTES_MAX = 4096
 SAID_MAX = 300  # characters of Apprise log output
 _TYPES: Mapping[str, str] = {"critical": "failure", "error": "failure", "warning": "warning", "info": "info"}
 _LIBRARY = "apprise"
+_PAGERS = {"NotifyPagerDuty": send_to_pagerduty, "NotifyOpsgenie": send_to_opsgenie}
+_PAGER_OPTIONS = ("dedup", "alias", "action", "mapping")  # each would keep a resolve from closing its own alert
+_NTFY = "NotifyNtfy"
+_NTFY_BYTES_MAX = 4000  # the server turns a message of 4096 bytes into an attachment
+_TITLE_JOINT = 8  # characters that a service puts between title and body
+_REJECTED = re.compile(rf"error=(?:{'|'.join(map(str, REJECTIONS))})")
 
 
 def library_problem() -> str:
@@ -48,64 +56,78 @@ def _library() -> Any:
     return found
 
 
-class AppriseChannel:
-    """Implements `ports.notices.Channel`.
+class AppriseService:
+    """A target whose URL Apprise has parsed into `options` and a `plugin`. It sends one message."""
 
-    `folder` is the base for `url_file` paths. `plugins` creates a notifier by name or raises Misconfigured.
-    """
+    def __init__(self, name: str, url: str, options: dict[str, Any], plugin: Any) -> None:
+        self._name = name
+        self._url = url
+        self._options = options
+        self._plugin = plugin
+        self._service = type(plugin).__name__
 
-    def __init__(self, folder: Path, plugins: Callable[[str], Notifier]) -> None:
-        self._folder = folder
-        self._plugins = plugins
-        self._made: dict[str, Notifier] = {}
-        self._lock = threading.Lock()
+    @staticmethod
+    def knows(url: str) -> bool:
+        """Whether Apprise is installed and recognises the URL as that of a service."""
+        return not library_problem() and _library().plugins.url_to_dict(url) is not None
 
-    def send(self, target: Target, message: Message) -> None:
-        if target.plugin:
-            self._through_plugin(target, message)
-            return
-        address = self._address(target)
+    @classmethod
+    def of(cls, name: str, url: str) -> Self:
+        """Raises Misconfigured if Apprise is missing or cannot use the URL."""
         library = _library()
         with _Listening(library) as captured:
-            sender = library.Apprise()
-            if not sender.add(address):
+            plugin = library.Apprise.instantiate(url)
+            if plugin is None:
                 raise Misconfigured(
-                    f"the address of {target.name} is not a URL that apprise supports{captured.detail(address)}"
+                    f"the address of {name} is not a URL that apprise supports{captured.detail(url)}; write it as "
+                    "Apprise documents for that service, or as https://HOST/PATH for a webhook"
                 )
-            done = sender.notify(
-                title=message.title,
-                body=message.body,
-                body_format="text",
-                notify_type=_TYPES.get(message.severity, "info"),
+        options = library.plugins.url_to_dict(url)
+        return cls(name, url, {**options, "tags": library.utils.parse.parse_list(options.get("tags"))}, plugin)
+
+    @property
+    def overridden(self) -> list[str]:
+        """The URL's options that have no effect, because each alert is opened and closed under its own key."""
+        return [name for name in _PAGER_OPTIONS if self._options.get(name)] if self._service in _PAGERS else []
+
+    def send(self, message: Message) -> None:
+        if self._service in _PAGERS:
+            _PAGERS[self._service](self._name, self._options, self._plugin, message)
+            return
+        if self._service == _NTFY:
+            self._plugin.click = self._plugin.click or message.link or None
+            if message.severity == CRITICAL and not self._options.get("priority"):
+                self._plugin.priority = "high"
+        library = _library()
+        title, body = self._fitted(message)
+        with _Listening(library) as captured:
+            notify_type = "success" if message.resolved else _TYPES.get(message.severity, "info")
+            if library.Apprise(self._plugin).notify(
+                title=title, body=body, body_format="text", notify_type=notify_type
+            ):
+                return
+            detail = captured.detail(self._url)
+        failure = MessageRejected if _REJECTED.search(detail) else Retryable
+        raise failure(f"{self._name} did not accept the message{detail}")
+
+    def _fitted(self, message: Message) -> tuple[str, str]:
+        """The title and body, within the service's limits. The body repeats the title, so it can stand alone."""
+        plugin = self._plugin
+        shared = plugin.overflow_amalgamate_title  # the title counts towards the body's limit
+        title = fit(message.title, min(plugin.title_maxlen, plugin.body_maxlen // 4) if shared else plugin.title_maxlen)
+        if self._service == _NTFY:
+            return title, fit(
+                message.body, _NTFY_BYTES_MAX, keep=message.action, size=lambda text: len(json.dumps(text))
             )
-            if not done:
-                raise Retryable(f"{target.name} did not accept the message{captured.detail(address)}")
+        if plugin.overflow_mode == "split":
+            return title, message.body
+        room = plugin.body_maxlen - (self._size(title) + _TITLE_JOINT if shared and title else 0)
+        return title, fit(message.body, room, keep=message.action, size=self._size)
 
-    def _through_plugin(self, target: Target, message: Message) -> None:
-        with self._lock:
-            if target.plugin not in self._made:
-                self._made[target.plugin] = self._plugins(target.plugin)
-            notifier = self._made[target.plugin]
-        notice = Notice(
-            severity=message.severity, subject=target.name, summary=message.title, detail={"body": message.body}
-        )
-        if not notifier.notify(notice):
-            raise Retryable(f"the notifier {target.plugin} did not accept the message")
-
-    def _address(self, target: Target) -> str:
-        """Return the target's URL. Its file is re-read for each message so that it can be rotated."""
-        if target.url:
-            return target.url
-        file = self._folder / target.url_file
-        try:
-            with file.open("rb") as opened:
-                content = opened.read(ADDRESS_BYTES_MAX + 1)
-        except OSError as error:
-            raise Misconfigured(f"the address of {target.name} cannot be read: {file}: {error.strerror}") from error
-        lines = content.decode("utf-8", "replace").strip().splitlines()
-        if len(content) > ADDRESS_BYTES_MAX or len(lines) != 1:
-            raise Misconfigured(f"the address of {target.name}: {file} must contain exactly one line")
-        return lines[0].strip()
+    def _size(self, text: str) -> int:
+        """The length in UTF-16 units, after Apprise has escaped the text for the service's format."""
+        converted: str = _library().conversion.convert_between("text", self._plugin.notify_format, text)
+        return len(converted.encode("utf-16-le", "replace")) // 2
 
 
 class _Listening(logging.Handler):

@@ -12,12 +12,13 @@ from typing import Any
 from fleetwarden.adapters.files.documents import find_yaml, read_document
 from fleetwarden.adapters.files.registry import REGISTRY, load_fleet
 from fleetwarden.adapters.files.reloading import NOTIFY, NotifyFile
-from fleetwarden.adapters.notifications.apprise_channel import library_problem
+from fleetwarden.adapters.notifications.apprise_channel import AppriseService, library_problem
+from fleetwarden.adapters.notifications.channel import destination, needs_apprise
 from fleetwarden.app.plugins import discovery
 from fleetwarden.app.plugins.substrates import providers
 from fleetwarden.domain.errors import Misconfigured, Problem
 from fleetwarden.domain.fleet import Fleet
-from fleetwarden.domain.notifications.parser import NotifyDocument, Route
+from fleetwarden.domain.notifications.parser import NotifyDocument, Route, Target
 from fleetwarden.domain.playbooks.parser import read_playbooks_file
 from fleetwarden.domain.policy import lint, parser
 from fleetwarden.domain.records import Record
@@ -91,16 +92,19 @@ def check_notify(folder: Path) -> dict[str, Any]:
     """Check `notify.yml` and return `{file, problems, warnings, told, routes}`."""
     file = NotifyFile(folder, log_problems=False)
     document, problems = file.current(), [str(problem) for problem in file.problems]
+    unusable, overridden = _check_addresses(document, folder)
     if problems:
         summary = f"{len(problems)} problem{'s' if len(problems) > 1 else ''}; a running plane keeps the last good one"
+    elif unusable:
+        summary = f"{_many(unusable, 'target')} cannot be used; a running plane still sends to the others"
     elif not file.exists:
         summary = f"{folder} has no {NOTIFY}: notifications are only written to the journal"
     else:
         summary = f"{_many(document.targets, 'target')} and {_many(document.routes, 'route')} can be used"
     return {
         "file": str(find_yaml(folder / NOTIFY)),
-        "problems": problems,
-        "warnings": notify_warnings(document, folder),
+        "problems": problems + unusable,
+        "warnings": notify_warnings(document, folder) + overridden,
         "told": summary,
         "routes": [_describe_route(route) for route in document.routes],
     }
@@ -111,20 +115,46 @@ def notify_warnings(document: NotifyDocument, folder: Path) -> list[str]:
     used = {name for route in document.routes for name in route.to}
     idle = [name for name in document.targets if name not in used]
     found = [f"{NOTIFY}  target {name} is in no route: it receives no notifications" for name in idle]
-    if any(not target.plugin for target in document.targets.values()) and (problem := library_problem()):
+    if any(needs_apprise(folder, target) for target in document.targets.values()) and (problem := library_problem()):
         found.append(f"{NOTIFY}  {problem}")
     for name, target in document.targets.items():
-        if target.url_file and not (folder / target.url_file).is_file():
-            found.append(f"{NOTIFY}:{target.line}  target {name}: there is no file {target.url_file}")
+        found += [f"{NOTIFY}:{target.line}  target {name}: there is no file {file}" for file in _absent(target, folder)]
         if target.plugin and target.plugin not in discovery.installed(discovery.NOTIFIERS):
             found.append(f"{NOTIFY}:{target.line}  target {name}: no notifier {target.plugin!r} is installed")
     return found
 
 
+def _absent(target: Target, folder: Path) -> list[str]:
+    return [file for file in (target.url_file, target.secret_file) if file and not (folder / file).is_file()]
+
+
+def _check_addresses(document: NotifyDocument, folder: Path) -> tuple[list[str], list[str]]:
+    """Parse each URL and secret, and return the problems and warnings.
+
+    A missing file or library is only a warning, because the plane's host may have it.
+    """
+    problems, warnings = [], []
+    for name, target in document.targets.items():
+        if target.plugin or _absent(target, folder) or (needs_apprise(folder, target) and library_problem()):
+            continue
+        try:
+            parsed = destination(folder, target)
+        except Misconfigured as error:
+            problems.append(f"{NOTIFY}:{target.line}  {error.message}")
+            continue
+        if isinstance(parsed, AppriseService) and parsed.overridden:
+            warnings.append(
+                f"{NOTIFY}:{target.line}  target {name}: remove {', '.join(parsed.overridden)} from its URL: "
+                "each alert is opened and closed under its own key"
+            )
+    return problems, warnings
+
+
 def _describe_route(route: Route) -> str:
     severities = " or ".join(route.severity) or "everything"
     where = f" of group {route.group}" if route.group else ""
-    return f"{severities}{where} → {', '.join(route.to)}"
+    kinds = f" of kind {' or '.join(route.kind)}" if route.kind else ""
+    return f"{severities}{kinds}{where} → {', '.join(route.to)}"
 
 
 def _many(things: Sized, word: str) -> str:

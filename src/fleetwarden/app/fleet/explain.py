@@ -86,6 +86,7 @@ class Explainer:
         decision = self._store.read(lambda tx: tx.decisions.latest(request.kind, name, Source.RECONCILER))
         return {
             **explanation,
+            "evidence": _evidence(seen, decision or last),
             "verdict": ruling.verdict.value,
             "reason": ruling.reason,
             "proposed": {

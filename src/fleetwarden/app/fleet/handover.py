@@ -8,7 +8,7 @@ from fleetwarden.app.serializers import Item
 from fleetwarden.controllers.admission.drift import REMOVED_BLOCK
 from fleetwarden.controllers.observation.collector import ObservationCollector
 from fleetwarden.controllers.runtime.wakeups import Wakeups
-from fleetwarden.controllers.state.desired import effective_configuration
+from fleetwarden.controllers.state.desired import effective_configuration, end_drift
 from fleetwarden.controllers.state.handovers import record_handover
 from fleetwarden.controllers.state.intents import supersede
 from fleetwarden.domain.autoscaling.parser import NATIVE, controller_mode
@@ -106,7 +106,7 @@ def _release(tx: Tx, name: str, person: str) -> None:
         tx.service_overrides.end(override.seq, how="cleared", by=person)
     for drift in tx.foreign.standing([name]):
         if drift.field is ForeignField.REPLICAS:
-            tx.foreign.move(drift.seq, came_from=drift.status, to=ForeignState.REPLACED, by=person, note="handover")
+            end_drift(tx, drift, ForeignState.REPLACED, by=person, note="handover")
 
 
 def _start_at(tx: Tx, declared: Service, observed: ObservedService, mode: str, person: str) -> str:

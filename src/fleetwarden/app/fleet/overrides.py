@@ -13,7 +13,7 @@ from fleetwarden.app.auth.refusals import journaling_refusals
 from fleetwarden.app.plugins.substrates import check_count
 from fleetwarden.app.responses import overrides as responses
 from fleetwarden.controllers.runtime.wakeups import Wakeups
-from fleetwarden.controllers.state.desired import resolve_drift
+from fleetwarden.controllers.state.desired import end_drift, resolve_drift
 from fleetwarden.controllers.state.handovers import with_handovers
 from fleetwarden.controllers.state.overrides import note_override
 from fleetwarden.domain.errors import Misconfigured, NotFound, Refused
@@ -177,13 +177,8 @@ class OverrideOperations:
             fields = {change.field for change in chosen}
             for old in active:
                 if old not in chosen and old.field in fields:
-                    tx.foreign.move(
-                        old.seq, came_from=old.status, to=ForeignState.REPLACED, by=caller.person, note="adopted again"
-                    )
-            moved = [
-                tx.foreign.move(change.seq, came_from=change.status, to=to, by=caller.person, note=reason)
-                for change in chosen
-            ]
+                    end_drift(tx, old, ForeignState.REPLACED, by=caller.person, note="adopted again")
+            moved = [end_drift(tx, change, to, by=caller.person, note=reason) for change in chosen]
             verb = "keeps" if to is ForeignState.ADOPTED else "has put back"
             description = "; ".join(f"{change.words} ({change.id})" for change in moved)
             suffix = f": {reason}" if reason else ""

@@ -4,15 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+import msgspec
+
 from fleetwarden.adapters.files.reloading import NOTIFY, NotifyFile
 from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.config.check import notify_warnings
 from fleetwarden.app.responses.notifications import Sent
+from fleetwarden.controllers.notifications.formatting import message_of
 from fleetwarden.domain.errors import FleetError, NotFound
 from fleetwarden.domain.identifiers import JsonValue, rfc3339
-from fleetwarden.domain.notifications.grouping import Delivery
+from fleetwarden.domain.notifications.grouping import Delivery, Fields, Line
 from fleetwarden.domain.redaction import redact
-from fleetwarden.ports.notices import Channel, Message, TargetCount
+from fleetwarden.ports.notices import Channel, TargetCount
 from fleetwarden.ports.stores import Store
 
 __all__ = ["NotificationOperations", "message_view"]
@@ -35,7 +38,12 @@ class NotificationOperations:
         return {
             "targets": sorted(document.targets),
             "routes": [
-                {"group": route.group or None, "severity": list(route.severity), "to": list(route.to)}
+                {
+                    "group": route.group or None,
+                    "severity": list(route.severity),
+                    "kind": list(route.kind),
+                    "to": list(route.to),
+                }
                 for route in document.routes
             ],
             "problems": [str(problem) for problem in self._file.problems],
@@ -68,8 +76,23 @@ class NotificationOperations:
             known = ", ".join(sorted(self._file.current().targets)) or "none"
             raise NotFound(f"no target {target!r} in notify.yml", hint=f"known: {known}")
         text = f"A test message from fleetwarden on {self._sender}, requested by {caller.person}."
+        now = self._store.read(lambda tx: tx.now())
+        test = Delivery(
+            at=now,
+            target=target,
+            kind="test",
+            subject="",
+            severity="info",
+            lines=(Line(at=now, summary=text),),
+            count=1,
+            first_entry=0,
+            last_entry=0,
+            not_before=now,
+            fields=Fields(kind="test"),
+        )
+        message = msgspec.structs.replace(message_of(test, self._sender), title="[info] test message", body=text)
         try:
-            self._channel.send(found, Message(severity="info", title="[info] test message", body=text))
+            self._channel.send(found, message)
         except FleetError as error:
             return {"target": target, "delivered": False, "error": redact(str(error))}
         except Exception as error:  # noqa: BLE001 - a plugin's error text may contain secrets
@@ -84,6 +107,9 @@ def message_view(delivery: Delivery) -> Sent:
         "at": rfc3339(delivery.at),
         "target": delivery.target,
         "kind": delivery.kind,
+        "route_kind": delivery.fields.kind or None,
+        "key": delivery.key or None,
+        "resolved": delivery.fields.resolved,
         "subject": delivery.subject or None,
         "severity": delivery.severity,
         "state": delivery.state,

@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from fleetwarden.adapters.deadlines import DeadlineChannel, DeadlineNotifier
 from fleetwarden.adapters.files.reloading import NotifyFile
-from fleetwarden.adapters.notifications.apprise_channel import AppriseChannel
+from fleetwarden.adapters.notifications.channel import TargetChannel
 from fleetwarden.app.context import Component, ComponentContext
 from fleetwarden.app.notifications.operations import NotificationOperations
 from fleetwarden.app.plugins import discovery
@@ -40,12 +40,12 @@ class Notifications(Component):
         self._pool: ThreadPoolExecutor | None = None
         by_hand = parts.by_hand
         self.file = NotifyFile(parts.settings.config_dir)
-        plain: Channel = AppriseChannel(parts.settings.config_dir, discovery.notifier)
+        plain: Channel = TargetChannel(parts.settings.config_dir, discovery.notifier)
         self.channel: Channel = plain if by_hand else DeadlineChannel(parts.clock, plain)
         notifier = parts.notifier if by_hand else DeadlineNotifier(parts.clock, parts.notifier)
         self.messenger = NotificationRelay(parts.store, notifier)
-        self.spreading = NotificationRouter(parts.store, self.file, self._group_of)
-        self.delivering = NotificationSender(
+        self.router = NotificationRouter(parts.store, self.file, self._group_of)
+        self.sender = NotificationSender(
             parts.store, self.file, self.channel, self._dispatch, sender=parts.settings.fleet_host, link=self._link
         )
         self.blocked = BlockedRepairs(
@@ -88,7 +88,7 @@ class Notifications(Component):
         return delivered
 
     def _messages(self, fence: LeaseFence | None) -> int:
-        return self.spreading.run(fence) + self.delivering.run(fence)
+        return self.router.run(fence) + self.sender.run(fence)
 
     def close(self, *, wait: bool) -> None:
         """Let in-flight messages finish. The next leader sends the queued ones."""
@@ -100,10 +100,11 @@ class Notifications(Component):
         return "" if service is None else service.group
 
     def _link(self, delivery: Delivery) -> str:
-        """The console page of the service concerned, or else the fleet page."""
+        """The console page that the notice names, or else that of its service, or else the fleet page."""
         base = self._parts.settings.fleet_public_url
         known = delivery.subject in self._parts.configuration.current().last_good_fleet.services
-        return base.rstrip("/") + (f"/services/{delivery.subject}" if known else "/") if base else ""
+        path = delivery.fields.link or (f"/services/{delivery.subject}" if known else "/")
+        return base.rstrip("/") + path if base else ""
 
     def _dispatch(self, job: Callable[[], None]) -> None:
         if self._parts.by_hand:

@@ -17,12 +17,18 @@ class SentLine(TypedDict):
 
 
 class Sent(TypedDict):
-    """A message for one target. `notices` counts the grouped notices, and `next_at` is the earliest send time."""
+    """A message for one target. `notices` counts the grouped notices, and `next_at` is the earliest send time.
+
+    `route_kind` is the kind that routes select, and `key` names the alert that a later `resolved` message closes.
+    """
 
     id: str
     at: Time
     target: str
     kind: str
+    route_kind: str | None
+    key: str | None
+    resolved: bool
     subject: str | None
     severity: str
     state: DeliveryState
@@ -37,6 +43,7 @@ class Sent(TypedDict):
 class NotifyRoute(TypedDict):
     group: str | None
     severity: list[str]
+    kind: list[str]
     to: list[str]
 
 

@@ -14,6 +14,7 @@ from fleetwarden.controllers.state.watch_start import step_of
 from fleetwarden.domain.errors import Conflict, Misconfigured, NotFound
 from fleetwarden.domain.fleet import Fleet, Service
 from fleetwarden.domain.identifiers import JsonValue
+from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.rollout_state import Rollout
 from fleetwarden.domain.rollouts import steps
 from fleetwarden.domain.rollouts.versions import ABORTED
@@ -59,9 +60,12 @@ class RolloutControl:
                 rollout, message = _commanded(name, record.rollout, command, why, caller.person, full=full)
                 tx.outbox.roll(replace(record, rollout=rollout))
                 tx.after_commit(self._wakes.waker(EXECUTOR))
-            summary = f"the rollout of {name} {message} ({why})"
             tx.journal.write(
-                topic="notice", actor=caller.person, subject=name, summary=summary, detail={"command": command}
+                topic="notice",
+                actor=caller.person,
+                subject=name,
+                summary=f"{name}: the rollout {message} ({why})",
+                detail={**NoticeKind.ROLLOUT.detail(), "command": command},
             )
             return f"The rollout of {name} {message}"
 

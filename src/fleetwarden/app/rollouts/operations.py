@@ -14,6 +14,7 @@ from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.domain.errors import Misconfigured, NotFound
 from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.identifiers import JsonValue, rfc3339, seconds, show_id
+from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.rollouts.watch import DeployWatch, Probe, Quarantine
 from fleetwarden.ports.stores import Store, Tx
 
@@ -114,8 +115,8 @@ class QuarantineOperations:
                 actor=caller.person,
                 subject=service,
                 severity="warning",
-                summary=f"{caller.person} cleared the quarantine of version {named} of {service}: {reason}",
-                detail={"quarantines": [quarantine.id for quarantine in cleared]},
+                summary=f"{service}: {caller.person} cleared the quarantine of version {named}: {reason}",
+                detail={**NoticeKind.ROLLOUT.detail(), "quarantines": [quarantine.id for quarantine in cleared]},
             )
             tx.after_commit(self._wakes.reconciler(service))
             return [quarantine_view(quarantine) for quarantine in cleared]

@@ -13,13 +13,14 @@ from functools import partial
 import msgspec
 import structlog
 
-from fleetwarden.controllers.state.desired import effective_configuration
+from fleetwarden.controllers.state.desired import effective_configuration, end_drift
 from fleetwarden.controllers.state.handovers import drop_outdated, outdated
 from fleetwarden.domain.actions import Kind, LeaseFence, OutboxRecord, Outcome
 from fleetwarden.domain.autoscaling.parser import NATIVE
 from fleetwarden.domain.fleet import Mode, ObservedService, Presence, Service, ServiceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros, rfc3339
 from fleetwarden.domain.lifecycles import OutboxState
+from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.policy.external import executed_externally
 from fleetwarden.domain.reconciliation.overrides import (
     Baseline,
@@ -299,7 +300,7 @@ def _resumed(tx: Tx, name: str) -> None:
 
 
 def _end(tx: Tx, change: ForeignChange, to: ForeignState, why: str) -> None:
-    tx.foreign.move(change.seq, came_from=ForeignState.HELD, to=to, by=ACTOR, note=why)
+    end_drift(tx, change, to, by=ACTOR, note=why)
     tx.journal.write(
         topic="foreign_change",
         actor=ACTOR,
@@ -322,14 +323,14 @@ def _notify(tx: Tx, change: ForeignChange, *, autoscaled: bool = False) -> None:
         "hold_until": rfc3339(change.hold_until),
         "status": change.status.value,
     }
-    summary = f"{name} was {change.words} ({change.id})"
+    summary = f"{name} was {change.words}"
     severity = "info" if agreed else "critical" if change.pauses else "warning"
     tx.journal.write(
         topic="foreign_change",
         actor=change.writer or "somebody else",
         subject=name,
         severity=severity,
-        summary=summary,
+        summary=f"{summary} ({change.id})",
         detail=detail,
     )
     if agreed:
@@ -349,8 +350,11 @@ def _notify(tx: Tx, change: ForeignChange, *, autoscaled: bool = False) -> None:
         actor=ACTOR,
         subject=name,
         severity=severity,
-        summary=f"{summary}: {consequence}{release}",
-        detail=detail,
+        summary=f"{summary}: {consequence}{release} ({change.id})",
+        detail={
+            **detail,
+            **(NoticeKind.DRIFT.opens(change.id) if severity == "critical" else NoticeKind.DRIFT.detail()),
+        },
     )
     log.warning("foreign change", service=name, field=change.field.value, before=change.before, after=change.after)
 
@@ -364,18 +368,18 @@ def expire_overrides(tx: Tx) -> int:
             tx,
             "override",
             override.service,
-            f"override {override.id} of {override.service} ({override.words}, by {override.by}) has expired",
+            f"{override.service}: the override by {override.by} ({override.words}) has expired ({override.id})",
             {"override": override.id, "how": "expired"},
         )
         ended += 1
     for change in tx.foreign.due():
-        tx.foreign.move(change.seq, came_from=ForeignState.HELD, to=ForeignState.LAPSED, by=ACTOR)
+        end_drift(tx, change, ForeignState.LAPSED, by=ACTOR)
         _notice_end(
             tx,
             "foreign_change",
             change.service,
-            f"{change.service} was {change.words} ({change.id}): the hold period has ended, and the desired state is "
-            "being restored",
+            f"{change.service} was {change.words}: the hold period has ended, and the desired state is "
+            f"being restored ({change.id})",
             {"change": change.id, "status": ForeignState.LAPSED.value},
         )
         ended += 1
@@ -383,10 +387,10 @@ def expire_overrides(tx: Tx) -> int:
 
 
 def _notice_end(tx: Tx, topic: str, subject: str, summary: str, detail: Mapping[str, str]) -> None:
-    for journal_topic in (topic, "notice"):
-        tx.journal.write(
-            topic=journal_topic, actor=ACTOR, subject=subject, severity="warning", summary=summary, detail=detail
-        )
+    kind = NoticeKind.OVERRIDE if topic == "override" else NoticeKind.DRIFT
+    write = partial(tx.journal.write, actor=ACTOR, subject=subject, severity="warning", summary=summary)
+    write(topic=topic, detail=detail)
+    write(topic="notice", detail={**kind.detail(), **detail})
 
 
 def drift_reason(tx: Tx, service: Service, observed: ObservedService) -> str | None:

@@ -17,6 +17,8 @@ from fleetwarden.domain.actions import ActionRequest, Evidence, Kind, Source, Ve
 from fleetwarden.domain.events.model import StoredEvent
 from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.lifecycles import ApprovalState
+from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.notifications.wording import headline
 from fleetwarden.domain.records import Record
 from fleetwarden.ports.stores import Tx
 
@@ -67,8 +69,8 @@ def _notify(tx: Tx, request: ActionRequest, summary: str) -> None:
         actor=request.requested_by,
         subject=request.target,
         severity="error",
-        summary=f"{request.kind} {request.target}: {summary}",
-        detail={"kind": request.kind, "params": dict(request.params)},
+        summary=f"{headline(request)} needs an operator: {summary}",
+        detail={**NoticeKind.ESCALATION.detail(), "kind": request.kind, "params": dict(request.params)},
     )
 
 

@@ -39,6 +39,8 @@ from fleetwarden.domain.blocks import Block, Cause
 from fleetwarden.domain.errors import OutboxConflict
 from fleetwarden.domain.identifiers import SECOND, Micros, canonical_json, digest
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
+from fleetwarden.domain.notifications.kinds import NoticeKind, pending_approval
+from fleetwarden.domain.notifications.wording import headline
 from fleetwarden.domain.policy import engine as policies
 from fleetwarden.domain.policy.approvers import Approvers, needed_for
 from fleetwarden.domain.policy.budgets import CHARGED
@@ -345,13 +347,14 @@ def request_approval(
         )
     )
     tx.decisions.link(decision.seq, approval_seq=approval.seq)
+    why = reason if decision.request.reason in reason else f"{decision.request.reason}; {reason}"
     tx.journal.write(
         topic="notice",
         actor=decision.request.asked_by,
         subject=decision.request.target,
         severity="warning",
-        summary=f"{decision.request.kind} {decision.request.target} waits for approval {approval.id}: {reason}",
-        detail={"approval": approval.id, "decision": decision.id},
+        summary=f"{headline(decision.request)} waits for approval: {why} ({approval.id})",
+        detail={**pending_approval(approval.id), "decision": decision.id},
     )
     return approval
 
@@ -441,7 +444,7 @@ def _notify_break_glass(tx: Tx, decision: ActionDecision) -> None:
             actor=request.requested_by,
             subject=request.target,
             severity="critical",
-            summary=f"{request.requested_by} used break-glass for {request.kind} {request.target} "
+            summary=f"{headline(request)} was requested with break-glass by {request.requested_by} "
             f"({decision.verdict.value}{past}): {request.reason}",
-            detail={"decision": decision.id, "passes": ["freeze", "window", "rate"]},
+            detail={**NoticeKind.BREAK_GLASS.detail(), "decision": decision.id, "passes": ["freeze", "window", "rate"]},
         )

@@ -14,6 +14,7 @@ from fleetwarden.domain.actions import Kind, LeaseFence, OutboxRecord, Outcome, 
 from fleetwarden.domain.fleet import Fleet, ObservedService
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.lifecycles import ApprovalState
+from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.rollouts.releases import EXTERNAL, Releases, observed_in
 from fleetwarden.domain.rollouts.versions import ROLLOUTS
 from fleetwarden.domain.rollouts.watch import OnFail
@@ -76,8 +77,8 @@ class ReleaseDetector:
             actor=observed.version_writer or "another tool",
             subject=name,
             severity="warning" if undoes else "info",
-            summary=f"{name} was released outside fleetwarden with {change}, and is watched ({watch.id}){consequence}",
-            detail={"watch": watch.id},
+            summary=f"{name} was released outside fleetwarden with {change}, and is watched{consequence} ({watch.id})",
+            detail={**NoticeKind.ROLLOUT.detail(), "watch": watch.id},
         )
 
 

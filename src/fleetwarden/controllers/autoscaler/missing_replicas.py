@@ -22,6 +22,7 @@ from fleetwarden.domain.errors import FleetError
 from fleetwarden.domain.fleet import Mode, Service
 from fleetwarden.domain.identifiers import SECOND, Micros, rfc3339, seconds
 from fleetwarden.domain.lifecycles import IntentState
+from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.sharding import covered_by
 from fleetwarden.ports.intents import IntentRow
 from fleetwarden.ports.missing_replicas import MissingRow
@@ -150,6 +151,16 @@ def _keep(
 ) -> tuple[list[MissingRow], int]:
     """Store shortfalls. Return the updated rows and the number of services notified."""
     tx.leases.check(fence)
+    stored = tx.missing_replicas.all() if gone else {}
+    for name in gone:
+        if name in stored and stored[name].told_at is not None:
+            tx.journal.write(
+                topic="notice",
+                actor="autoscaler",
+                subject=name,
+                summary=f"{name} is no longer waiting for requested replicas",
+                detail=NoticeKind.NOT_PLACED.resolves(name),
+            )
     tx.missing_replicas.forget(gone)
     latest = tx.intents.latest_of([shortfall.row.service for shortfall in shorts])
     kept, notified = [], 0
@@ -186,6 +197,7 @@ def _notify(tx: Tx, shortfall: _Shortfall, at: Micros) -> None:
         summary=f"{shortfall.row.service}: {shortfall.ready} of the {shortfall.wanted} requested replicas are ready, "
         f"for {minutes} minutes (since {rfc3339(shortfall.row.since)}); check the substrate's capacity and their logs",
         detail={
+            **NoticeKind.NOT_PLACED.opens(shortfall.row.service),
             "incident": "not_placed",
             "wanted": shortfall.wanted,
             "ready": shortfall.ready,

@@ -19,6 +19,7 @@ from fleetwarden.domain.autoscaling.parser import NATIVE
 from fleetwarden.domain.autoscaling.tracking.columns import Reason, Seen
 from fleetwarden.domain.fleet import Mode, Service
 from fleetwarden.domain.identifiers import SECOND, Micros, rfc3339, seconds
+from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.sharding import covered_by
 from fleetwarden.ports.stores import Store, Tx
 
@@ -101,7 +102,16 @@ def _stored(tx: Tx) -> list[str]:
 def _write(fence: LeaseFence, over: Sequence[str], due: Sequence[tuple[ServiceEvaluation, Micros]], tx: Tx) -> None:
     tx.lock_admission(exclusive=True)  # the planes of all shards share the fact
     tx.leases.check(fence)
-    kept = [name for name in _stored(tx) if name not in over]
+    stored = _stored(tx)
+    kept = [name for name in stored if name not in over]
+    for name in sorted(set(stored) - set(kept)):
+        tx.journal.write(
+            topic="notice",
+            actor="autoscaler",
+            subject=name,
+            summary=f"{name} is no longer kept from scaling up",
+            detail=NoticeKind.SHORTFALL.resolves(name),
+        )
     tx.facts.put(FACT, [*(evaluation.service for evaluation, _ in due), *kept][:SERVICES_MAX])
     for evaluation, since in due:
         name, minutes = evaluation.service, int(seconds(evaluation.at - since) // 60)
@@ -119,5 +129,10 @@ def _write(fence: LeaseFence, over: Sequence[str], due: Sequence[tuple[ServiceEv
             subject=name,
             severity="warning",
             summary=summary,
-            detail={**detail, "needed": evaluation.raw, "replicas": evaluation.current},
+            detail={
+                **NoticeKind.SHORTFALL.opens(name),
+                **detail,
+                "needed": evaluation.raw,
+                "replicas": evaluation.current,
+            },
         )

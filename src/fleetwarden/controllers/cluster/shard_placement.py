@@ -22,6 +22,7 @@ from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.contract.lifecycle import OutcomeEvidence, OutcomeStatus
 from fleetwarden.domain.contract.records import Cadence
 from fleetwarden.domain.identifiers import SECOND
+from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.ports.stores import Store, Tx
 
 __all__ = ["CADENCE", "MOVES_MAX", "ShardPlacement"]
@@ -137,5 +138,5 @@ def _notify_failover(tx: Tx, leases: ShardLeases, moves: Mapping[int, str]) -> N
             severity="warning",
             summary=f"the plane on {hosts} stopped renewing its leases: moved "
             + _described({number: moves[number] for number in lost}),
-            detail={"incident": "shard_failover", "shards": sorted(lost)},
+            detail={**NoticeKind.SHARD_FAILOVER.detail(), "incident": "shard_failover", "shards": sorted(lost)},
         )

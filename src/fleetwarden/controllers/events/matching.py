@@ -6,7 +6,7 @@ unrelated typo does not break matching.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from threading import Lock
 
@@ -14,7 +14,7 @@ import msgspec
 
 from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.events.matching import Matcher
-from fleetwarden.domain.events.model import FleetEvent
+from fleetwarden.domain.events.model import AlertState, FleetEvent, Phase
 from fleetwarden.domain.fleet import Fleet
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
@@ -46,24 +46,44 @@ class EventMatcher:
 
 
 def with_open_identity(store: Store, event: FleetEvent) -> FleetEvent:
-    """Give a resolution the identity under which its alert was opened, where that has changed since.
+    """Give an event the identity under which its alert was opened, where that has changed since.
 
-    A monitor's fingerprint changes with its address, and 0.1.0 stored every generic sender as `generic`.
+    An Uptime Kuma monitor's fingerprint changes with its name and address, so it is found by its id. 0.1.0 stored every
+    generic sender as `generic`.
     """
     monitor = event.labels.get("monitor_id") if event.source == "uptime-kuma" else None
-    if not event.resolved or (not monitor and event.format == event.source):
+    if monitor and event.phase is not Phase.NOTE:
+        return store.read(lambda tx: _of_monitor(tx, event, monitor))
+    if not event.resolved or event.format == event.source:
         return event
 
     def find(tx: Tx) -> FleetEvent:
         states = [*tx.events.standing([event.alert, f"{event.format}:{event.fingerprint}"]).values()]
         if any(state.firing and state.alert == event.alert for state in states):
             return event
-        for state in tx.events.alerts([event.service]) if monitor and event.service else states:
-            if state.firing and state.origin == event.origin and state.alert.startswith(f"{event.format}:"):
-                with suppress(NotFound):  # pruned
-                    opened = tx.events.get(state.event_seq).event
-                    if not monitor or opened.labels.get("monitor_id") == monitor:
-                        return msgspec.structs.replace(event, source=opened.source, fingerprint=opened.fingerprint)
+        for opened in _openers(tx, event, states):
+            return msgspec.structs.replace(event, source=opened.source, fingerprint=opened.fingerprint)
         return event
 
     return store.read(find)
+
+
+def _of_monitor(tx: Tx, event: FleetEvent, monitor: str) -> FleetEvent:
+    if any(state.firing for state in tx.events.standing([event.alert]).values()):
+        return event
+    for opened in _openers(tx, event, tx.events.alerts([event.service]) if event.service else ()):
+        if opened.labels.get("monitor_id") == monitor:
+            return msgspec.structs.replace(event, fingerprint=opened.fingerprint)
+    # The edit may have changed the matching service too. Undeclared senders share an origin, so ids alone could clash.
+    for opened in _openers(tx, event, tx.events.firing(event.origin) if event.resolved else ()):
+        if opened.labels.get("monitor_id") == monitor and (event.origin or opened.subject == event.subject):
+            return msgspec.structs.replace(event, fingerprint=opened.fingerprint, service=opened.service)
+    return event
+
+
+def _openers(tx: Tx, event: FleetEvent, states: Iterable[AlertState]) -> Iterator[FleetEvent]:
+    """The events that opened those of the alerts that still fire, and have the event's origin and format."""
+    for state in states:
+        if state.firing and state.origin == event.origin and state.alert.startswith(f"{event.format}:"):
+            with suppress(NotFound):  # pruned
+                yield tx.events.get(state.event_seq).event

@@ -43,6 +43,8 @@ from fleetwarden.domain.blocks import Block, Cause, Disposition
 from fleetwarden.domain.fleet import Fleet, ObservedService, Service
 from fleetwarden.domain.identifiers import JsonValue, Micros, show_id
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
+from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.notifications.wording import headline
 from fleetwarden.domain.reconciliation.planner import with_evidence
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts import steps
@@ -227,8 +229,8 @@ def _notify(tx: Tx, record: OutboxRecord) -> None:
         topic="notice",
         actor=request.asked_by,
         subject=request.target,
-        summary=f"{request.kind} {request.target} {verb}: {request.reason}",
-        detail={"decision": show_id("D", record.decision_seq), "action": record.id},
+        summary=f"{headline(request)} {verb}: {request.reason}",
+        detail={**NoticeKind.ACTION.detail(), "decision": show_id("D", record.decision_seq), "action": record.id},
     )
 
 
@@ -261,6 +263,6 @@ def end_approval(tx: Tx, approval: ActionApproval, to: ApprovalState, note: str)
             actor="gate",
             subject=approval.request.target,
             severity="warning",
-            summary=f"approval {approval.id} ({approval.request.kind} {approval.request.target}) was {note}",
-            detail={"approval": approval.id},
+            summary=f"{headline(approval.request)} was approved, but {note} ({approval.id})",
+            detail={**NoticeKind.APPROVAL.detail(), "approval": approval.id},
         )

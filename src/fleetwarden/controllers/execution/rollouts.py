@@ -27,6 +27,7 @@ from fleetwarden.domain.errors import Fenced, FleetError, NotCalled, Retryable, 
 from fleetwarden.domain.fleet import DesiredState, Mode, Service
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.lifecycles import OutboxState
+from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.reconciliation.planner import identity
 from fleetwarden.domain.reconciliation.recovery import after_horizon, may_still_land
 from fleetwarden.domain.rollout_state import Rollout
@@ -329,7 +330,7 @@ def _notify_stalled(tx: Tx, record: OutboxRecord, rollout: Rollout) -> None:
         actor=record.request.asked_by,
         subject=name,
         severity="warning",
-        summary=f"the rollout of {name} waits with {rollout.updated} of {rollout.total} updated, because "
+        summary=f"{name}: the rollout waits with {rollout.updated} of {rollout.total} updated, because "
         f"{rollout.waiting}; go on: fleetwarden rollout promote {name}; go back: fleetwarden rollout abort {name}",
-        detail={"action": record.id},
+        detail={**NoticeKind.ROLLOUT.detail(), "action": record.id},
     )

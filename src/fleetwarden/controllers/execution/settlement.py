@@ -7,6 +7,7 @@ dated by its outcome, evidence or settlement, never by the start of the call.
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import partial
 
 from msgspec.structs import replace
 
@@ -23,6 +24,8 @@ from fleetwarden.domain.errors import NotCalled
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
+from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.notifications.wording import headline
 from fleetwarden.domain.rollout_state import Rollout
 from fleetwarden.domain.rollouts.revisions import releases_edit
 from fleetwarden.domain.rollouts.rollback import UNRESTORED
@@ -136,8 +139,13 @@ def unfence(tx: Tx, record: OutboxRecord, reason: str) -> None:
             actor=request.asked_by,
             subject=request.target,
             severity="warning",
-            summary=f"{request.kind} {request.target} ({record.id}) did not start and will be tried again: {reason}",
-            detail={"action": record.id, "code": NotCalled.code, "state": OutboxState.PREPARED.value},
+            summary=f"{headline(request)} did not start and will be tried again: {reason} ({record.id})",
+            detail={
+                **NoticeKind.ACTION.detail(),
+                "action": record.id,
+                "code": NotCalled.code,
+                "state": OutboxState.PREPARED.value,
+            },
         )
 
 
@@ -154,22 +162,28 @@ def _evidence(tx: Tx, record: OutboxRecord, outcome: Outcome, settled_by: str) -
 def _notify(tx: Tx, record: OutboxRecord, to: OutboxState, outcome: Outcome, settled_by: str) -> None:
     request = record.request
     severity, label = {
-        OutboxState.SUCCEEDED: ("info", "done"),
-        OutboxState.SIMULATED: ("info", "simulated: nothing was changed"),
+        OutboxState.SUCCEEDED: ("info", "is done"),
+        OutboxState.SIMULATED: ("info", "was simulated, and nothing was changed"),
         OutboxState.FAILED: ("error", "failed"),
-        OutboxState.RECOVERY_PENDING: (
-            "critical",
-            "outcome unknown: it is not retried, and is settled by observation or by an operator",
-        ),
+        OutboxState.RECOVERY_PENDING: ("critical", "has an unknown outcome"),
     }[to]
     if to is OutboxState.SUCCEEDED and UNRESTORED in outcome.evidence:
-        severity, label = "error", "done in part"
-    detail = f" ({outcome.detail})" if outcome.detail else ""
-    tx.journal.write(
-        topic="recovery" if settled_by else "notice",
-        actor=settled_by or request.asked_by,
-        subject=request.target,
-        severity=severity,
-        summary=f"{request.kind} {request.target} ({record.id}): {label}{detail}",
-        detail={"action": record.id, "code": outcome.code, "state": to.value},
-    )
+        severity, label = "error", "is done in part"
+    summary = f"{headline(request)} {label}" + (f": {outcome.detail}" if outcome.detail else "")
+    unknown, kind = to is OutboxState.RECOVERY_PENDING, NoticeKind.ACTION.detail()
+    if unknown:
+        summary += "; it is not retried. Unless an observation settles it, check the service and record the outcome"
+        command = f"fleetwarden recover settle {record.id} --as succeeded|failed --reason TEXT"
+        kind = {**NoticeKind.UNKNOWN_OUTCOME.opens(record.id), "command": command}
+    detail = {"action": record.id, "code": outcome.code, "state": to.value}
+    write = partial(tx.journal.write, actor=settled_by or request.asked_by, subject=request.target)
+    if settled_by:
+        write(topic="recovery", severity=severity, summary=f"{summary} ({record.id})", detail=detail)
+    else:
+        write(topic="notice", severity=severity, summary=f"{summary} ({record.id})", detail={**kind, **detail})
+    if record.state is OutboxState.RECOVERY_PENDING and not unknown:
+        write(
+            topic="notice",
+            summary=f"{headline(request)}, whose outcome was unknown, {label} ({record.id})",
+            detail={**NoticeKind.UNKNOWN_OUTCOME.resolves(record.id), **detail},
+        )

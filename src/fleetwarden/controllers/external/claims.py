@@ -28,6 +28,8 @@ from fleetwarden.domain.blocks import Block
 from fleetwarden.domain.errors import Conflict, FleetError, NotFound, Refused
 from fleetwarden.domain.identifiers import rfc3339, show_id
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
+from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.notifications.wording import headline
 from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.policy.external import (
     CADENCE,
@@ -297,8 +299,8 @@ def _notify(tx: Tx, record: OutboxRecord, by: str) -> None:
         topic="notice",
         actor=by,
         subject=request.target,
-        summary=f"{request.kind} {request.target} goes ahead, executed by {by}: {request.reason}",
-        detail={"decision": show_id("D", record.decision_seq), "action": record.id},
+        summary=f"{headline(request)} goes ahead, executed by {by}: {request.reason}",
+        detail={**NoticeKind.ACTION.detail(), "decision": show_id("D", record.decision_seq), "action": record.id},
     )
 
 

@@ -7,6 +7,7 @@ from typing import Protocol
 
 from fleetwarden.controllers.state.config_snapshots import file_fact, remember_policy, remember_registry
 from fleetwarden.domain.errors import Problem, Refused
+from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
 
@@ -74,12 +75,33 @@ class ConfigurationMonitor:
                     tx.facts.put(fact, "")
             for severity, subject, summary in sorted(rejections - self._notified):
                 tx.journal.write(
-                    topic="notice", actor="plane", subject=subject, severity=severity, summary=summary[:1000]
+                    topic="notice",
+                    actor="plane",
+                    subject=subject,
+                    severity=severity,
+                    summary=summary[:1000],
+                    detail=NoticeKind.CONFIGURATION.opens(subject),
                 )
+            self._resolve(tx, {subject for _, subject, _ in rejections})
 
         self._store.transact("configuration", write)
         self._handled, self._notified = current, rejections
         self._texts |= edited
+
+    def _resolve(self, tx: Tx, invalid: set[str]) -> None:
+        """Resolve the alerts of corrected files. The invalid ones are stored, since a restart may come in between."""
+        fact = file_fact("rejections", self._registry_path)
+        before = set(tx.facts.get(fact) or ())
+        for subject in sorted(before - invalid):
+            tx.journal.write(
+                topic="notice",
+                actor="plane",
+                subject=subject,
+                summary=f"{subject} is valid again",
+                detail=NoticeKind.CONFIGURATION.resolves(subject),
+            )
+        if invalid != before:
+            tx.facts.put(fact, sorted(invalid))
 
 
 def _rejections(configuration: Configuration) -> set[tuple[str, str, str]]:

@@ -8,6 +8,7 @@ so they are ended and requested again if still needed. A copy loses nothing and 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from functools import partial
 
 import msgspec
 
@@ -19,6 +20,7 @@ from fleetwarden.domain.actions import ActionDecision, Outcome
 from fleetwarden.domain.errors import Conflict, Misconfigured
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, rfc3339, show_id
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
+from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.policy.budgets import CHARGED
 from fleetwarden.ports.epochs import Epoch
 from fleetwarden.ports.stores import Page, Tx
@@ -70,15 +72,12 @@ def begin_restored(
     _mark_actions_unknown(tx, taken)
     _end_requests(tx, taken)
     tx.work.void_all()
-    for topic in ("notice", "recovery"):
-        tx.journal.write(
-            topic=topic,
-            actor=by,
-            subject="store",
-            severity="critical",
-            summary=f"the store was restored from the backup of {taken}; it is frozen until an admin releases it",
-            detail={"epoch": epoch.seq, "freeze": frozen.seq, **origin},
-        )
+    summary = f"the store was restored from the backup of {taken}; it is frozen until an admin releases it"
+    detail = {"epoch": epoch.seq, "freeze": frozen.seq, **origin}
+    write = partial(tx.journal.write, actor=by, subject="store", severity="critical", summary=summary)
+    command = "fleetwarden db release --reason TEXT"
+    write(topic="notice", detail={**detail, **NoticeKind.RESTORE.opens("store"), "command": command})
+    write(topic="recovery", detail=detail)
     return epoch
 
 
@@ -167,4 +166,11 @@ def release(tx: Tx, *, by: str, reason: str) -> list[Epoch]:
             summary=f"{by} released the store after its restore ({show_id('E', epoch.seq)}): {reason}",
             detail={"epoch": epoch.seq},
         )
+    tx.journal.write(
+        topic="notice",
+        actor=by,
+        subject="store",
+        summary=f"store: {by} released it after its restore, and actions resume: {reason}",
+        detail=NoticeKind.RESTORE.resolves("store"),
+    )
     return released

@@ -14,6 +14,8 @@ from fleetwarden.domain.actions import ActionApproval, LeaseFence
 from fleetwarden.domain.errors import Conflict
 from fleetwarden.domain.identifiers import SECOND, Micros, rfc3339
 from fleetwarden.domain.lifecycles import ApprovalState
+from fleetwarden.domain.notifications.kinds import NoticeKind, pending_approval
+from fleetwarden.domain.notifications.wording import headline
 from fleetwarden.domain.policy import freezes
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
@@ -75,10 +77,10 @@ class Expiry:
                 actor="gate",
                 subject=approval.request.target,
                 severity="warning",
-                summary=f"approval {approval.id} ({approval.request.kind} {approval.request.target}) expires at "
+                summary=f"{headline(approval.request)} still waits for approval, which expires at "
                 f"{rfc3339(approval.expires_at)}: {in_favour} of {approval.needed.count} required approvers have "
-                "granted it",
-                detail={"approval": approval.id},
+                f"granted it ({approval.id})",
+                detail=pending_approval(approval.id),
             )
             return 1
 
@@ -100,7 +102,7 @@ class Expiry:
                 severity="warning",
                 summary=f"the freeze of {freezes.describe_freeze(freeze.scope, freeze.value)} by {freeze.owner} "
                 f"expired at {rfc3339(freeze.until)}: actions resume on the next pass",
-                detail={"freeze": freeze.seq},
+                detail={**NoticeKind.FREEZE.detail(), "freeze": freeze.seq},
             )
             tx.after_commit(self._wakes.waker("fleet_reconciler"))
             return 1

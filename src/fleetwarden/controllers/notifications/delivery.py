@@ -1,36 +1,38 @@
-"""At-least-once notification delivery, in order, with one thread per target.
+"""At-least-once notification delivery, with one thread per target.
 
 A message is claimed in one transaction, sent outside any, and settled in another. After a crash the claim expires and
-it is sent again. A failing target gets exponential backoff and does not delay others. Critical messages do not queue
-behind non-critical ones.
+it is sent again. A failing target gets exponential backoff and does not delay others. Messages under one key keep their
+order, and no other message waits for a failed one.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from functools import partial
 from threading import Lock
 
 import structlog
 
+from fleetwarden.controllers.notifications.formatting import message_of
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.errors import Conflict, FleetError
-from fleetwarden.domain.identifiers import SECOND, Micros, rfc3339
+from fleetwarden.domain.identifiers import SECOND, Micros
+from fleetwarden.domain.notifications.backoff import TargetBackoff
 from fleetwarden.domain.notifications.grouping import ATTEMPTS_MAX, Delivery, DeliveryState, retry_after
 from fleetwarden.domain.redaction import redact
-from fleetwarden.ports.notices import Channel, Message, NotifySource
+from fleetwarden.ports.notices import Channel, MessageRejected, NotifySource
 from fleetwarden.ports.stores import Store, Tx
 
-__all__ = ["CLAIM", "KEPT", "NotificationSender", "message_of"]
+__all__ = ["CLAIM", "KEPT", "NotificationSender"]
 
 log = structlog.get_logger(__name__)
 CLAIM: Micros = 60 * SECOND  # longer than any message may take
 KEPT: Micros = 30 * 86_400 * SECOND
 PRUNE_EVERY: Micros = 600 * SECOND
 AT_ONCE = 50  # messages of one target in one go
-LOOKED_AT = 200
+LOOKED_AT = 500
+REJECTIONS_MAX = 3  # attempts at a message that its target refuses
 ERROR_CHARACTERS_MAX = 500
-SUMMARY_CHARACTERS_MAX = 1000
 
 
 class NotificationSender:
@@ -54,6 +56,7 @@ class NotificationSender:
         self._link = link
         self._lock = Lock()
         self._busy: set[str] = set()
+        self._backoffs: dict[str, TargetBackoff] = {}
         self._pruned_at: Micros | None = None
 
     def run(self, fence: LeaseFence | None = None) -> int:
@@ -67,6 +70,7 @@ class NotificationSender:
                 if name in self._busy:
                     continue
                 self._busy.add(name)
+                self._backoffs.setdefault(name, TargetBackoff())
             started += 1
             try:
                 self._dispatch(partial(self._serve, name, fence))
@@ -89,50 +93,55 @@ class NotificationSender:
         try:
             for _ in range(AT_ONCE):
                 claimed = self._store.transact("claim_message", partial(self._claim, name, fence))
-                if claimed is None or not self._send(claimed):
+                if claimed is None:
                     return
+                self._send(claimed)
         except FleetError as error:  # lease lost or store unavailable: the next leader continues
             log.warning("message delivery deferred", target=name, error=str(error))
         finally:
             self._leave(name)
 
-    @staticmethod
-    def _claim(name: str, fence: LeaseFence | None, tx: Tx) -> Delivery | None:
+    def _claim(self, name: str, fence: LeaseFence | None, tx: Tx) -> Delivery | None:
         if fence is not None:
             tx.leases.check(fence)
         now = tx.now()
-        due = _next(tx.deliveries.open(name, limit=LOOKED_AT), now)
+        due = self._backoffs[name].choose(tx.deliveries.open(name, limit=LOOKED_AT), now)
         return None if due is None else tx.deliveries.claim(due.seq, until=now + CLAIM)
 
-    def _send(self, claimed: Delivery) -> bool:
-        """Send a claimed message and return whether to continue with the next."""
+    def _send(self, claimed: Delivery) -> None:
         target = self._source.current().targets.get(claimed.target)
         if target is None:
             gone = f"{claimed.target} is no longer a target in notify.yml"
             self._store.transact("bury_message", partial(_dead_letter, claimed, gone))
-            return True
-        error = ""
+            return
+        error, rejected = "", False
         try:
             self._channel.send(target, message_of(claimed, self._sender, self._link(claimed)))
         except Exception as raised:  # noqa: BLE001 - may be third-party code
             detail = str(raised) if isinstance(raised, FleetError) else f"{type(raised).__name__}: {raised}"
             error = redact(" ".join(detail.split()))[:ERROR_CHARACTERS_MAX]
+            rejected = isinstance(raised, MessageRejected)
             log.warning("message not delivered", target=target.name, message=claimed.id, error=error)
-        self._store.transact("settle_message", partial(_settle, claimed, error))
-        return not error
+        now = self._store.transact("settle_message", partial(_settle, claimed, error, rejected=rejected))
+        if not error:
+            self._backoffs[claimed.target].accepted()
+        elif not rejected:
+            self._backoffs[claimed.target].failed(claimed, now)
 
 
-def _settle(claimed: Delivery, error: str, tx: Tx) -> None:
+def _settle(claimed: Delivery, error: str, tx: Tx, *, rejected: bool = False) -> Micros:
+    """Record an attempt's result, and return the time."""
     try:
         if not error:
             tx.deliveries.finish(claimed, state=DeliveryState.DELIVERED, not_before=claimed.not_before, error="")
-        elif claimed.attempts >= ATTEMPTS_MAX:
+        elif claimed.attempts >= (REJECTIONS_MAX if rejected else ATTEMPTS_MAX):
             _dead_letter(claimed, f"failed {claimed.attempts} times, most recently: {error}", tx)
         else:
             later = tx.now() + retry_after(claimed.attempts)
             tx.deliveries.finish(claimed, state=DeliveryState.WAITING, not_before=later, error=error)
     except Conflict as conflict:  # the claim expired and another sender took over
         log.warning("message was taken over", message=claimed.id, error=str(conflict))
+    return tx.now()
 
 
 def _dead_letter(claimed: Delivery, error: str, tx: Tx) -> None:
@@ -143,43 +152,6 @@ def _dead_letter(claimed: Delivery, error: str, tx: Tx) -> None:
         actor="notifier",
         subject=claimed.subject,
         severity="error",
-        summary=f"message {claimed.id} to {claimed.target} was abandoned: {error}",
+        summary=f"a message to {claimed.target} was abandoned: {error} ({claimed.id})",
         detail={"message": claimed.id, "target": claimed.target, "notices": claimed.count},
     )
-
-
-def _next(waiting: Sequence[Delivery], now: Micros) -> Delivery | None:
-    """Return the oldest due message that is not queued behind a retry."""
-    blocked: set[bool] = set()  # keyed by criticality: a retry blocks only its own class
-    for delivery in waiting:
-        claimed = delivery.claimed_until is not None and delivery.claimed_until > now
-        if delivery.critical in blocked:
-            continue
-        if claimed or (delivery.attempts and delivery.not_before > now):
-            blocked.add(delivery.critical)
-        elif delivery.not_before <= now:
-            return delivery
-    return None
-
-
-def message_of(delivery: Delivery, sender: str, link: str = "") -> Message:
-    """Format a delivery's title and body."""
-    first, *others = delivery.lines
-    prefix = f"{delivery.subject}: " if delivery.subject and not first.summary.startswith(delivery.subject) else ""
-    more = f" (and {delivery.count - 1} more)" if delivery.count > 1 else ""
-    lines = [
-        f"{rfc3339(line.at)}  {_short(line.summary)}" + (f"  ({line.count} times)" if line.count > 1 else "")
-        for line in (first, *others)
-    ]
-    beyond = delivery.count - sum(line.count for line in delivery.lines)
-    if beyond:
-        lines.append(f"and {beyond} more notices: fleetwarden journal list --kind notice")
-    if link:
-        lines.append(link)
-    lines.append(f"-- fleetwarden on {sender}, message {delivery.id}")
-    title = f"[{delivery.severity}] {prefix}{_short(first.summary)[:200]}{more}"
-    return Message(severity=delivery.severity, title=title, body="\n".join(lines))
-
-
-def _short(summary: str) -> str:
-    return redact(" ".join(summary.split()))[:SUMMARY_CHARACTERS_MAX]

@@ -2,17 +2,20 @@
 
 One transaction reads a batch of notices, queues the messages and advances the cursor, so a crash neither loses nor
 duplicates any. Sending happens in `delivery`.
+
+A resolve ignores the routes and goes to the targets that were sent its key, so an edited route leaves no alert open.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 
 from fleetwarden.controllers.notifications.relay import CURSOR as TOLD_TO
 from fleetwarden.controllers.notifications.relay import mark_of
 from fleetwarden.domain.actions import LeaseFence
-from fleetwarden.domain.identifiers import Micros
-from fleetwarden.domain.notifications.grouping import CRITICAL, WINDOW, RoutedNotice, fold
+from fleetwarden.domain.identifiers import JsonValue, Micros
+from fleetwarden.domain.notifications.grouping import CRITICAL, WINDOW, Fields, RoutedNotice, fold
+from fleetwarden.domain.notifications.kinds import ABOUT_HEALTH, NoticeKind, kind_of
 from fleetwarden.domain.notifications.parser import SEVERITIES
 from fleetwarden.ports.notices import NotifySource
 from fleetwarden.ports.stores import JournalEntry, Store, Tx
@@ -21,6 +24,8 @@ __all__ = ["SPREAD_TO", "NotificationRouter"]
 
 SPREAD_TO = "notices_spread_to"
 BATCH_MAX = 500
+FIELD_CHARACTERS_MAX = 2000
+PAGING = (CRITICAL, "error")
 BATCHES_MAX = 40  # 20,000 notices in one pass
 
 
@@ -51,9 +56,19 @@ class NotificationRouter:
             tx.leases.check(fence)
         document, entries = self._source.current(), _new(tx, BATCH_MAX)
         by_target: dict[str, list[RoutedNotice]] = {}
+        paging = {entry.subject for entry in entries if entry.subject and entry.severity in PAGING}
+        covered = tx.incidents.covering(sorted(paging)) if paging and document.routes else ()
+        alerted: dict[str, set[str]] = {}  # by key: the targets with an open alert, this batch included
         for entry in entries:
-            notice = _routed_notice(entry)
-            for name in document.told(self._group(entry), notice.severity):
+            notice = _routed_notice(entry, covered)
+            if notice.key and notice.key not in alerted:
+                alerted[notice.key] = set(tx.deliveries.unresolved(notice.key))
+            if notice.fields.resolved:
+                names, alerted[notice.key] = tuple(sorted(alerted[notice.key])), set()
+            else:
+                names = document.recipients(self._groups(entry), notice.severity, notice.fields.kind)
+                alerted.get(notice.key, set()).update(names)
+            for name in names:
                 by_target.setdefault(name, []).append(notice)
         for name, notices in by_target.items():
             self._put(tx, name, notices, tx.now())
@@ -68,9 +83,10 @@ class NotificationRouter:
         if any(notice.severity == CRITICAL for notice in news):
             tx.deliveries.hasten(name, now)
 
-    def _group(self, entry: JournalEntry) -> str:
-        named = entry.detail.get("group")
-        return named if isinstance(named, str) else self._group_of(entry.subject)
+    def _groups(self, entry: JournalEntry) -> list[str]:
+        named = entry.detail.get("groups", [entry.detail.get("group")])
+        groups = [group for group in named if isinstance(group, str)] if isinstance(named, list) else []
+        return groups or [self._group_of(entry.subject)]
 
 
 def _new(tx: Tx, limit: int) -> Sequence[JournalEntry]:
@@ -80,13 +96,37 @@ def _new(tx: Tx, limit: int) -> Sequence[JournalEntry]:
     return tx.journal.after(mark_of(known), topic="notice", limit=limit)
 
 
-def _routed_notice(entry: JournalEntry) -> RoutedNotice:
-    incident = entry.detail.get("incident")
+def _routed_notice(entry: JournalEntry, covered: Collection[str]) -> RoutedNotice:
+    """`covered` holds the services for which an incident pages."""
+    detail, kind = entry.detail, kind_of(entry.actor, entry.detail)
+    key = _text(detail, "key")
+    resolved = bool(key) and detail.get("closed") is True
+    severity = entry.severity if entry.severity in SEVERITIES and not resolved else "info"
+    if severity in PAGING and kind in ABOUT_HEALTH and entry.subject in covered:
+        severity = "warning"
+    incident = detail if kind is NoticeKind.INCIDENT else {}
+    command = _text(detail, "command")  # the notices of rollouts have a subcommand here
     return RoutedNotice(
         entry=entry.seq,
         at=entry.at,
-        severity=entry.severity if entry.severity in SEVERITIES else "info",
+        severity=severity,
         subject=entry.subject,
-        kind=incident if isinstance(incident, str) else entry.actor,
+        kind=_text(detail, "incident") or entry.actor,
         summary=entry.summary,
+        key=key,
+        fields=Fields(
+            kind=kind.value,
+            resolved=resolved,
+            link=_text(detail, "link"),
+            incident=_text(incident, "id"),
+            approval=_text(detail, "approval"),
+            command=command if incident or command.startswith("fleetwarden ") else "",
+            cause=_text(incident, "cause"),
+            blocked_by=_text(incident, "blocked_by"),
+        ),
     )
+
+
+def _text(detail: Mapping[str, JsonValue], name: str) -> str:
+    value = detail.get(name)
+    return value[:FIELD_CHARACTERS_MAX] if isinstance(value, str) else ""

@@ -23,6 +23,7 @@ from fleetwarden.controllers.runtime.worker import Step, require_claim
 from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.events.model import EventClass, StoredEvent
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros
+from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.playbooks.model import (
     FAILURES_MAX,
     FLAP_WINDOW,
@@ -236,8 +237,8 @@ class PlaybookRunner:
             subject=fleet_event.service or "",
             severity=severity_in(tx, fleet_event.severity.value, "" if service is None else service.group),
             summary=(
-                f"{fleet_event.subject}: {fleet_event.summary or fleet_event.status} ({event.id}, "
-                f"{fleet_event.source}): {reason}"
+                f"{fleet_event.subject}: {fleet_event.summary or fleet_event.status}: {reason} "
+                f"({fleet_event.source}, {event.id})"
             ),
-            detail={"event": event.id},
+            detail={**NoticeKind.ALERT.detail(), "event": event.id},
         )

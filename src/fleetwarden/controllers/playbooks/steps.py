@@ -27,6 +27,7 @@ from fleetwarden.domain.events.model import StoredEvent
 from fleetwarden.domain.fleet import Mode, ObservedService, Service
 from fleetwarden.domain.identifiers import JsonValue, parse_id, rfc3339, show_id
 from fleetwarden.domain.lifecycles import OPEN_RECORDS, OutboxState
+from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.playbooks.model import End, PlaybookStep, StepKind
 from fleetwarden.domain.reconciliation.dependencies import dependencies_of
 from fleetwarden.domain.reconciliation.planner import NoAction, PlannedAction, converge, facts, identity
@@ -269,8 +270,8 @@ class PlaybookSteps:
         group = "" if service is None else service.group
         text = step.text or "no automatic action is taken"
         summary = (
-            f"{fleet_event.subject}: {fleet_event.summary or fleet_event.status} ({event.id}, "
-            f"{fleet_event.source}): {text}"
+            f"{fleet_event.subject}: {fleet_event.summary or fleet_event.status}: {text} "
+            f"({fleet_event.source}, {event.id})"
         )
 
         def write(tx: Tx) -> Mapping[str, JsonValue]:
@@ -280,7 +281,7 @@ class PlaybookSteps:
                 subject=doing.service,
                 severity=severity_in(tx, fleet_event.severity.value, group),
                 summary=summary,
-                detail={"event": event.id, "playbook": doing.playbook},
+                detail={**NoticeKind.ALERT.detail(), "event": event.id, "playbook": doing.playbook},
             )
             return {}
 

@@ -16,6 +16,7 @@ from fleetwarden.domain.contract.lifecycle import IntentOperation
 from fleetwarden.domain.fleet import ObservedService
 from fleetwarden.domain.identifiers import JsonValue, Micros, rfc3339
 from fleetwarden.domain.lifecycles import IntentState
+from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.sharding import covered_by
 from fleetwarden.ports.intents import Convergence, IntentRow
 from fleetwarden.ports.stores import Store, Tx
@@ -112,8 +113,14 @@ class IntentVerifier:
             actor="autoscaler",
             subject=name,
             severity="error",
-            summary=f"{name} was scaled to {wanted} and did not reach that count ({row.id}): {reason}",
-            detail={"incident": "not_converged", "intent": row.id, "evidence": dict(convergence.evidence)},
+            summary=f"{name} was scaled to {wanted} and did not reach that count: {reason}; "
+            f"check the substrate's capacity and the replicas' logs ({row.id})",
+            detail={
+                **NoticeKind.NOT_CONVERGED.detail(),
+                "incident": "not_converged",
+                "intent": row.id,
+                "evidence": dict(convergence.evidence),
+            },
         )
         return 1
 

@@ -13,6 +13,7 @@ import structlog
 
 from fleetwarden.domain.errors import Conflict, Fenced, FleetError, StoreUnavailable
 from fleetwarden.domain.identifiers import SECOND, JsonValue
+from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.ports.stores import Store, Tx, WorkItem
 
 __all__ = ["Handler", "Step", "Worker", "require_claim", "retry_later"]
@@ -118,8 +119,9 @@ def retry_later(tx: Tx, item: WorkItem, error: str) -> bool:
             actor="worker",
             subject=item.target,
             severity="error",
-            summary=f"work W-{item.seq} ({item.kind}) failed {item.attempts} times and was abandoned: {error}",
-            detail={"work": f"W-{item.seq}"},
+            summary=f"{item.target or 'the plane'}: the {item.kind} job failed {item.attempts} times and was "
+            f"abandoned: {error} (W-{item.seq})",
+            detail={**NoticeKind.WORK.detail(), "command": "fleetwarden work list", "work": f"W-{item.seq}"},
         )
         return False
     wait = min(BACKOFF_FIRST_S * 2 ** max(0, item.attempts - 1), BACKOFF_MAX_S)

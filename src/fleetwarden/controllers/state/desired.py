@@ -15,13 +15,14 @@ from fleetwarden.controllers.state.handovers import with_handovers
 from fleetwarden.controllers.state.quarantine import QuarantineState, quarantine_state
 from fleetwarden.controllers.state.versions import redeploy_refusal, rolled_back
 from fleetwarden.domain.fleet import Fleet, Service
+from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.reconciliation.overrides import ForeignChange, ForeignField, ForeignState, Override, layered
 from fleetwarden.domain.rollouts.revisions import declared
 from fleetwarden.ports.configuration import Configuration
 from fleetwarden.ports.stores import Tx
 from fleetwarden.ports.versions import RanVersion
 
-__all__ = ["effective_configuration", "resolve_drift"]
+__all__ = ["effective_configuration", "end_drift", "resolve_drift"]
 
 
 def effective_configuration(tx: Tx, configuration: Configuration, about: Sequence[str] | None = None) -> Configuration:
@@ -109,6 +110,20 @@ def _held_back(service: Service, last: RanVersion | None, marks: QuarantineState
     return msgspec.structs.replace(service, rolled_back="" if edited else refusal, quarantined=quarantined)
 
 
+def end_drift(tx: Tx, change: ForeignChange, to: ForeignState, *, by: str, note: str = "") -> ForeignChange:
+    """Move drift out of its state, and resolve the alert about its pause. Raises NotFound or IllegalMove."""
+    moved = tx.foreign.move(change.seq, came_from=change.status, to=to, by=by, note=note)
+    if change.pauses and change.status is ForeignState.HELD:
+        tx.journal.write(
+            topic="notice",
+            actor=by,
+            subject=change.service,
+            summary=f"{change.service}: the external change is {to.value}, and needs no decision now ({change.id})",
+            detail={**NoticeKind.DRIFT.resolves(change.id), "change": change.id},
+        )
+    return moved
+
+
 def resolve_drift(tx: Tx, override: Override) -> list[str]:
     """End drift in the fields that a new override sets, in the override's transaction. Return the ended ids."""
     fields = {ForeignField.REPLICAS} if override.replicas is not None else set[ForeignField]()
@@ -116,12 +131,6 @@ def resolve_drift(tx: Tx, override: Override) -> list[str]:
     ended = []
     for change in tx.foreign.standing():
         if change.service == override.service and change.field in fields:
-            tx.foreign.move(
-                change.seq,
-                came_from=change.status,
-                to=ForeignState.REPLACED,
-                by=override.by,
-                note=f"override {override.id}",
-            )
+            end_drift(tx, change, ForeignState.REPLACED, by=override.by, note=f"override {override.id}")
             ended.append(change.id)
     return ended

@@ -26,6 +26,7 @@ from fleetwarden.domain.contract.lifecycle import (
 )
 from fleetwarden.domain.identifiers import plain, show_id
 from fleetwarden.domain.lifecycles import IntentState, OutboxState
+from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.records import Record
 from fleetwarden.ports.intents import IntentRow
 from fleetwarden.ports.stores import Tx
@@ -102,8 +103,13 @@ def report_inconsistency(tx: Tx, row: IntentRow, decision: ActionDecision | None
         actor="gate",
         subject=row.intent.service,
         severity="error",
-        summary=f"scale intent {row.id} of {row.intent.service} was rejected: {reason}",
-        detail={"incident": "inconsistent_chain", "intent": row.id, "problems": list(problems)},
+        summary=f"{row.intent.service}: scaling to {row.intent.desired_replicas} was rejected: {reason} ({row.id})",
+        detail={
+            **NoticeKind.INCONSISTENT_CHAIN.detail(),
+            "incident": "inconsistent_chain",
+            "intent": row.id,
+            "problems": list(problems),
+        },
     )
     return reason
 

@@ -14,6 +14,8 @@ from fleetwarden.domain.actions import ActionApproval, Kind, OutboxRecord, stand
 from fleetwarden.domain.blocks import Block, Cause, Disposition
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.lifecycles import ApprovalState, IntentState, OutboxState
+from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.notifications.wording import headline
 from fleetwarden.ports.intents import IntentRow
 from fleetwarden.ports.stores import Tx
 
@@ -86,7 +88,7 @@ def reject(tx: Tx, row: IntentRow, why: str) -> IntentRow:
             tx.approvals.move(
                 approval.seq, came_from=ApprovalState.GRANTED, to=ApprovalState.VOIDED, note=f"not executed: {why}"
             )
-            _notify(tx, row, f"approval {approval.id} was not executed: {why}")
+            _notify(tx, row, f"{headline(approval.request)} was approved, but not executed: {why} ({approval.id})")
         elif approval.status is ApprovalState.PENDING:
             tx.approvals.move(approval.seq, came_from=ApprovalState.PENDING, to=ApprovalState.SUPERSEDED, note=why)
     return tx.intents.move(row, IntentState.REJECTED, note=why)
@@ -150,5 +152,5 @@ def _notify(tx: Tx, row: IntentRow, summary: str) -> None:
         subject=row.intent.service,
         severity="warning",
         summary=summary,
-        detail={"intent": row.id},
+        detail={**NoticeKind.APPROVAL.detail(), "intent": row.id},
     )

@@ -1,1 +1,1 @@
-"""Notification grouping and the notify.yml parser."""
+"""Notification kinds, grouping and backoff, and the notify.yml parser."""

@@ -1,7 +1,8 @@
 """Notification grouping, rate limiting and retry backoff, as pure functions.
 
 For each target, notices with the same kind and subject within a window form one message with a count. Messages beyond
-the per-window limit are counted in one overflow message, so no notice goes uncounted.
+the per-window limit are counted in one overflow message, so no notice goes uncounted. A notice with a key is exempt
+from both, because its alert could not be resolved otherwise.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ from typing import Final
 import msgspec
 
 from fleetwarden.domain.identifiers import SECOND, Micros, show_id
+from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.records import Record
 
 __all__ = [
@@ -24,6 +26,7 @@ __all__ = [
     "WINDOW",
     "Delivery",
     "DeliveryState",
+    "Fields",
     "Line",
     "RoutedNotice",
     "fold",
@@ -59,6 +62,19 @@ class Line(Record):
     count: int = 1
 
 
+class Fields(Record, omit_defaults=True):
+    """What a message says besides its text. `kind` is a `NoticeKind`, and `link` is a path in the console."""
+
+    kind: str = ""
+    resolved: bool = False
+    link: str = ""
+    incident: str = ""
+    approval: str = ""
+    command: str = ""
+    cause: str = ""
+    blocked_by: str = ""
+
+
 class RoutedNotice(Record):
     """A notice routed to one target. `entry` is its journal sequence number."""
 
@@ -68,12 +84,15 @@ class RoutedNotice(Record):
     subject: str
     kind: str
     summary: str
+    key: str = ""
+    fields: Fields = Fields()
 
 
 class Delivery(Record):
     """A message for one target, covering `count` notices from journal entry `first_entry` to `last_entry`.
 
-    `not_before` is the earliest next attempt. `claimed_until` is when the current sender's claim expires.
+    `not_before` is the earliest next attempt. `claimed_until` is when the current sender's claim expires. `kind` is the
+    notice's `incident` detail or else its actor, as the API shows it; routes select by `fields.kind`.
     """
 
     seq: int = 0
@@ -92,6 +111,8 @@ class Delivery(Record):
     claimed_until: Micros | None = None
     error: str = ""
     ended_at: Micros | None = None
+    key: str = ""
+    fields: Fields = Fields()
 
     @property
     def id(self) -> str:
@@ -114,22 +135,35 @@ def fold(target: str, recent: Sequence[Delivery], news: Iterable[RoutedNotice], 
     """
     kept, changed = list(recent), dict[int, Delivery]()
     for notice in news:
+        if notice.key:
+            if not _repeats(kept, notice):
+                kept.append(_message(target, notice, now, now))
+                changed[len(kept) - 1] = kept[-1]
+            continue
         place = _place(kept, notice)
         if place is not None:
             kept[place] = changed[place] = _joined(kept[place], notice)
             continue
         critical = notice.severity == CRITICAL
         if _room(kept, critical, now):
-            kept.append(_message(target, notice, notice.kind, notice.subject, _due(kept, notice, now), now))
+            kept.append(_message(target, notice, _due(kept, notice, now), now))
         elif (rest := _rest(kept, critical)) is not None:
             kept[rest] = changed[rest] = _joined(kept[rest], notice)
             continue
         else:
-            kept.append(_message(target, notice, _REST, "", now + WINDOW, now))
+            overflow = msgspec.structs.replace(notice, kind=_REST, subject="", fields=Fields(kind=NoticeKind.OTHER))
+            kept.append(_message(target, overflow, now + WINDOW, now))
         changed[len(kept) - 1] = kept[-1]
         if critical:
             changed |= _flushed(kept, notice.subject, now)
     return [changed[place] for place in sorted(changed)]
+
+
+def _repeats(kept: Sequence[Delivery], notice: RoutedNotice) -> bool:
+    """Whether the latest message under its key says the same, as when every plane reports one invalid file."""
+    last = next((delivery for delivery in reversed(kept) if delivery.key == notice.key), None)
+    said = (notice.severity, notice.summary, notice.fields)
+    return last is not None and (last.severity, last.lines[0].summary, last.fields) == said
 
 
 def _room(kept: Sequence[Delivery], critical: bool, now: Micros) -> bool:
@@ -137,6 +171,7 @@ def _room(kept: Sequence[Delivery], critical: bool, now: Micros) -> bool:
     count = sum(
         delivery.critical == critical and delivery.kind != _REST and (delivery.at > now - WINDOW or _untried(delivery))
         for delivery in kept
+        if not delivery.key
     )
     return count < PER_WINDOW_MAX
 
@@ -160,7 +195,8 @@ def _place(kept: Sequence[Delivery], notice: RoutedNotice) -> int | None:
     for place, delivery in enumerate(kept):
         if (
             _untried(delivery)
-            and (delivery.kind, delivery.subject) == (notice.kind, notice.subject)
+            and not delivery.key
+            and (delivery.kind, delivery.subject, delivery.fields) == (notice.kind, notice.subject, notice.fields)
             and delivery.critical == critical
         ):
             return place
@@ -186,18 +222,20 @@ def _due(kept: Sequence[Delivery], notice: RoutedNotice, now: Micros) -> Micros:
     return max([now, *(at + WINDOW for at in same)])
 
 
-def _message(target: str, notice: RoutedNotice, kind: str, subject: str, due: Micros, now: Micros) -> Delivery:
+def _message(target: str, notice: RoutedNotice, due: Micros, now: Micros) -> Delivery:
     return Delivery(
         at=now,
         target=target,
-        kind=kind,
-        subject=subject,
+        kind=notice.kind,
+        subject=notice.subject,
         severity=notice.severity,
         lines=(Line(at=notice.at, summary=notice.summary),),
         count=1,
         first_entry=notice.entry,
         last_entry=notice.entry,
         not_before=due,
+        key=notice.key,
+        fields=notice.fields,
     )
 
 

@@ -7,28 +7,35 @@ never appear in error messages.
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 
 from fleetwarden.domain.globs import Glob
+from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import close, described, is_version_1, quoted, text, word
 from fleetwarden.domain.records import Record
 
-__all__ = ["SEVERITIES", "TARGETS_MAX", "NotifyDocument", "Route", "Target", "read_notify_file"]
+__all__ = ["SEVERITIES", "TARGETS_MAX", "NotifyDocument", "Route", "Target", "is_http", "read_notify_file"]
 
 SEVERITIES = ("critical", "error", "warning", "info")
+KINDS = tuple(kind.value for kind in NoticeKind)
 TARGETS_MAX, ROUTES_MAX = 64, 256
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,62}")
 _URL = re.compile(r"[A-Za-z][A-Za-z0-9+.-]{1,31}://\S+")
 
 
 class Target(Record):
-    """A destination, with exactly one of `url`, `url_file` (relative to the configuration folder) and `plugin`."""
+    """A destination, with exactly one of `url`, `url_file` (relative to the configuration folder) and `plugin`.
+
+    `secret` or `secret_file` signs a webhook's requests.
+    """
 
     name: str
     url: str = ""
     url_file: str = ""
     plugin: str = ""
+    secret: str = ""
+    secret_file: str = ""
     line: int = 0
 
     def __repr__(self) -> str:
@@ -36,17 +43,18 @@ class Target(Record):
 
 
 class Route(Record):
-    """A routing rule. `group` is a glob; an empty `group` or `severity` matches everything."""
+    """A routing rule. `group` is a glob; an empty `group`, `severity` or `kind` matches everything."""
 
     to: tuple[str, ...]
     group: str = ""
     severity: tuple[str, ...] = ()
+    kind: tuple[str, ...] = ()
 
-    def matches(self, group: str, severity: str) -> bool:
-        """Whether the route matches this group ("" for none) and severity."""
-        if self.severity and severity not in self.severity:
+    def matches(self, groups: Collection[str], severity: str, kind: str) -> bool:
+        """Whether the route matches this severity and kind, and one of the groups ("" for none)."""
+        if (self.severity and severity not in self.severity) or (self.kind and kind not in self.kind):
             return False
-        return not self.group or (bool(group) and Glob(self.group).matches(group))
+        return not self.group or any(group and Glob(self.group).matches(group) for group in groups)
 
 
 class NotifyDocument(Record):
@@ -56,11 +64,14 @@ class NotifyDocument(Record):
     routes: tuple[Route, ...] = ()
     digest: str = ""
 
-    def told(self, group: str, severity: str) -> tuple[str, ...]:
+    def recipients(self, groups: Collection[str], severity: str, kind: str) -> tuple[str, ...]:
         """Every target of every route that matches, each once, in the order of the file."""
-        return tuple(
-            dict.fromkeys(name for route in self.routes if route.matches(group, severity) for name in route.to)
-        )
+        matching = [route for route in self.routes if route.matches(groups, severity, kind)]
+        return tuple(dict.fromkeys(name for route in matching for name in route.to))
+
+
+def is_http(url: str) -> bool:
+    return url.lower().startswith(("http://", "https://"))
 
 
 def read_notify_file(node: Node, *, digest: str = "") -> NotifyDocument:
@@ -109,7 +120,15 @@ def _target(found: Findings, key: Node, value: Node) -> Target | None:
         found.problem(value, f"{location}: {value.shape} was given, expected {{url_file: FILE}} or {{url: …}}")
         return None
     before = len(found.problems)
-    keys = found.keys(value, ("url", "url_file", "plugin"))
+    keys = found.keys(value, ("url", "url_file", "plugin", "secret", "secret_file"))
+    signing = {
+        field: text(found, f"{location}.{field}", keys[field], show=False) or ""
+        for field in ("secret", "secret_file")
+        if field in keys
+    }
+    keys = {field: given for field, given in keys.items() if field not in signing}
+    if len(signing) > 1:
+        found.problem(key, f"{location}: give secret_file or secret, not both")
     if len(found.problems) > before:
         return None
     if len(keys) != 1:
@@ -125,7 +144,10 @@ def _target(found: Findings, key: Node, value: Node) -> Target | None:
     if field == "plugin" and not _NAME.fullmatch(written):
         found.problem(given, f"{location}.plugin: {quoted(given)} is not a valid notifier name")
         return None
-    return Target(name=str(key.value), line=key.line, **{field: written})
+    if signing and (field == "plugin" or (field == "url" and not is_http(written))):
+        found.problem(key, f"{location}: a secret only signs http(s):// webhooks: remove it")
+        return None
+    return Target(name=str(key.value), line=key.line, **{field: written}, **signing)
 
 
 def _routes(found: Findings, node: Node | None, names: set[str]) -> tuple[Route, ...]:
@@ -144,7 +166,7 @@ def _route(found: Findings, about: str, node: Node, names: set[str]) -> Route | 
     if not node.mapping:
         found.problem(node, f"{about}: {described(node)}, expected a mapping such as {{to: [oncall]}}")
         return None
-    keys = found.keys(node, ("group", "severity", "to"))
+    keys = found.keys(node, ("group", "severity", "kind", "to"))
     group = text(found, f"{about}.group", keys["group"], longest=128) if "group" in keys else ""
     if group and Glob(group).unclosed:
         found.problem(keys["group"], f"{about}.group: a [ is never closed")
@@ -152,6 +174,11 @@ def _route(found: Findings, about: str, node: Node, names: set[str]) -> Route | 
         name
         for item in _each(found, f"{about}.severity", keys.get("severity"))
         if (name := word(found, f"{about}.severity", item, SEVERITIES)) is not None
+    )
+    kinds = tuple(
+        name
+        for item in _each(found, f"{about}.kind", keys.get("kind"))
+        if (name := word(found, f"{about}.kind", item, KINDS)) is not None
     )
     if "to" not in keys:
         found.problem(node, f"{about}: to: is missing, so nobody would be notified")
@@ -163,7 +190,7 @@ def _route(found: Findings, about: str, node: Node, names: set[str]) -> Route | 
             found.problem(item, f"{about}.to: {quoted(item)} is not a target in this file{close(name, names)}")
         elif name is not None:
             recipients.append(name)
-    return Route(to=tuple(recipients), group=group or "", severity=severities)
+    return Route(to=tuple(recipients), group=group or "", severity=severities, kind=kinds)
 
 
 def _each(found: Findings, about: str, node: Node | None) -> tuple[Node, ...]:

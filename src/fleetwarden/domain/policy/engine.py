@@ -247,9 +247,7 @@ class _Walk:
         if validation.is_irreversible(self.request) or self.situation.irreversible:
             self.tier = APPROVAL_REQUIRED
             marked = f" ({self.situation.irreversible})" if self.situation.irreversible else ""
-            reason = (
-                f"{self._describe_request()} cannot be undone{marked}, so it requires approval, whatever {where} says"
-            )
+            reason = f"{self._describe_request()} cannot be undone{marked}, so it always requires approval"
             return _Answer(False, reason, "irreversible actions require approval", BUILT_IN, Cause.APPROVAL)
         if self.situation.renamed:
             self.tier = APPROVAL_REQUIRED
@@ -257,7 +255,7 @@ class _Walk:
             return _Answer(False, reason, "a renamed service requires approval", BUILT_IN, Cause.APPROVAL)
         if self.situation.unconfirmed:
             self.tier = APPROVAL_REQUIRED
-            reason = f"it requires approval, whatever {where} says: {self.situation.unconfirmed}"
+            reason = f"it always requires approval: {self.situation.unconfirmed}"
             return _Answer(False, reason, "an unconfirmed change requires approval", BUILT_IN, Cause.APPROVAL)
         return None
 

@@ -13,7 +13,7 @@ import sqlalchemy as sa
 
 from fleetwarden.domain.errors import Conflict, NotFound
 from fleetwarden.domain.identifiers import Micros, show_id
-from fleetwarden.domain.notifications.grouping import OPEN_MESSAGES, Delivery, DeliveryState, Line
+from fleetwarden.domain.notifications.grouping import OPEN_MESSAGES, Delivery, DeliveryState, Fields, Line
 from fleetwarden.ports.notices import BlockedRow, TargetCount
 from fleetwarden.ports.stores import Page
 from fleetwarden.store import schema
@@ -86,23 +86,30 @@ _HASTEN = Statement(
 _COUNTS = Statement(
     sa.select(_D.c.target, _D.c.state, sa.func.count(), sa.func.min(_D.c.at)).group_by(_D.c.target, _D.c.state)
 )
+_LATER = _D.alias("later")
+_LAST_OF_OPEN_ALERT = sa.and_(  # a resolve has the severity info
+    _D.c.key != sa.literal_column("''"),
+    _D.c.severity != sa.literal_column("'info'"),
+    ~sa.exists().where(_LATER.c.key == _D.c.key, _LATER.c.seq > _D.c.seq, _LATER.c.target == _D.c.target),
+)
+_OF_KEY = Statement(sa.select(_D.c.target, _D.c.fields).where(_D.c.key == param("key", str)).order_by(_D.c.seq))
 _DUE = (
     sa.select(_D.c.seq)
-    .where(_D.c.ended_at.is_not(None), _D.c.ended_at < param("before"))
+    .where(_D.c.ended_at.is_not(None), _D.c.ended_at < param("before"), ~_LAST_OF_OPEN_ALERT)
     .order_by(_D.c.ended_at)
     .limit(param("limit"))
 )
 _PRUNE = Statement(sa.delete(_D).where(_D.c.seq.in_(_DUE)).returning(_D.c.seq))
 _LISTING = Listing(_D, at="at", target="target", kind="kind", state="state")
 _LINES = msgspec.json.Decoder(tuple[Line, ...])
+_FIELDS = msgspec.json.Decoder(Fields)
 
 
 @columns.reading("message")
 def _delivery(row: Row) -> Delivery:
     values = dict(zip(_D.c.keys(), row, strict=True))
     lines, state = _LINES.decode(values["lines"]), DeliveryState(values["state"])
-    del values["key"], values["fields"]
-    return Delivery(**{**values, "lines": lines, "state": state})
+    return Delivery(**{**values, "lines": lines, "state": state, "fields": _FIELDS.decode(values["fields"])})
 
 
 class StoredDeliveries:
@@ -137,8 +144,8 @@ class StoredDeliveries:
                 claimed_until=delivery.claimed_until,
                 error=prose("message.error", delivery.error),
                 ended_at=delivery.ended_at,
-                key="",
-                fields="{}",
+                key=text("message.key", delivery.key),
+                fields=document("message.fields", delivery.fields),
             )
 
     def recent(self, target: str, since: Micros) -> Sequence[Delivery]:
@@ -146,6 +153,10 @@ class StoredDeliveries:
 
     def open(self, target: str, *, limit: int = 500) -> Sequence[Delivery]:
         return [_delivery(row) for row in self._session.rows(_OPEN_OF, target=target, limit=limit)]
+
+    def unresolved(self, key: str) -> Sequence[str]:
+        latest = {row[0]: row[1] for row in self._session.rows(_OF_KEY, key=key)}
+        return [name for name, fields in latest.items() if not _FIELDS.decode(fields).resolved]
 
     def open_targets(self) -> Sequence[str]:
         return [str(name) for (name,) in self._session.rows(_TARGETS)]

@@ -1,0 +1,91 @@
+"""Sends a message to a target of notify.yml: a webhook, a service that Apprise knows, or a notifier plugin.
+
+Target URLs and signing secrets are read for each message, so that they can be rotated. Logs and errors name only the
+target.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable
+from pathlib import Path
+from typing import Final
+
+from fleetwarden.adapters.notifications.apprise_channel import AppriseService
+from fleetwarden.adapters.notifications.webhook import Webhook, host_of
+from fleetwarden.domain.errors import Misconfigured, Retryable
+from fleetwarden.domain.notifications.parser import Target, is_http
+from fleetwarden.ports.notices import Message
+from fleetwarden.ports.system import Notice, Notifier
+
+__all__ = ["TargetChannel", "destination", "needs_apprise"]
+
+LINE_BYTES_MAX: Final = 4096
+_CHAT_HOSTS: Final = ("hooks.slack.com", "discord.com", "discordapp.com", "chat.googleapis.com", "ntfy.sh")
+
+
+class TargetChannel:
+    """Implements `ports.notices.Channel`.
+
+    `folder` is the base for file paths. `plugins` creates a notifier by name or raises Misconfigured.
+    """
+
+    def __init__(self, folder: Path, plugins: Callable[[str], Notifier]) -> None:
+        self._folder = folder
+        self._plugins = plugins
+        self._made: dict[str, Notifier] = {}
+        self._lock = threading.Lock()
+
+    def send(self, target: Target, message: Message) -> None:
+        if not target.plugin:
+            destination(self._folder, target).send(message)
+            return
+        with self._lock:
+            if target.plugin not in self._made:
+                self._made[target.plugin] = self._plugins(target.plugin)
+            notifier = self._made[target.plugin]
+        detail = {**message.fields, "body": message.body}
+        notice = Notice(severity=message.severity, subject=target.name, summary=message.title, detail=detail)
+        if not notifier.notify(notice):
+            raise Retryable(f"the notifier {target.plugin} did not accept the message")
+
+
+def destination(folder: Path, target: Target) -> Webhook | AppriseService:
+    """Parse a target's URL without contacting it. Raises Misconfigured, with the remedy, if it cannot work."""
+    url = _url(folder, target)
+    secret = _line(folder / target.secret_file, f"the secret of {target.name}") if target.secret_file else target.secret
+    if not is_http(url):
+        if secret:
+            raise Misconfigured(f"{target.name} has a secret, which only signs http(s):// webhooks: remove it")
+        return AppriseService.of(target.name, url)
+    host = host_of(target.name, url)
+    if not secret and (host in _CHAT_HOSTS or AppriseService.knows(url)):
+        return AppriseService.of(target.name, url)
+    return Webhook(target.name, url, secret)
+
+
+def needs_apprise(folder: Path, target: Target) -> bool:
+    """Whether the target can only work with Apprise installed."""
+    if target.plugin or target.secret or target.secret_file:
+        return False
+    try:
+        url = _url(folder, target)
+        return not is_http(url) or host_of(target.name, url) in _CHAT_HOSTS
+    except Misconfigured:
+        return False
+
+
+def _url(folder: Path, target: Target) -> str:
+    return target.url or _line(folder / target.url_file, f"the address of {target.name}")
+
+
+def _line(file: Path, what: str) -> str:
+    try:
+        with file.open("rb") as opened:
+            content = opened.read(LINE_BYTES_MAX + 1)
+    except OSError as error:
+        raise Misconfigured(f"{what} cannot be read: {file}: {error.strerror}") from error
+    lines = content.decode("utf-8-sig", "replace").strip().splitlines()
+    if len(content) > LINE_BYTES_MAX or len(lines) != 1:
+        raise Misconfigured(f"{what}: {file} must contain exactly one line")
+    return lines[0].strip()

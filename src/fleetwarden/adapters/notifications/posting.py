@@ -1,0 +1,36 @@
+"""One JSON request to a target. Errors name the target, never its URL."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Mapping
+from typing import Final
+
+import httpx2
+
+from fleetwarden.domain.errors import Misconfigured, Retryable
+from fleetwarden.ports.notices import MessageRejected
+
+__all__ = ["REJECTIONS", "post"]
+
+REJECTIONS: Final = (400, 413, 422)  # statuses that blame the message
+TIMEOUT_S: Final = 8.0
+
+
+def post(name: str, url: str, body: bytes, headers: Mapping[str, str], *, verify: bool = True) -> None:
+    """Raises MessageRejected, Retryable or Misconfigured unless the status is 2xx. Redirects are not followed."""
+    logging.getLogger("httpx2").setLevel(logging.WARNING)  # it logs every URL
+    try:
+        with (
+            httpx2.Client(timeout=TIMEOUT_S, follow_redirects=False, verify=verify) as client,
+            client.stream("POST", url, content=body, headers={"Content-Type": "application/json", **headers}) as reply,
+        ):
+            status = reply.status_code
+    except (httpx2.HTTPError, httpx2.InvalidURL, OSError, ValueError) as error:
+        raise Retryable(f"{name} cannot be reached: {type(error).__name__}") from None
+    if status in REJECTIONS:
+        raise MessageRejected(f"{name} rejected the message with status {status}")
+    if 300 <= status < 400:
+        raise Misconfigured(f"{name} responded with a redirect ({status}), which is not followed: use the final URL")
+    if not 200 <= status < 300:
+        raise Retryable(f"{name} responded with status {status}")

@@ -1,0 +1,81 @@
+"""The text and fields of an outgoing message: what happened, where to act on it, and then why."""
+
+from __future__ import annotations
+
+import re
+
+from fleetwarden.domain.identifiers import JsonValue, rfc3339
+from fleetwarden.domain.notifications.fitting import fit
+from fleetwarden.domain.notifications.grouping import CRITICAL, Delivery, Line
+from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.redaction import redact
+from fleetwarden.ports.notices import Message
+
+__all__ = ["message_of"]
+
+SUMMARY_CHARACTERS_MAX = 1000
+TITLE_CHARACTERS_MAX = 200
+_TIMESTAMP = re.compile(r"(\d{4}-\d\d-\d\d)T(\d\d:\d\d:\d\d)(?:\.\d+)?Z", re.ASCII)
+
+
+def message_of(delivery: Delivery, sender: str, link: str = "") -> Message:
+    """Format a delivery. Without a `link`, the command of the next step takes its place."""
+    fields, (first, *others) = delivery.fields, delivery.lines
+    summary, cause, blocked_by = _readable(first.summary), _readable(fields.cause), _readable(fields.blocked_by)
+    if delivery.subject and fields.kind != NoticeKind.INCIDENT and not summary.startswith(delivery.subject):
+        summary = f"{delivery.subject}: {summary}"
+    action = link or ("" if fields.command in summary else fields.command)
+    lines = [f"{summary}{_repeats(first)}" + (f": {action}" if action else "")]
+    lines += [f"{label}: {text}" for label, text in (("Cause", cause), ("Blocked by", blocked_by)) if text]
+    lines += [_readable(line.summary) + _repeats(line) for line in others]
+    if beyond := delivery.count - sum(line.count for line in delivery.lines):
+        lines.append(f"and {beyond} more notices: fleetwarden journal list --kind notice")
+    lines.append(f"-- fleetwarden on {sender}, {_readable(rfc3339(first.at))}, message {delivery.id}")
+    more = f" (and {delivery.count - 1} more)" if delivery.count > 1 else ""
+    label = "resolved" if fields.resolved else delivery.severity
+    body, key = "\n".join(lines), _key(delivery)
+    payload: dict[str, JsonValue] = {
+        "kind": fields.kind or NoticeKind.OTHER.value,
+        "severity": delivery.severity,
+        "service": delivery.subject or None,
+        "summary": summary,
+        "key": key,
+        "resolved": fields.resolved,
+        "link": link or None,
+        "incident": fields.incident or None,
+        "approval": fields.approval or None,
+        "command": fields.command or None,
+        "cause": cause or None,
+        "blocked_by": blocked_by or None,
+        "count": delivery.count,
+        "time": rfc3339(first.at),
+        "message": delivery.id,
+    }
+    return Message(
+        severity=delivery.severity,
+        title=f"[{label}] {fit(summary, TITLE_CHARACTERS_MAX)}{more}",
+        body=body,
+        id=f"msg_{delivery.at}_{delivery.seq}",
+        key=key,
+        resolved=fields.resolved,
+        link=link,
+        action=action,
+        fields=payload,
+    )
+
+
+def _key(delivery: Delivery) -> str:
+    """The key by which a pager deduplicates. Repeats of an error share one, and retries of any message do."""
+    if delivery.key:
+        return delivery.key
+    if delivery.severity in (CRITICAL, "error"):
+        return f"{delivery.fields.kind or delivery.kind}:{delivery.subject}"
+    return f"message:{delivery.at}:{delivery.seq}"
+
+
+def _repeats(line: Line) -> str:
+    return f" ({line.count} times)" if line.count > 1 else ""
+
+
+def _readable(text: str) -> str:
+    return fit(_TIMESTAMP.sub(r"\1 \2 UTC", redact(" ".join(text.split()))), SUMMARY_CHARACTERS_MAX)

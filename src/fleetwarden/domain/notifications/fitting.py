@@ -1,0 +1,33 @@
+"""Shortens a message to a target's limit."""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Callable
+
+__all__ = ["fit"]
+
+_MARK = "…"
+
+
+def fit(text: str, limit: int, *, keep: str = "", size: Callable[[str], int] = len) -> str:
+    """Cut `text` until its `size` is at most `limit`.
+
+    `keep` is a part, such as a link, that stays whole unless it exceeds the limit by itself. The text after it is cut
+    first, and then the text before it.
+    """
+    if size(text) <= limit:
+        return text
+    before, _, after = text.partition(keep) if keep and keep in text else (text, "", "")
+    if before == text or size(keep) > limit:
+        return _longest(lambda length: text[:length].rstrip() + _MARK, len(text), limit, size)
+    if size(before + keep) <= limit:
+        # The mark never touches the link, where it would be read as a part of it.
+        shortened = _longest(lambda length: f"{before}{keep}{after[:length].rstrip()} {_MARK}", len(after), limit, size)
+        return shortened or before + keep
+    return _longest(lambda length: f"{before[:length].rstrip()}{_MARK} {keep}", len(before), limit, size) or keep
+
+
+def _longest(shortened: Callable[[int], str], length: int, limit: int, size: Callable[[str], int]) -> str:
+    fitting = bisect_right(range(length), limit, key=lambda kept: size(shortened(kept)))
+    return shortened(fitting - 1) if fitting else ""
