@@ -64,3 +64,23 @@ def test_alerts_are_matched_to_services_by_label(send, labels, service):
 def test_two_status_fields_are_refused(send):
     with pytest.raises(Misconfigured, match="two status"):
         send(b'{"version": "4", "alerts": [{"status": "firing", "labels": {"a": "b"}, "status": "resolved"}]}')
+
+
+def test_a_kuma_body_with_only_a_message_opens_and_closes_an_alert(send):
+    [event] = send({"msg": "[web] [🔴 Down] connect refused"}, "uptime-kuma")
+    assert (event.source, event.severity, event.service) == ("uptime-kuma", "critical", "web")
+    assert send({"msg": "[web] [✅ Up] 200 - OK"}, "uptime-kuma") == []
+
+
+def test_a_monitor_that_is_down_under_two_addresses_recovers_once(send):
+    send(heartbeat(0, "old"))
+    send(heartbeat(0, "still wrong"))
+    assert send(heartbeat(1, "new")) == []
+
+
+def test_a_monitor_without_a_service_recovers_under_a_new_address(send):
+    def beat(status, url):
+        return {"heartbeat": {"status": status}, "monitor": {"id": 9, "name": "billing", "url": url}}
+
+    assert len(send(beat(0, "old"))) == 1
+    assert send(beat(1, "new")) == []

@@ -16,6 +16,7 @@ from fleetwarden.cli.commands.campaign import campaign
 from fleetwarden.cli.commands.db import db
 from fleetwarden.cli.commands.demo import demo
 from fleetwarden.cli.commands.discover import discover
+from fleetwarden.cli.commands.docs import docs
 from fleetwarden.cli.commands.doctor import doctor, validate
 from fleetwarden.cli.commands.freeze import freeze
 from fleetwarden.cli.commands.handover import handover
@@ -44,7 +45,7 @@ __all__ = ["app"]
 
 SUMMARY_MAX = 300  # characters
 SECTIONS = {
-    "Get started": "demo init discover import validate up down",
+    "Get started": "demo init discover import validate up down docs",
     "Inspect": "status incidents explain logs history versions plan doctor",
     "Change a service": "restart start stop scale deploy rollback rollout override adopt reassert action",
     "Policy and safety": "approvals policy freeze storm quarantine recover",
@@ -111,6 +112,7 @@ def main(
 app.command("init")(init.init)
 app.command("demo")(demo)
 app.command("validate")(validate)
+app.command("docs")(docs)
 app.command("mcp")(mcp)
 for _verb in service.__all__:
     app.command(_verb)(getattr(service, _verb))

@@ -42,9 +42,7 @@ def test_every_route_that_matches_is_used_and_each_target_once() -> None:
     assert document.recipients(["web"], "warning", "action") == ()
     assert document.recipients(["db-1"], "info", "action") == ("pager",)
     assert document.recipients(["db-1"], "critical", "action") == ("pager", "oncall")
-    assert document.recipients([""], "critical", "action") == (
-        "oncall",
-    )  # a route with a group is not for what has none
+    assert document.recipients([""], "critical", "action") == ("oncall",)  # no group matches no glob
     assert read("version: 1\n") == NotifyDocument(digest="d")
 
 

@@ -57,7 +57,7 @@ def examine_files(config_dir: Path | None, environ: Mapping[str, str], *, select
         settings = load_settings(config_dir, environ)
     except Misconfigured as error:
         problems = [str(problem) for problem in error.problems] or [error.message]
-        hint = error.hint or "docs/reference/settings.md lists them all"
+        hint = error.hint or "to list them all: fleetwarden docs settings"
         found = [Finding(check="settings", level="error", told=problem, hint=hint) for problem in problems]
         return LocalExamination(found, None, None)
     found = [*_settings(settings), *_configuration(settings, select=select)]
@@ -138,7 +138,9 @@ def _configuration(settings: Settings, *, select: bool) -> list[Finding]:
     advice = () if select else (*policy.warnings, *throttle_warnings(policy, fleet), *target_warnings(policy, fleet))
     for problem in (*fleet.warnings, *advice):
         level: Level = "error" if not select and (problem.file, problem.line) in unscaled else "warning"
-        found.append(Finding(check="configuration", level=level, told=str(problem), hint="see docs/reference"))
+        found.append(
+            Finding(check="configuration", level=level, told=str(problem), hint="see the reference: fleetwarden docs")
+        )
     signals, tick_s = _signals_file(settings).current(), settings.fleet_autoscaler_interval
     for warning, hint in scaling_advice(fleet, signals, tick_s):
         found.append(Finding(check="scaling", level="warning", told=warning, hint=hint))

@@ -1,5 +1,5 @@
 # Services and their desired state. Reloaded on change; fleetwarden status reports invalid entries.
-# Reference: docs/reference/fleet-yml.md
+# Reference: fleetwarden docs fleet-yml
 version: 1
 
 groups:

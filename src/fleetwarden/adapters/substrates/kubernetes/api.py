@@ -186,7 +186,7 @@ def _error(response: httpx2.Response, context: Context) -> FleetError:
     with suppress(Retryable):
         message = decode(response.content, _Status).message[:600]
     if status == 403 and " cannot " in message:  # admission control also uses 403
-        return Refused(message, code="missing_permission", hint="grant it with RBAC; see docs/reference/kubernetes.md")
+        return Refused(message, code="missing_permission", hint="grant it with RBAC; see fleetwarden docs kubernetes")
     if status == 404:
         return NotFound(message)
     if status == 409:

@@ -1,0 +1,201 @@
+"""Webhooks, pagers and chat services on loopback mocks that enforce their limits, and a real ntfy server."""
+
+import base64
+import hmac
+import json
+import logging
+import threading
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from urllib.parse import unquote
+
+import pytest
+from msgspec.structs import replace
+
+from fleetwarden.adapters.notifications import apprise_channel, pagers
+from fleetwarden.adapters.notifications.channel import TargetChannel, destination
+from fleetwarden.adapters.notifications.webhook import Webhook
+from fleetwarden.controllers.notifications.formatting import message_of
+from fleetwarden.domain.errors import FleetError, Misconfigured, Retryable
+from fleetwarden.domain.notifications.fitting import fit
+from fleetwarden.domain.notifications.grouping import Delivery, Fields, Line
+from fleetwarden.domain.notifications.parser import Target
+from fleetwarden.ports.notices import MessageRejected
+from tests.ntfy import ntfy
+
+__all__ = ["ntfy"]  # the fixture
+
+LINK = "https://plane.example/incidents/INC-3"
+KEY = b"k" * 32
+SECRET = "whsec_" + base64.b64encode(KEY).decode()
+
+
+def message(*summaries, severity="critical", key="incident:shop/1", resolved=False):
+    lines = tuple(Line(at=1, summary=summary) for summary in summaries or ["shop is down"])
+    delivery = Delivery(
+        seq=5,
+        at=1,
+        target="t",
+        kind="incident",
+        subject="shop",
+        severity="info" if resolved else severity,
+        lines=lines,
+        count=len(lines),
+        first_entry=1,
+        last_entry=1,
+        not_before=1,
+        key=key,
+        fields=Fields(kind="incident", resolved=resolved, incident="INC-3", approval="A-7"),
+    )
+    return message_of(delivery, "h1", LINK)
+
+
+LONG = message(*(f"shop {number} " + "障害_* 🔥" * 200 for number in range(10)))
+
+
+class Service(HTTPServer):
+    """Records requests, and responds with the status that `judge(path, body)` returns."""
+
+    def __init__(self):
+        super().__init__(("127.0.0.1", 0), Handler)
+        self.url, self.requests, self.judge = f"http://127.0.0.1:{self.server_port}", [], lambda *_: 200
+
+
+class Handler(BaseHTTPRequestHandler):
+    def do_POST(self):
+        raw = self.rfile.read(int(self.headers["Content-Length"]))
+        self.server.requests.append((self.headers, raw))
+        self.send_response(self.server.judge(self.path, json.loads(raw)))
+        self.send_header("Location", "/elsewhere")
+        self.end_headers()
+
+    def log_message(self, *_):
+        pass
+
+
+@pytest.fixture
+def service(monkeypatch):
+    with Service() as server:
+        for endpoints in (pagers.PAGERDUTY, pagers.OPSGENIE):
+            for region in endpoints:
+                monkeypatch.setitem(endpoints, region, f"{server.url}/{region}")
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+        yield server
+        server.shutdown()
+
+
+@pytest.fixture
+def send(tmp_path):
+    channel = TargetChannel(tmp_path, pytest.fail)
+    return lambda url, sent, **options: channel.send(Target(name="oncall", url=url, **options), sent)
+
+
+def test_a_webhook_gets_signed_fields_without_apprise(service, send, tmp_path, monkeypatch):
+    monkeypatch.setattr(apprise_channel, "_LIBRARY", "no_such_library_here")
+    (tmp_path / "secret").write_text(SECRET + "\n")
+    send(f"{service.url}/hook", message(), secret_file="secret")
+    send(f"{service.url}/hook", message())
+    (headers, raw), (unsigned, _) = service.requests
+    signed = f"{headers['webhook-id']}.{headers['webhook-timestamp']}.".encode() + raw
+    assert headers["webhook-signature"] == "v1," + base64.b64encode(hmac.digest(KEY, signed, "sha256")).decode()
+    assert (unsigned["webhook-id"], unsigned["webhook-signature"]) == (headers["webhook-id"], None)
+    fields = {"kind": "incident", "service": "shop", "resolved": False, "link": LINK, "approval": "A-7"}
+    assert json.loads(raw).items() >= fields.items()
+
+
+@pytest.mark.parametrize(("status", "error"), [(307, Misconfigured), (400, MessageRejected), (503, Retryable)])
+def test_a_failed_webhook_follows_no_redirect_and_reveals_no_secret(service, send, caplog, status, error):
+    caplog.set_level(logging.INFO, "httpx2")
+    service.judge = lambda *_: status
+    with pytest.raises(FleetError, match=str(status)) as caught:
+        send(f"{service.url}/CANARY", message(), secret=SECRET)
+    assert (caught.type, len(service.requests)) == (error, 1)
+    assert "CANARY" not in str(caught.value) + caplog.text
+
+
+@pytest.mark.parametrize(
+    "url", ["https://hooks.slack.com/services/T1/B2/c3", f"https://discord.com/api/webhooks/{'1' * 18}/{'a' * 64}"]
+)
+def test_the_native_urls_of_chat_services_are_not_webhooks(tmp_path, monkeypatch, url):
+    assert not isinstance(destination(tmp_path, Target(name="chat", url=url)), Webhook)
+    monkeypatch.setattr(apprise_channel, "_LIBRARY", "no_such_library_here")
+    with pytest.raises(Misconfigured, match="is not installed"):
+        destination(tmp_path, Target(name="chat", url=url))
+
+
+@pytest.mark.parametrize("key", ["incident:shop/1", "k" * 600])
+def test_pagerduty_opens_one_alert_and_resolves_it(service, send, key):
+    alerts = {}
+
+    def judge(path, event):
+        if (path, event["routing_key"]) != ("/eu", "routing") or len(event["dedup_key"]) > 255:
+            return 400
+        if event["event_action"] == "resolve":
+            del alerts[event["dedup_key"]]
+            return 202
+        alerts[event["dedup_key"]] = payload = event["payload"]
+        return 202 if len(payload["summary"].encode()) <= 1024 and payload["source"] and payload["severity"] else 400
+
+    service.judge, url = judge, "pagerduty://routing@api?region=eu"
+    send(url, message(key=key))
+    send(url, replace(LONG, key=key))
+    [alert] = alerts.values()
+    assert (alert["severity"], alert["component"], alert["summary"][-len(LINK) :]) == ("critical", "shop", LINK)
+    send(url, message(key=key, resolved=True))
+    assert alerts == {}
+
+
+def test_opsgenie_opens_one_alert_and_closes_it_by_alias(service, send):
+    alerts = {}
+
+    def judge(path, alert):
+        if path.endswith("/close?identifierType=alias"):
+            del alerts[unquote(path.split("/")[2])]
+            return 202
+        alerts[alert["alias"]] = alert
+        return 202 if len(alert["message"]) <= 130 and len(alert["description"]) <= 15_000 else 422
+
+    service.judge, url = judge, "opsgenie://apikey/%23ops?tags=a,b&priority=p1"
+    send(url, message())
+    send(url, LONG)
+    [alert] = alerts.values()
+    assert (alert["responders"], alert["tags"], alert["priority"]) == (
+        [{"type": "team", "name": "ops"}],
+        ["a", "b"],
+        "P1",
+    )
+    send(url, message(resolved=True))
+    assert alerts == {}
+    send(url, message(severity="info", key=""))
+    assert len(alerts) == 1
+    assert {headers["Authorization"] for headers, _ in service.requests} == {"GenieKey apikey"}
+
+
+@pytest.mark.parametrize("sent", [LONG, message(*(f"{number} " + "x" * 200 for number in range(10)))])
+def test_a_long_message_fits_discord_and_keeps_its_link(service, send, monkeypatch, sent):
+    discord = type(destination(None, Target(name="t", url=(url := f"discord://{'1' * 18}/{'a' * 64}")))._plugin)
+    monkeypatch.setattr(discord, "notify_url", service.url)
+    service.judge = lambda _, body: 204 if len(body["content"].encode("utf-16-le")) <= 2 * 2000 else 400
+    send(url, sent)
+    [(_, raw)] = service.requests
+    assert LINK in json.loads(raw)["content"].split()
+
+
+@pytest.mark.parametrize("limit", range(0, 90, 7))
+def test_shortening_keeps_the_link_as_a_word_of_its_own(limit):
+    fitted = fit(f"shop is down and stays down: {LINK}\nCause: exited with code 3", limit, keep=LINK)
+    assert len(fitted) <= limit
+    assert (LINK in fitted.split()) == (limit >= len(LINK))
+
+
+@pytest.mark.needs("ntfy")
+def test_ntfy_opens_the_link_and_pages_with_high_priority(ntfy, send):
+    url = ntfy.url("ops")
+    send(url, message())
+    send(url, message(resolved=True))
+    send(f"{url}&priority=low&click=https://other.example/", message())
+    send(url, LONG)
+    page, resolved, custom, long = ntfy.messages("ops")
+    assert (page["message"].splitlines()[0], page["click"], page["priority"]) == (f"shop is down: {LINK}", LINK, 4)
+    assert (resolved["title"], resolved.get("priority", 3)) == ("[resolved] shop is down", 3)
+    assert (custom["click"], custom["priority"]) == ("https://other.example/", 2)
+    assert (LINK in long["message"].split(), "attachment" in long) == (True, False)
