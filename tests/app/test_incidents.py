@@ -182,13 +182,14 @@ def test_many_failures_below_the_threshold_of_the_breaker_are_one_page(fleet):
 
 
 def test_a_failed_release_names_its_version_and_its_rollback(fleet):
-    fleet.release(rollback="approval_required", restart="forbidden")
+    fleet.release(rollback="approval_required")
     assert fleet.messages() == [("critical", "shop 1.2 failed, 1 of 2 ready. Approve the rollback to 1.1")]
     [incident] = fleet.incidents()
     assert [step["action"] for step in incident["next_steps"]] == ["approve", "clear_quarantine"]
     assert incident["tried"][0]["text"].startswith("shop: deploy of 1.2 ")
     fleet.approve()
     fleet.run(60)
+    assert fleet.calls() == ["deploy", "rollback"]
     assert fleet.messages()[1:] == [("info", "Resolved: shop 1.2 failed and 1.1 runs again, 2 of 2 ready")]
 
 

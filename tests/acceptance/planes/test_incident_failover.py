@@ -10,7 +10,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 
-from tests.acceptance.planes.world import eventually
+from tests.acceptance.planes.world import TOKEN, eventually
 
 pytestmark = pytest.mark.needs("postgresql")
 APPS = [f"app{number}" for number in range(10)]
@@ -57,7 +57,10 @@ def test_a_hung_database_is_one_incident_across_a_failover(make_hosts, pager, re
     hosts.write("notify.yml", json.dumps({"version": 1, "targets": {"pager": target}, "routes": routes}))
     leader = host.up(until="Console ")
     eventually(lambda: hosts.as_declared(host), hosts.told)
-    host.up(until="Console ")
+    client = {"FLEET_URL": host.up(until="Console ").url, "FLEET_TOKEN": TOKEN}
+
+    def records():
+        return str(hosts.rows("SELECT document FROM incidents UNION ALL SELECT document FROM service_faults"))
 
     os.kill(host.pids("db")[0], signal.SIGSTOP)
     eventually(lambda: hosts.rows("SELECT 1 FROM deliveries WHERE state = 'delivered'"), hosts.told)
@@ -66,10 +69,11 @@ def test_a_hung_database_is_one_incident_across_a_failover(make_hosts, pager, re
     if restart == "approval_required":
         [incident] = host.ask("/incidents?state=open")["items"]
         assert (incident["service"], incident["failing"]) == ("db", 11)
-        assert host.world.run("approvals", "grant", incident["next_steps"][0]["ref"]).code == 0
-    eventually(lambda: len(pager.messages) > 1 and not host.ask("/incidents?state=open")["items"], hosts.told)
+        assert host.world.run("approvals", "grant", incident["next_steps"][0]["ref"], **client).code == 0
+    eventually(lambda: len(pager.messages) > 1 and not host.ask("/incidents?state=open")["items"], records)
 
     page, resolve = (message["title"] for message in pager.messages)
     assert ("db is down" in page, "Resolved: db and its 10 dependants" in resolve) == (True, True), pager.messages
     assert [each["service"] for each in host.ask("/incidents")["items"] if not each["merged_into"]] == ["db"]
     assert hosts.as_declared(host)
+    assert {target for kind, target, _ in hosts.done() if kind == "restart_service"} == {"db"}

@@ -63,10 +63,12 @@ def rollback_before(
     spent = own if own is not None and own.cause is Cause.RATE else None  # more restarts would not help either
     first, retry_at = undecided or spent is not None, until if undecided else None if spent is None else spent.until
     for approval in context.ahead.open_approvals(service.name) or ():
-        if (approval.request.kind, approval.status) == (Kind.ROLLBACK, ApprovalState.PENDING):
+        if approval.request.kind == Kind.ROLLBACK:
             ready = [known.revision for known in revisions.known_from(repair.evidence.facts) if known.ready]
             futile = never_ready or (bool(ready) and revision not in ready)
             block = blocked(Cause.APPROVAL, f"waits for approval {approval.id}", ref=approval.id)
+            if approval.status is not ApprovalState.PENDING:
+                block = blocked(Cause.ROLLBACK, f"is approved ({approval.id})", ref=approval.id)
             return NeededRollback(block=block, first=first or futile, until=retry_at)
     if ruling.verdict is Verdict.DENY and (held := ruling.block) is not None:
         block = msgspec.structs.replace(held, reason=f"{failed} is blocked: {held.reason}")

@@ -128,6 +128,8 @@ def assess(known: Fault | None, situation: Situation, delays: Delays) -> Fault |
         if situation.escalation is None:
             return known
         observed = ObservedService(name=service.name, observed_at=now, source="", status=ServiceStatus.UNKNOWN)
+    if known is not None and situation.escalation is None and observed.observed_at < known.observed_at:
+        return known  # a slow observation, or that of a plane which has just taken over
     if known is None:
         if situation.escalation is None and not _begins(situation, observed):
             return None
@@ -307,6 +309,7 @@ def _recovering(
             title = f"{name} has recovered after {duration(now - fault.since)} {state}, {ready}"
         critical = situation.escalation is not None and fault.failed_version is None
         fault = replace(_healthy(fault, title, now), notify_at=fault.escalated_at, critical=critical)
+        fault = replace(fault, observed_at=observed.observed_at)
         return fault if situation.escalation is None else replace(fault, steps=(remedies.inspect(name),))
     healthy_for = (now if situation.final else observed.observed_at) - fault.healthy_since
     verified = situation.final or situation.verified_at > max(fault.since, fault.escalated_at or 0)

@@ -75,7 +75,8 @@ class Fault(Record):
     - `notify_at`, `critical`: when it is worth a notification, if ever, and whether that is a page.
     - `progress`: what the plane is doing about it, or "".
     - `escalation`: after what the plane has handed it to people, at `escalated_at`.
-    - `healthy_since`: set while it recovers. `relapsed`: it has failed again after a recovery.
+    - `healthy_since`: set while it recovers, by the observation at `observed_at`.
+    - `relapsed`: it has failed again after a recovery.
     """
 
     service: str
@@ -104,6 +105,7 @@ class Fault(Record):
     escalation: str = ""
     escalated_at: Micros | None = None
     healthy_since: Micros | None = None
+    observed_at: Micros = 0
     relapsed: bool = False
 
 

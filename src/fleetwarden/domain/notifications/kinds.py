@@ -63,6 +63,7 @@ ABOUT_HEALTH: Final = frozenset(  # an incident of the same service pages in the
         NoticeKind.NOT_PLACED,
         NoticeKind.REPEATED_FAILURE,
         NoticeKind.ROLLOUT,
+        NoticeKind.UNKNOWN_OUTCOME,
         NoticeKind.WATCH,
     }
 )

@@ -247,11 +247,13 @@ class ProcessObserver:
         port = None if spec.port is None else spec.port + slot.index
         if slot.leader is None:
             return self._dead(service, slot, port), at
-        status, reason, read_at = InstanceStatus.UP, "", at
+        status, reason, read_at, probed = InstanceStatus.UP, "", at, None
         if spec.health.kind is not HealthKind.ALIVE:
             memory = self._monitor.history(slot.leader.id)
             status, reason = judge(spec.health, memory, age_s(slot.leader.ticks))
             read_at = at if memory.at is None else min(at, memory.at)
+            if memory.failures:  # passes are left out, so that the observation of a healthy service does not change
+                probed = (memory.since, memory.at or 0) if status is InstanceStatus.DOWN else (0, 0)
         notes = [
             reason,
             *(f"a second live process of this slot: pid {duplicate.stat.pid}" for duplicate in slot.others),
@@ -270,6 +272,7 @@ class ProcessObserver:
             key=slot.leader_key,
             definition=record.definition if record is not None else "",
             detail="; ".join(note for note in notes if note),
+            probed=probed,
         ), read_at
 
     def _dead(self, service: Service, slot: SlotView, port: int | None) -> ObservedInstance:
