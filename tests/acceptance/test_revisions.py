@@ -317,6 +317,7 @@ def test_a_pending_rollback_is_the_remedy_of_a_failed_release_until_the_file_is_
 
 
 @pytest.mark.parametrize(("version", "replicas"), [("1", 1), ("1", 2), ("", 1)])
+@pytest.mark.deep
 def test_an_edit_that_fails_after_a_restart_is_rolled_back(host, version, replicas):
     def declare(word):
         health = f"health: {{command: [sh, -c, 'sleep 0.2; test ! -e bad-{word}']}}"

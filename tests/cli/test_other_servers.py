@@ -38,7 +38,9 @@ def commands(command, words=()):
                 choices = getattr(getattr(param, "type", None), "choices", None)
                 arguments += [param.opts[0]] if param.param_type_name == "option" else []
                 arguments.append(choices[0] if choices else VALUES.get(param.name, "1"))
-        yield pytest.param([*words, *(ARGUMENTS.get(" ".join(words), "").split() or arguments)], id=" ".join(words))
+        name = " ".join(words)
+        marks = pytest.mark.deep if words[1:] else ()
+        yield pytest.param([*words, *(ARGUMENTS.get(name, "").split() or arguments)], id=name, marks=marks)
 
 
 @pytest.mark.slow

@@ -99,6 +99,7 @@ def test_a_dead_dependency(scenario):
     expect(scenario, scenario.repairs("db", "db", "web"), pages=1)
 
 
+@pytest.mark.deep
 def test_a_monitoring_outage(scenario):
     scenario.load = {"queue": 300}
     scenario.start(scaling=SCALING)
@@ -109,6 +110,7 @@ def test_a_monitoring_outage(scenario):
     expect(scenario, [], ready=3)
 
 
+@pytest.mark.deep
 def test_a_configuration_typo(scenario):
     scenario.start()
     scenario.watches_end()

@@ -141,7 +141,7 @@ def test_both_invariants_hold(tmp_path, first):
     assert sum(history.changes for history in histories.values()) > 4
 
 
-@pytest.mark.slow
+@pytest.mark.deep
 @pytest.mark.parametrize(
     ("module", "name", "finding"),
     [(change, "effects", "forbidden effect"), (desired, "_left_by_load", "stopped needed")],

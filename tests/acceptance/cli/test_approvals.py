@@ -122,6 +122,7 @@ def test_a_fleet_can_be_frozen_before_its_first_plane_and_by_a_file(world: World
     eventually(lambda: len(world.pids("web")) == 2)
 
 
+@pytest.mark.deep
 def test_a_service_freeze_covers_only_an_existing_service(world: World) -> None:
     for scope, name, code in (("--group", "nowhere", 1), ("--kind", "restart_servce", 2)):
         refused = world.run("freeze", "on", scope, name)
@@ -186,6 +187,7 @@ def test_a_token_grants_its_role_until_it_is_revoked(world: World) -> None:
     assert "revoked" in listed
 
 
+@pytest.mark.deep
 def test_a_lost_admin_token_is_replaced_by_the_owner_of_the_data_folder(world: World) -> None:
     plane = world.up()
     (world.data / "admin.token").unlink()
@@ -303,6 +305,7 @@ def test_a_storm_is_shown_denied_and_closed_by_a_person(world: World) -> None:
     assert world.run("storm").out.strip() == "no storm"
 
 
+@pytest.mark.deep
 def test_playbooks_are_checked_and_listed_and_a_broken_file_is_reported(asking: World) -> None:
     good = "version: 1\nplaybooks:\n  - {name: gentle, on: [grafana], steps: [confirm, {wait: 30}, notify]}\n"
     asking.write("playbooks.yml", good)
@@ -323,6 +326,7 @@ def test_playbooks_are_checked_and_listed_and_a_broken_file_is_reported(asking: 
     assert "konfirm" in asking.run("doctor").out
 
 
+@pytest.mark.deep
 def test_watches_and_quarantines_can_be_listed_and_there_is_nothing_to_clear(world: World) -> None:
     world.write("fleet.yml", ONE)
     world.write("policy.yml", AUTO)

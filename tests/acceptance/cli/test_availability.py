@@ -157,6 +157,7 @@ def test_a_repair_runs_the_last_definition_and_an_edited_one_is_judged_as_a_depl
     eventually(lambda: ran()[-1] == "new")
 
 
+@pytest.mark.deep
 def test_a_program_that_daemonizes_is_named_as_such(world):
     serve(world, {"command": ["sh", "-c", "sleep 600 &"]})
     world.up()

@@ -75,6 +75,7 @@ def test_a_recorded_load_is_played_against_two_blocks(shop: World) -> None:
     assert body["recording"]["ticks_without_sample"] == 10
 
 
+@pytest.mark.deep
 def test_errors_are_named_and_nothing_is_written(shop: World) -> None:
     bad = shop.folder / "bad.csv"
     bad.write_text("time,jobs_waiting\n1790000000,5\n1790000060,many\n1790000030,7\n", encoding="utf-8")

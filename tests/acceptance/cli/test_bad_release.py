@@ -137,6 +137,7 @@ def test_a_version_that_was_ready_is_a_rollback_target_before_its_watch_ends(bro
     assert broken.asked("rollback_service")
 
 
+@pytest.mark.deep
 def test_a_person_who_names_no_version_goes_back_to_the_verified_one_and_no_further(
     broken: Broken, world: World
 ) -> None:

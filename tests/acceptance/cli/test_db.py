@@ -60,6 +60,7 @@ def test_a_restored_plane_touches_nothing_until_an_admin_releases_it(world: Worl
 
 
 @pytest.mark.needs("postgresql")
+@pytest.mark.deep
 def test_a_plane_moves_to_postgresql_and_repeats_nothing(world: World, postgresql: Cluster) -> None:
     url = postgresql.url(postgresql.empty_database())
     plane = world.up(until="Try:")

@@ -111,6 +111,7 @@ def deploys(world: World) -> list[dict[str, Any]]:
     return [one for one in world.ask("/executions")["items"] if one["kind"] == "deploy_service" and one["ok"]]
 
 
+@pytest.mark.deep
 def test_the_quickstart_deploys_its_second_version_once_granted_and_rolls_back(world: World) -> None:
     ports = bring(world, "01-quickstart")
     world.up(until="Try:")

@@ -58,6 +58,7 @@ def test_the_shipped_queries(world):
         eventually(lambda: [rule["alert"] for rule in rules if query(rule["expr"])] == ["FleetwardenApprovalsPending"])
 
 
+@pytest.mark.deep
 def test_heartbeat_traces_links_and_headers(world, receiver):
     url, received = receiver
     tenant = f'url: "{url}", headers: {{X-Scope-OrgID: 7}}'

@@ -110,6 +110,7 @@ def test_a_selected_container_keeps_its_name_when_a_compose_service_proposes_the
     assert [replica["id"] for replica in world.ask("/services/shop-web")["instances"]] == ["shop-web"]
 
 
+@pytest.mark.deep
 def test_compose_dependencies_are_imported_except_those_on_jobs(world, rig):
     plain = {"image": IMAGE, "network_mode": "none"}
     needs = {name: {"condition": "service_started"} for name in ("db", "cache")}

@@ -94,6 +94,7 @@ def command(world: World, *words: str) -> subprocess.CompletedProcess[str]:
 
 
 @ON_BOTH_IN_FULL
+@pytest.mark.deep
 def test_an_operator_settles_an_action_as_succeeded(database: str, make_world: Callable[..., World]) -> None:
     world = make_world(database)
     action = killed_in_a_granted_restart(world, "call.after#1")

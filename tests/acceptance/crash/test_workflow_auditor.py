@@ -189,11 +189,13 @@ FAULTS: dict[Plant, tuple[str, str]] = {
 }
 
 
+@pytest.mark.deep
 def test_correct_workflows_pass(tales: Mapping[str, Facts]) -> None:
     assert {name: audit(Tale(facts).facts) for name, facts in tales.items()} == {story.name: [] for story in STORIES}
 
 
 @pytest.mark.parametrize("plant", FAULTS, ids=lambda plant: plant.__name__)
+@pytest.mark.deep
 def test_a_planted_fault_is_caught_by_its_rule(plant: Plant, tales: Mapping[str, Facts]) -> None:
     story, rule = FAULTS[plant]
     tale = Tale(tales[story])

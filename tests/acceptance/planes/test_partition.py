@@ -50,7 +50,7 @@ def of(hosts: Hosts, service: str) -> list[tuple[str, str]]:
     return [(kind, state) for kind, target, state in hosts.done() if target == service]
 
 
-@pytest.mark.parametrize("many", [2, 3])
+@pytest.mark.parametrize("many", [2, pytest.param(3, marks=pytest.mark.deep)])
 def test_a_partitioned_leader_is_replaced_takes_no_action_and_rejoins(make: Make, many: int) -> None:
     hosts, wires = make(many)
     for host in hosts.all:

@@ -23,6 +23,7 @@ def newer(hosts: Hosts, token: int) -> Callable[[], bool]:
     return lambda: hosts.lease()[1] > token
 
 
+@pytest.mark.deep
 def test_one_of_three_planes_leads_and_a_killed_leader_is_replaced(make_hosts: Callable[..., Hosts]) -> None:
     hosts = make_hosts()
     hosts.both_up()

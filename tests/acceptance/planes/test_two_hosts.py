@@ -115,6 +115,7 @@ def test_a_suspended_leader_resumes_with_a_stale_token_and_is_fenced(make_hosts:
     assert all(token > int(begun_under) for (token,) in tokens), tokens
 
 
+@pytest.mark.deep
 def test_down_stops_only_the_local_services_and_the_leader_does_not_restart_them(make_hosts: MakeHosts) -> None:
     hosts = make_hosts()
     hosts.both_up()

@@ -105,6 +105,7 @@ def whole_chain(world: World, intent: dict[str, Any]) -> dict[str, Any]:
 
 
 @pytest.mark.needs("prometheus")
+@pytest.mark.deep
 def test_a_burst_raises_the_scraped_worker_at_once_and_the_drain_lowers_it_though_planes_are_killed(
     world: World,
 ) -> None:

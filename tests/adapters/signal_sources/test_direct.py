@@ -119,6 +119,7 @@ def test_a_rotated_password_is_used_and_never_shown(signal, broker, tmp_path):
 
 
 @pytest.mark.needs("rabbitmq")
+@pytest.mark.deep
 def test_rabbitmq_counts_are_current_and_include_unacknowledged_messages(signal, tmp_path):
     (tmp_path / "secret").write_text("guest")
     with rabbitmq_server(tmp_path) as server:
