@@ -72,7 +72,7 @@ def test_sent_and_queued_messages_are_listed_without_addresses(world: World) -> 
     assert client.get("/messages", params={"state": "lost"}).status_code == 400
     overview = client.get("/notify").json()
     assert (overview["targets"], overview["problems"]) == (["bad", "good"], [])
-    assert overview["routes"] == [{"group": None, "severity": ["critical"], "to": ["good", "bad"]}]
+    assert overview["routes"] == [{"group": None, "severity": ["critical"], "kind": [], "to": ["good", "bad"]}]
     metrics = world.bare.get("/metrics", headers={"Authorization": f"Bearer {world.secrets[Role.VIEWER]}"}).text
     assert 'fleetwarden_messages{state="delivered",target="good"} 1.0' in metrics
     assert 'fleetwarden_messages_oldest_waiting_seconds{target="bad"}' in metrics

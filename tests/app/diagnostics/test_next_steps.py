@@ -99,6 +99,16 @@ def test_explain_does_not_offer_the_grant_of_a_stop_as_the_way_to_a_restart(worl
     assert world.web()["notes"] == ["web: A-2 also waits for approval: stop_service (fleetwarden approvals show A-2)"]
 
 
+def test_explain_shows_the_evidence_of_the_decision_that_it_names(world):
+    world.up("{name: web, replicas: 2}")
+    world.fake.crash("web", 0)
+    world.run(2)
+    world.plane.proposing.propose(local_admin(), kind="stop_service", target="web", params={}, reason="a later one")
+    explanation = world.explained()
+    assert explanation["decision"]["kind"] == "restart_service"
+    assert explanation["evidence"][-1]["what"] == f"evidence of {explanation['decision']['id']}"
+
+
 @pytest.mark.parametrize("measured_again", [True, False])
 def test_a_pending_scale_approval_is_reported_at_every_tick(world: World, measured_again: bool) -> None:
     world.up(SCALED, FLEET_AUTOSCALER="1")

@@ -11,6 +11,7 @@ from fleetwarden.domain.fleet import Mode, Presence
 from fleetwarden.domain.reconciliation.overrides import ForeignField, ForeignState
 from fleetwarden.ports.stores import Page
 from fleetwarden.testing import a_fleet, a_service
+from tests.app.test_resolved_notices import alerts
 
 HOLD_S = 1800
 
@@ -256,3 +257,12 @@ def test_a_change_between_the_decision_and_its_fence_is_not_undone_either(bench)
     bench.settle_down(2)
     assert len(bench.substrate.instances("web")) == 6
     assert [(change.before, change.after) for change in changes(bench)] == [("2", "6")]
+
+
+@pytest.mark.parametrize("decision", ["adopt", "reassert"])
+def test_deciding_on_paused_drift_resolves_its_page(bench, wishes, decision):
+    for count in (5, 7):
+        bench.substrate.scaled("web", count, by="joe")
+        bench.settle_down(3)
+    getattr(wishes, decision)(local_admin(), "web", reason="reviewed")
+    assert alerts(bench.store, "drift") == [("drift:C-2", False), ("drift:C-2", True)]

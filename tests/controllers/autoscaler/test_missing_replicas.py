@@ -7,6 +7,7 @@ import pytest
 from fleetwarden.controllers.autoscaler import missing_replicas
 from fleetwarden.domain.fleet import Mode
 from fleetwarden.domain.lifecycles import IntentState
+from tests.app.test_resolved_notices import alerts
 from tests.controllers.autoscaler.test_shadow import Watched
 from tests.controllers.conftest import Bench
 from tests.controllers.scaling import Scaling, scaled
@@ -64,6 +65,9 @@ def test_a_restart_neither_begins_the_time_anew_nor_tells_again(timed: Bench) ->
     world.restart()
     minutes(world, 20)
     assert len(pages(timed)) == 1
+    timed.substrate.heal("web", 2)
+    minutes(world, 2, load=30)
+    assert alerts(timed.store, "not_placed") == [("not_placed:web", False), ("not_placed:web", True)]
 
 
 def test_replicas_that_came_and_go_again_are_a_time_of_their_own(timed: Bench) -> None:

@@ -3,6 +3,7 @@
 import pytest
 
 from fleetwarden.domain.fleet import Mode
+from tests.app.test_resolved_notices import alerts
 from tests.controllers.conftest import Bench
 from tests.controllers.scaling import Scaling, scaled
 from tests.store.conftest import sqlite
@@ -47,6 +48,7 @@ def test_a_dip_does_not_end_a_shortfall_but_a_recovery_does(bench):
     world = Scaling(bench, scaled(max=2))
     for minutes, load, notices in ((7, 50, 1), (1, 20, 1), (7, 50, 1), (7, 20, 1), (7, 50, 2)):
         assert len(after(world, minutes, load)) == notices
+    assert alerts(bench.store, "shortfall") == [("shortfall:web", closed) for closed in (False, True, False)]
 
 
 @pytest.mark.parametrize("fields", [{"mode": Mode.OBSERVE}, {"mode": Mode.DRY_RUN}, {"paused": True}, {"max": 9}])

@@ -121,7 +121,7 @@ def test_a_target_that_fails_is_tried_later_and_holds_up_nobody_else(sqlite: Dat
     world.step()
     assert world.channel.of("good") == ["[critical] a: one", "[critical] b: two"]
     rows = world.store.read(lambda tx: tx.deliveries.open("bad"))
-    assert [(row.attempts, row.state) for row in rows] == [(1, "waiting"), (0, "waiting")]  # in order: two waits
+    assert [(row.attempts, row.state) for row in rows] == [(1, "waiting"), (1, "waiting")]
     assert (SECRET in rows[0].error, rows[0].error) == (False, "refused: token=***")
     world.channel.before = lambda _: None
     world.step()
