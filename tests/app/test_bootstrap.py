@@ -87,7 +87,7 @@ def test_notices_are_delivered_from_the_journal_and_retried_after_a_failure(
     assert heard.said == []
     heard.deaf = False
     rounds(plane, 1)
-    assert any("start_service web" in line for line in heard.said)
+    assert any("web: the start" in line for line in heard.said)
     before = len(heard.said)
     rounds(plane, 2)
     assert len(heard.said) == before

@@ -258,4 +258,4 @@ def test_a_deployment_wired_by_the_four_setters_heals_scales_and_notifies(site):
         site.substrate.crash("delegated", 3)
         assert site.run(passes=list(site.plane.loop.states)) == 5
     assert list(site.substrate.instances("delegated").values()) == [True] * 8
-    assert any("restart_service delegated" in str(notification) for notification in received)
+    assert any("delegated: the restart" in str(notification) for notification in received)

@@ -113,7 +113,7 @@ def test_a_tier_that_acts_and_tells_tells_once_of_what_is_begun_and_never_of_wha
     bench.settle_down()
     assert bench.calls() == 1
     [told] = [notice for notice in bench.notices() if "goes ahead" in notice]
-    assert told.startswith("restart_service web")
+    assert told.startswith("web: the restart")
 
 
 def test_a_freeze_between_decision_and_call_stops_the_call(bench: Bench) -> None:
