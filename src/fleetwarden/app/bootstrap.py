@@ -30,6 +30,7 @@ from fleetwarden.app.assembly.observe_only import OBSERVATION, ObserveOnlyMode
 from fleetwarden.app.assembly.options import executor_limits, fleet_id, least_workers, plane_facts, restore_last_good
 from fleetwarden.app.auth import initial_token
 from fleetwarden.app.auth.identity import Caller, authenticate, authenticate_digest
+from fleetwarden.app.auth.sessions import Sessions
 from fleetwarden.app.autoscaling.setup import Autoscaling, approval_validity_of, intent_limits
 from fleetwarden.app.cluster import cluster_peers_of, require_shardable
 from fleetwarden.app.config.selection import SelectedConfiguration
@@ -42,6 +43,7 @@ from fleetwarden.app.fleet.handover import HandoverOperations
 from fleetwarden.app.fleet.logs import ReplicaLogs
 from fleetwarden.app.fleet.overrides import OverrideOperations
 from fleetwarden.app.fleet.plan import PlanOperations
+from fleetwarden.app.fleet.replicas import Replicas
 from fleetwarden.app.fleet.shutdown import FleetShutdown
 from fleetwarden.app.fleet.status import FleetViews, PlaneFacts
 from fleetwarden.app.fleet.trends import Trends
@@ -164,7 +166,8 @@ class Plane:
         self._admin_token = initial_token.watched(self.store, settings)
         self._join_cluster()
         self.push: ReconcileTrigger | None = None  # not available while the substrates are built
-        built = substrates.Substrates(settings, self.clock, fleet_id(settings, self.store, self.ids), self._ended)
+        self._fleet_id = fleet_id(settings, self.store, self.ids)
+        built = substrates.Substrates(settings, self.clock, self._fleet_id, self._ended)
         self._substrates = built
         if self.neighbours is not None and built.observers:
             self.neighbours.register(self.ids.new())
@@ -625,7 +628,10 @@ class Plane:
             self.store, self.configuration, self.sightings, self.wakes, acting=self.acting, autoscaling=scaling
         )
         self.planning = PlanOperations(self.reconciler, on=settings.fleet_reconciler)
-        self.trends = Trends(self.clock, self.configuration, self.fleet, self.autoscaling.standing)
+        self.trends = Trends(self.clock, self.store, self.configuration, self.fleet, self.autoscaling.standing)
+        self.replicas = Replicas(self.clock, self.store, self.configuration, self.fleet, self._substrates.usage)
+        self.sessions = Sessions(self.store, self._fleet_id)
+        self.public_url = str(settings.fleet_public_url or "")
         self.versions = VersionViews(self.store, self.configuration, self.fleet)
         self.logs = ReplicaLogs(self.configuration, self._capturing, self.neighbours)
         self.explaining = Explainer(self.store, self.configuration, self.fleet, self.reconciler)
@@ -694,6 +700,7 @@ class Plane:
         self._rollout_pool.shutdown(wait=ended, cancel_futures=True)
         for component in self.remedies.all:
             component.close(wait=ended)
+        self.trends.close()
         self._substrates.close()
         self.autoscaling.sources.close()
         if self.neighbours is not None:

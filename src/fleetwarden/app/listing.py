@@ -145,6 +145,12 @@ class Lists:
             item["captured"] = None if captured is None else capture_view(captured)
         return item
 
+    def watches_of(self, caller: Caller, actions: Sequence[str]) -> dict[str, Mapping[str, Any]]:
+        """The watches of those actions that have one, by action id."""
+        require(caller, Role.VIEWER)
+        found = self._store.read(lambda tx: {name: tx.watches.of_action(parse_id("X", name)) for name in actions})
+        return {name: watch_view(watch) for name, watch in found.items() if watch is not None}
+
 
 class Tail:
     """Follows a topic from the first poll on. For display only: a row that commits out of order can be missed."""

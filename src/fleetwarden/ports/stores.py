@@ -31,6 +31,7 @@ from fleetwarden.domain.reconciliation.backoff import Streak
 from fleetwarden.domain.records import Record
 from fleetwarden.ports.allocations import Allocations
 from fleetwarden.ports.autoscale_rows import AutoscaleRows
+from fleetwarden.ports.console import ChartSegments, ConsoleSessions
 from fleetwarden.ports.cooldowns import Cooldowns
 from fleetwarden.ports.desired import Baselines, ForeignChanges, ServiceOverrides
 from fleetwarden.ports.epochs import Epochs
@@ -652,6 +653,8 @@ class Tx(Protocol):
     blocked: BlockedServices
     faults: Faults
     incidents: Incidents
+    console_sessions: ConsoleSessions
+    charts: ChartSegments
     watches: Watches
     quarantines: Quarantines
     releases: ReleaseHistory

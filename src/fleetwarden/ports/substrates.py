@@ -26,6 +26,7 @@ __all__ = [
     "Discoverer",
     "Discovery",
     "ReplicaUsage",
+    "ReplicaUsageSource",
     "Substrate",
     "SubstrateContext",
     "SubstrateProvider",
@@ -104,6 +105,7 @@ class ReplicaUsage:
     ram_bytes: float | None = None
     cpu_request_percent: float | None = None  # the replica's resource requests, where the substrate has them
     ram_request_bytes: float | None = None
+    id: str = field(default="", compare=False)  # as observed; the console shows usage only for replicas that it names
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -121,6 +123,14 @@ class UsageSource(Protocol):
 
     def usage(self, services: Sequence[Service], /) -> Mapping[str, Usage]:
         """Measure the services, by name.  A rate may need two calls before it has a value."""
+
+
+@runtime_checkable
+class ReplicaUsageSource(Protocol):
+    """Optional part of a `UsageSource` whose rates span the time between two calls."""
+
+    def replica_usage(self, service: Service, /) -> Usage:
+        """Measure a service for the console, without shortening the interval that `usage` averages over."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from datetime import UTC, datetime, timedelta
 
-__all__ = ["ago", "instant_of", "localised", "parsed", "shown", "spelled"]
+__all__ = ["STAMP", "ago", "instant_of", "localised", "parsed", "shown", "spelled"]
 
 
 def spelled(seconds: float) -> str:
@@ -25,7 +25,7 @@ def spelled(seconds: float) -> str:
     return f"{whole} s"
 
 
-_STAMP = re.compile(
+STAMP = re.compile(
     r"(?P<date>\d{4}-\d{2}-\d{2})(?:T| )(?P<time>\d{2}:\d{2}:\d{2}(?:\.\d{1,6})?)(?:Z|\+00:00| UTC)", re.ASCII
 )
 _HEADER_S = 1.0  # the Date header has whole seconds, so anything less than that ahead is already past
@@ -92,4 +92,4 @@ def localised(text: str, now: datetime | None) -> str:
         when = parsed(f"{found['date']}T{found['time']}+00:00")
         return found[0] if when is None else _format_local(when, now, seconds=True)
 
-    return _STAMP.sub(local, text)
+    return STAMP.sub(local, text)

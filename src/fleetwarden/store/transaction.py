@@ -32,6 +32,7 @@ from fleetwarden.ports import (
     watches,
 )
 from fleetwarden.ports import ledger as ledgers
+from fleetwarden.ports.console import ChartSegments, ConsoleSessions
 from fleetwarden.ports.incidents import Faults, Incidents
 from fleetwarden.ports.releases import ReleaseHistory
 from fleetwarden.ports.retention import Retention
@@ -54,6 +55,7 @@ from fleetwarden.store.repositories.autoscaling.missing_replicas import StoredMi
 from fleetwarden.store.repositories.autoscaling.samples import StoredPushed
 from fleetwarden.store.repositories.autoscaling.shadow import StoredShadows
 from fleetwarden.store.repositories.autoscaling.status import StoredAutoscaleRows
+from fleetwarden.store.repositories.fleet.console import StoredChartSegments, StoredConsoleSessions
 from fleetwarden.store.repositories.fleet.events import StoredEvents
 from fleetwarden.store.repositories.fleet.incidents import StoredFaults, StoredIncidents
 from fleetwarden.store.repositories.fleet.notifications import StoredBlockedServices, StoredDeliveries
@@ -126,6 +128,8 @@ class Transaction:
     faults = _Concern[Faults](StoredFaults)
     incidents = _Concern[Incidents](StoredIncidents)
     allocations = _Concern[allocations.Allocations](StoredAllocations)
+    console_sessions = _Concern[ConsoleSessions](StoredConsoleSessions)
+    charts = _Concern[ChartSegments](StoredChartSegments)
     versions = _Concern[versions.VersionHistory](StoredVersions)
     events = _Concern[events.Events](StoredEvents)
     quarantines = _Concern[watches.Quarantines](StoredQuarantines)

@@ -13,11 +13,10 @@ from starlette.exceptions import HTTPException
 import fleetwarden
 from fleetwarden.domain.errors import FleetError
 from fleetwarden.web.api.auth import caller_of
-from fleetwarden.web.api.context import BODY_LIMIT_BYTES, BODY_TIMEOUT_S, ServedPlane, Serving
+from fleetwarden.web.api.context import BODY_LIMIT_BYTES, BODY_TIMEOUT_S, ServedPlane, Serving, root_of
 from fleetwarden.web.api.errors import answer_to_error, answer_to_http_exception, answer_to_invalid_parameter
 from fleetwarden.web.api.event_batcher import EventBatcher
 from fleetwarden.web.console import live, pages, routes
-from fleetwarden.web.console.sessions import Sessions
 from fleetwarden.web.openapi import document
 from fleetwarden.web.routes import (
     actions,
@@ -47,6 +46,7 @@ from fleetwarden.web.routes import (
 )
 from fleetwarden.web.routes import ledger as routes_ledger
 from fleetwarden.web.transport.headers import Guard
+from fleetwarden.web.transport.subpath import SubPath
 
 __all__ = ["OPENAPI_URL", "PREFIX", "create_app"]
 
@@ -104,7 +104,6 @@ def create_app(
     app.state.serving = Serving(
         plane=served, on_shutdown=on_shutdown, body_limit_bytes=body_limit_bytes, body_timeout_s=body_timeout_s
     )
-    app.state.sessions = Sessions(served.clock)
     app.state.streams = live.Streams()
     app.state.event_batcher = EventBatcher(served)
     app.include_router(events.router, prefix=PREFIX)  # authenticates itself, by token or signature
@@ -119,6 +118,8 @@ def create_app(
     app.add_exception_handler(HTTPException, answer_to_http_exception)
     app.add_exception_handler(RequestValidationError, answer_to_invalid_parameter)
     app.add_middleware(events.EventsFirst, at=f"{PREFIX}/events")
+    if root := root_of(served):
+        app.add_middleware(SubPath, root=root)
     app.add_middleware(Guard)  # the last one is the outermost
 
     def openapi() -> dict[str, Any]:

@@ -22,7 +22,7 @@ import uvicorn
 from starlette.types import ASGIApp
 
 from fleetwarden.domain.errors import Misconfigured
-from fleetwarden.web.api.context import ServedPlane
+from fleetwarden.web.api.context import ServedPlane, root_of
 from fleetwarden.web.application import PREFIX, create_app
 from fleetwarden.web.transport.bulkheads import Bulkheads, reserve_threads
 from fleetwarden.web.transport.drain import TakesTheRest
@@ -127,7 +127,7 @@ def serve(
 
 
 def _application(plane: ServedPlane, ends: threading.Event, beyond: Beyond) -> ASGIApp:
-    app: ASGIApp = TakesTheRest(Bulkheads(create_app(plane, on_shutdown=ends.set), PREFIX))
+    app: ASGIApp = TakesTheRest(Bulkheads(create_app(plane, on_shutdown=ends.set), PREFIX, root_of(plane)))
     if not beyond.proxy:
         return app
     return BehindProxy(app, [ipaddress.ip_network(network, strict=False) for network in beyond.proxy])

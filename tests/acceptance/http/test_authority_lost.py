@@ -54,6 +54,10 @@ CONSOLE_PAGES = {
     "/services/{name}": ["/services/web"],
     "/services/{name}/logs": ["/services/web/logs"],
     "/propose": ["/propose?kind=restart_service&target=web"],
+    "/services/{name}/logs/download": ["/services/web/logs/download"],
+    "/incidents": ["/incidents"],
+    "/incidents/{id}": ["/incidents/INC-1"],
+    "/incidents/{id}/markdown": ["/incidents/INC-1/markdown"],
     "/approvals": ["/approvals"],
     "/activity": [f"/activity?topic={topic}" for topic in pages.ACTIVITY],
     "/records/{id}": ["/records/A-1", "/records/D-1", "/records/X-1"],
@@ -68,7 +72,7 @@ def test_a_console_page_is_a_503_if_any_one_of_its_reads_fails(world: World) -> 
     world.look()
     world.client().post("/actions", json={"kind": "stop_service", "target": "web", "reason": "retired"})
     browser = world.browser(Role.OPERATOR)
-    assert "Approving needs" in browser.page("approvals")
+    assert "needs the role approver" in browser.page("approvals")
     for path in itertools.chain(*CONSOLE_PAGES.values()):
         for reads_before in itertools.count():
             world.store.breaks_after(reads_before, once=True)

@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from fleetwarden.app.auth.identity import Role
+from fleetwarden.app.auth.sessions import LIFETIME_S
 from fleetwarden.domain.actions import Tier
 from fleetwarden.domain.errors import Problem
 from fleetwarden.domain.fleet import Fleet, Mode
@@ -22,10 +23,19 @@ from fleetwarden.web.console.pages import ACTIVITY
 from tests.acceptance.http.world import ORIGIN, Browser, World
 
 PAGES = (
-    "", "services/web", "services/web/logs", "approvals", "policy", "freezes", "records/A-1", "records/D-1",
+    "", "services/web", "services/web/logs", "approvals", "policy", "freezes", "records/A-1", "records/D-1", "incidents",
     "propose?kind=stop_service&target=web", *(f"activity?topic={topic}" for topic in ACTIVITY),
 )  # fmt: skip
-FORMS = ("/logout", "/page/approvals", "/page/freeze", "/page/propose", "/page/settle", "/page/service")
+FORMS = (
+    "/logout",
+    "/page/approvals",
+    "/page/freeze",
+    "/page/propose",
+    "/page/settle",
+    "/page/service",
+    "/page/breaker",
+    "/page/quarantine",
+)
 ATTACK = '"><script>alert(1)</script><img src=x onerror=alert(2)>{{ 7*7 }}</textarea>'
 
 
@@ -58,12 +68,13 @@ def test_without_a_session_there_is_a_form_for_a_token_and_nothing_of_the_fleet(
     assert (form["method"], form["action"]) == ("post", "/login")
 
 
-def test_signing_in_sets_a_cookie_that_no_script_reads_and_no_other_site_sends(world: World) -> None:
+def test_signing_in_sets_a_cookie_that_no_script_reads_and_no_form_of_another_site_sends(world: World) -> None:
     answer = Browser(world).sign_in(world.secrets[Role.VIEWER])
     assert (answer.status_code, answer.headers["location"]) == (303, "/")
     cookie = answer.headers["set-cookie"]
     assert "HttpOnly" in cookie
-    assert "SameSite=strict" in cookie
+    assert "SameSite=lax" in cookie
+    assert f"Max-Age={LIFETIME_S}" in cookie
     assert world.secrets[Role.VIEWER] not in cookie
 
 
@@ -96,7 +107,7 @@ def test_a_session_ends_with_its_token_its_time_or_by_signing_out(world: World) 
     assert left.send("/logout").status_code == 303
     left.http.cookies.update(kept)  # also for somebody who kept the cookie
     assert "Sign in" in left.page()
-    world.clock.advance(12 * 3600)
+    world.clock.advance(LIFETIME_S)
     assert "Sign in" in old.page()
 
 
@@ -119,7 +130,7 @@ def test_the_console_explains_a_pending_approval_in_plain_words(world: World) ->
         "1 degraded",
         "nothing frozen",
         "1 waiting for approval",
-        "A-1 restart web#0",
+        "restart web#0 A-1",
         "web#0 is down",
         "1/2",
         "fixed",
@@ -329,7 +340,9 @@ def test_no_page_and_no_event_stream_is_served_without_a_session(world: World) -
     assert world.bare.get("/page/events").status_code == 401
 
 
-@pytest.mark.parametrize("back", ["//other.example", "https://other.example", "/\\other.example"])
+@pytest.mark.parametrize(
+    "back", ["//other.example", "https://other.example", "/\\other.example", "/.//other.example", "/\t/other.example"]
+)
 def test_a_form_redirects_only_within_the_console(world: World, back: str) -> None:
     assert world.browser().send("/page/freeze", on="yes", back=back).headers["location"] == "/"
 
@@ -431,10 +444,10 @@ def test_the_service_page_shows_each_event_once_and_charts_a_short_outage(world)
     world.look()
     world.look()
     page = browser.page("services/web")
-    assert sorted(re.findall(r'<th scope="row" class="tight"><a href="/records/([ADX]-\d)', page)) == ["A-1", "X-1"]
+    assert sorted(re.findall(r'/records/([ADX]-\d)">Details', page)) == ["A-1", "X-1"]
     assert "approved by admin-person" in page
     [chart] = [tag["data-chart"] for tag in Seen(page).all_of("div") if "data-chart" in tag]
-    assert [point["ready"] for point in json.loads(chart)["points"]][:3] == [2, 1, 2]
+    assert [ready for _, ready in json.loads(chart)["series"]["ready"]][:3] == [2, 1, 2]
     assert "approval required" in browser.page("activity?topic=decisions")
 
 

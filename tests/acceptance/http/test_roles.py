@@ -135,6 +135,8 @@ def test_beside_these_there_are_the_probes_the_document_and_the_page(world: Worl
         "/page/events",
     }
     pages |= {"/services/{name}", "/services/{name}/logs", "/records/{id}", "/static/{name}", "/propose"}
+    pages |= {"/incidents", "/incidents/{id}", "/incidents/{id}/markdown", "/services/{name}/logs/download"}
+    pages |= {"/page/breaker", "/page/quarantine"}
     pages |= {"/approvals", "/activity", "/policy", "/freezes"}
     assert open_to_all == {"/livez", "/readyz", "/metrics", "/api/openapi.json", *pages}
 

@@ -87,7 +87,14 @@ class BreakableStore:
 class World:
     """The plane, its clock, its substrate and its files, and a client for each role."""
 
-    def __init__(self, folder: Path, *services: Service, tier: Tier = Tier.APPROVAL_REQUIRED, **app: Any) -> None:
+    def __init__(
+        self,
+        folder: Path,
+        *services: Service,
+        tier: Tier = Tier.APPROVAL_REQUIRED,
+        settings: Mapping[str, str] = MappingProxyType({}),
+        **app: Any,
+    ) -> None:
         self.clock = PatientClock()
         self.substrate = FakeSubstrate(self.clock)
         fleet = a_fleet(*(services or (a_service("web", replicas=2),)))
@@ -96,6 +103,7 @@ class World:
         (folder / "fleet.yml").write_text("version: 1\nservices: []\n")
         environ = {"FLEET_DATA_DIR": str(folder), "FLEET_RECONCILER": "true", "FLEET_RECONCILER_INTERVAL": "60"}
         environ["FLEET_STORM_MIN"] = "100"  # a world of five services with much amiss, on purpose
+        environ |= settings
         self.plane = Plane(
             load_settings(folder, environ),
             actuators={"": self.substrate},
@@ -203,4 +211,4 @@ class Browser:
     def message(self) -> str:
         """What the page says that the last form led to; empty if nothing."""
         found = re.search(r'<p class="message \w+" role="status">(.*?)</p>', self.page(), re.DOTALL)
-        return found[1] if found else ""
+        return re.sub(r"<[^>]*>", "", found[1]) if found else ""

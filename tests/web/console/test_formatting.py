@@ -56,17 +56,52 @@ def test_every_duration_can_be_formatted(seconds: float) -> None:
 
 
 @pytest.mark.parametrize(
-    ("at", "said"),
+    ("text", "said"),
     [
-        ("2027-01-15T13:20:07.000000Z", "14:20:07"),
-        ("2027-01-15T23:30:00.000000Z", "tomorrow 00:30"),
-        ("2027-01-14T13:02:00.000000Z", "yesterday 14:02"),
-        ("2027-07-01T13:02:00.000000Z", "2027-07-01 15:02"),
+        ("opens 2027-01-15T13:20:07.000000Z, then", "opens 2027-01-15 13:20:07 UTC, then"),
+        ("opens 2027-01-15 13:20:07 UTC", "opens 2027-01-15 13:20:07 UTC"),
+        ("2027-19-15T13:20:07Z", "2027-19-15T13:20:07Z"),
+        ("3 times in the last 3600 s, then 45 s", "3 times in the last 1 h, then 45 s"),
+        ("ram 512,000,000 bytes, 1.5e+09 bytes, 300 bytes", "ram 512 MB, 1,500 MB, 300 bytes"),
+        ("run `fleetwarden <b>`", "run fleetwarden <b>"),
     ],
 )
-def test_a_time_is_local_and_as_short_as_it_can_be(at: str, said: str) -> None:
-    assert formatting.clock_time(at, NOW) == said
-    assert formatting.localised(f"not before {at}, then", NOW) == f"not before {said}, then"
+def test_a_message_has_named_times_readable_quantities_and_no_backticks(text, said):
+    assert formatting.linked(text).striptags() == said
+
+
+def test_ids_link_below_the_public_path():
+    assert formatting.linked("INC-3 A-1", "/fleet") == (
+        '<a href="/fleet/incidents/INC-3">INC-3</a> <a href="/fleet/records/A-1">A-1</a>'
+    )
+
+
+@pytest.mark.parametrize(
+    ("running", "said"),
+    [
+        (["1.2"], "version 1.2 → 1.1"),
+        (["1.2", "1.1"], "version 1.2 → 1.1, which some replicas already run"),
+        (["1.1"], "version 1.1 again"),
+    ],
+)
+def test_a_change_of_version_names_only_what_is_replaced(running, said):
+    evidence = {"instances": [{"version": version} for version in running]}
+    assert formatting.change({"evidence": evidence, "params": {"version": "1.1"}}) == said
+
+
+@pytest.mark.parametrize(
+    ("replicas", "observed", "said"),
+    [(["1.2", "1.1"], "1.1", "1.2, 1.1"), ([], None, "1.2"), (["1.1"], "1.1", "1.1 (declared 1.2)")],
+)
+def test_versions_include_failed_replicas_and_the_declared_one(replicas, observed, said):
+    instances = [{"version": version} for version in replicas]
+    service = {"instances": instances, "observed": {"version": observed}, "desired": {"version": "1.2"}}
+    assert formatting.versions(service) == said
+
+
+def test_a_signal_in_bytes_is_shown_in_megabytes():
+    signal = {"signal": "ram", "value": 1_843_200, "target": 1e9, "unit": "bytes"}
+    assert formatting.load_in_words(signal) == "ram 1.8 MB per replica, target 1,000 MB per replica"
 
 
 @pytest.mark.parametrize(

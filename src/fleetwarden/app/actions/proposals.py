@@ -110,13 +110,14 @@ class ProposalOperations:
         return self._admitted(admission)
 
     def preview(
-        self, caller: Caller, *, kind: str, target: str, params: Mapping[str, JsonValue]
+        self, caller: Caller, *, kind: str, target: str, params: Mapping[str, JsonValue], break_glass: bool = False
     ) -> dict[str, JsonValue]:
         """The policy's verdict on a proposal, without making it.  Raises like `propose`."""
         require(caller, Role.VIEWER)
         _check(kind)
         service, key = self._service(target), self._ids.new()
-        request = self._request(caller, service, kind, self._completed(kind, params, service), "preview", key, False)
+        full_params = self._completed(kind, params, service)
+        request = self._request(caller, service, kind, full_params, "preview", key, break_glass)
         ruling = self._ruling(request)
         return {
             "kind": kind,

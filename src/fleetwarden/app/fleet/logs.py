@@ -8,7 +8,7 @@ from __future__ import annotations
 from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.cluster import ClusterPeers
 from fleetwarden.app.serializers import Item
-from fleetwarden.controllers.observation.capture import CaptureCollector
+from fleetwarden.controllers.observation.capture import LINES_MAX, CaptureCollector
 from fleetwarden.domain.errors import NotFound, Refused
 from fleetwarden.domain.identifiers import rfc3339
 from fleetwarden.ports.configuration import ConfigurationSource
@@ -26,7 +26,7 @@ class ReplicaLogs:
         self._capturing = capturing
         self._shared = shared
 
-    def of(self, caller: Caller, name: str) -> Item:
+    def of(self, caller: Caller, name: str, lines_max: int = LINES_MAX) -> Item:
         """Return `{service, instances: [{id, status, pid, version, started_at, ended, lines, cut}], problem?}`.
 
         Raises Forbidden, NotFound, Refused (another host, or no log support) or Retryable.
@@ -41,7 +41,7 @@ class ReplicaLogs:
                 code="other_host",
                 hint="query the plane of that host",
             )
-        body = self._capturing.last_lines(service)
+        body = self._capturing.last_lines(service, lines_max)
         captured = [instance for instance in body.get("instances", ()) if isinstance(instance, dict)]
         instances = [{**instance, "started_at": rfc3339(instance.get("started_at"))} for instance in captured]
         return {"problem": None, **body, "service": name, "instances": instances}

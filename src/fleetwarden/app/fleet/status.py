@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Collection, Mapping, Sequence
+from functools import cached_property
 from pathlib import Path
 
 import msgspec
@@ -28,7 +29,7 @@ from fleetwarden.controllers.reconciler.controller import Reconciler, ReconcileS
 from fleetwarden.controllers.runtime.scheduler import TickState
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.domain.actions import ActionApproval, ActionDecision, ActionExecution, Kind
-from fleetwarden.domain.errors import NotFound, StoreUnavailable
+from fleetwarden.domain.errors import Misconfigured, NotFound, StoreUnavailable
 from fleetwarden.domain.fleet import DesiredState, Mode, ObservedService, Presence, Service, ServiceStatus
 from fleetwarden.domain.health import DependencyEvidence, FleetHealthEvidence, HealthStatus
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, plain, rfc3339
@@ -46,6 +47,7 @@ __all__ = ["FleetViews", "PlaneFacts"]
 
 LOGS = "logs"  # the folder for the output of local replicas
 STATES = ("down", "degraded", "unknown", "up", "stopped")  # most urgent first
+SORTS = ("state", "name", "group")
 APPROVALS_TOLD = 3  # additional approvals listed per service; the rest are counted
 _EXPLAINED_BY_ROLLOUT = ("as_declared", "prepared", "busy", "starting")  # reason codes that add nothing to it
 _CONSEQUENCES = {LOGS: "", SIGNALS: ", so the services that need it are not scaled"}
@@ -112,6 +114,33 @@ class _Rows:
         self.pending = sum(1 for approval in waiting if approval.status is ApprovalState.PENDING)
 
 
+class _Index:
+    """Lookups over one version of the registry, each built when it is first needed."""
+
+    def __init__(self, services: Mapping[str, Service]) -> None:
+        self.services = services
+
+    @cached_property
+    def texts(self) -> Mapping[str, str]:
+        """The searchable text of each service."""
+        return {
+            name: f"{name} {service.group} {service.owner} {service.substrate} {service.version}".casefold()
+            for name, service in self.services.items()
+        }
+
+    @cached_property
+    def groups(self) -> Sequence[str]:
+        return sorted({service.group for service in self.services.values()} - {""})
+
+    @cached_property
+    def dependants(self) -> Mapping[str, Sequence[str]]:
+        found: dict[str, list[str]] = {}
+        for name, service in self.services.items():
+            for needed in service.depends_on:
+                found.setdefault(needed, []).append(name)
+        return found
+
+
 class FleetViews:
     """Views over the whole fleet and over one service."""
 
@@ -142,7 +171,7 @@ class FleetViews:
         self._dependencies = health
         self._reconciler = reconciler
         self._ticks = ticks
-        self._searchable: tuple[object, Mapping[str, str]] = None, {}
+        self._indexed = _Index({})
         self.facts = facts
 
     def services(self, caller: Caller) -> core.Services:
@@ -165,6 +194,37 @@ class FleetViews:
     def declares(self, name: str) -> bool:
         """Whether the registry has a service of this name."""
         return name in self._configuration.current().last_good_fleet.services
+
+    def groups(self, caller: Caller) -> Sequence[str]:
+        """The names of the registry's groups, sorted."""
+        require(caller, Role.VIEWER)
+        return self._index().groups
+
+    def group_of(self, name: str) -> str | None:
+        """The service's group, "" if it has none, or None if the registry has no such service."""
+        service = self._configuration.current().last_good_fleet.services.get(name)
+        return None if service is None else service.group
+
+    def dependants(self, caller: Caller, name: str) -> list[str]:
+        """The services that depend on this one, also indirectly, sorted."""
+        require(caller, Role.VIEWER)
+        direct, found, queue = self._index().dependants, set[str](), [name]
+        while queue:
+            new = set(direct.get(queue.pop(), ())) - found
+            found |= new
+            queue += new
+        return sorted(found - {name})
+
+    def pending_approvals(self, caller: Caller) -> list[tuple[core.Approval, str]]:
+        """Every pending approval with the group of its service, oldest first."""
+        require(caller, Role.VIEWER)
+        pending = self._store.read(lambda tx: tx.approvals.in_state(ApprovalState.PENDING))
+        return [(serializers.approval(each), each.request.group) for each in sorted(pending, key=lambda each: each.seq)]
+
+    def reconciles(self, name: str) -> bool:
+        """Whether this plane reconciles the service, or would if the reconciler were on."""
+        tick = self._ticks.get(LEADING)
+        return tick is None or tick.last_ended is None or (tick.leader and self._reconciler.covers(name))
 
     def _rows(self, names: Sequence[str] | None = None) -> tuple[dict[str, Service], _Rows]:
         files = self._configuration.current()
@@ -254,8 +314,7 @@ class FleetViews:
         ):
             message = f"no plane of host {host} is sending heartbeats, so no action is taken"
             return ReconcileStatus(code="host_silent", reason=message)
-        tick = self._ticks.get(LEADING)
-        if tick is None or (tick.leader and self._reconciler.covers(service.name)) or tick.last_ended is None:
+        if self.reconciles(service.name):
             return self._reconciler.standing(service.name)
         now = converge(service, seen)
         if isinstance(now, NoAction):
@@ -275,10 +334,23 @@ class FleetViews:
         return self._status(None)
 
     def overview(
-        self, caller: Caller, *, search: str = "", state: str = "", offset: int = 0, limit: int = 50
+        self,
+        caller: Caller,
+        *,
+        search: str = "",
+        state: str = "",
+        group: str = "",
+        sort: str = "",
+        offset: int = 0,
+        limit: int = 50,
     ) -> core.Overview:
-        """`status` with one page of services, problems first.  `matching` counts those that pass the filters."""
+        """`status` with one page of services, problems first.  `matching` counts those that pass the filters.
+
+        `sort` is one of `SORTS`, with `-` before it for descending order. Raises Misconfigured for another.
+        """
         require(caller, Role.VIEWER)
+        if (column := sort.removeprefix("-")) not in ("", *SORTS):
+            raise Misconfigured(f"invalid sort: {sort[:40]!r}; expected one of {', '.join(SORTS)}")
         services = self._configuration.current().last_good_fleet.services
         now, overrides = self._store.read(lambda tx: (tx.now(), tx.service_overrides.standing()))
         desired = {override.service: override.state for override in overrides}
@@ -297,9 +369,17 @@ class FleetViews:
                 by_state[seen.status].append(name)
         names = [name for key, members in by_state.items() if state in ("", key) for name in sorted(members)]
         if words := search.casefold().split():
-            texts = self._search_texts(services)
+            texts = self._index(services).texts
             for word in words:
                 names = [name for name in names if word in texts[name]]
+        if group:
+            names = [name for name in names if services[name].group == group]
+        if column == "name":
+            names.sort()
+        elif column == "group":  # services without one come last
+            names.sort(key=lambda name: (not services[name].group, services[name].group))
+        if sort.startswith("-"):
+            names.reverse()
         return {
             **self._status(names[offset : offset + limit]),
             "services_total": len(services),
@@ -307,16 +387,11 @@ class FleetViews:
             "matching": len(names),
         }
 
-    def _search_texts(self, services: Mapping[str, Service]) -> Mapping[str, str]:
-        """The searchable text of each service, cached until the registry changes."""
-        cached, texts = self._searchable
-        if cached is not services:
-            texts = {
-                name: f"{name} {service.group} {service.owner} {service.substrate} {service.version}".casefold()
-                for name, service in services.items()
-            }
-            self._searchable = services, texts
-        return texts
+    def _index(self, services: Mapping[str, Service] | None = None) -> _Index:
+        services = self._configuration.current().last_good_fleet.services if services is None else services
+        if (index := self._indexed).services is not services:
+            index = self._indexed = _Index(services)
+        return index
 
     def _status(self, names: Sequence[str] | None) -> core.Status:
         services, rows = self._rows(names)

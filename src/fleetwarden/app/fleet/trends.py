@@ -1,28 +1,64 @@
-"""The last hour of replica counts and signal values, kept in memory for the console's charts.
+"""The last day of replica counts and signal values, for the console's charts.
 
-Long-term history belongs in Prometheus.  Of a large fleet only the most recently viewed services are sampled.
+A value is recorded when it changes, and repeated every six hours, so an idle fleet causes almost no writes. Counts are
+recorded by the plane that reconciles the service, and signals by the one that scales it. Samples are buffered, and
+appended to the store as at most one row per service in five minutes. Long-term history belongs in Prometheus.
 """
 
 from __future__ import annotations
 
-from collections import OrderedDict, deque
-from collections.abc import Callable
+import math
+from collections import OrderedDict, defaultdict, deque
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass, field
 from itertools import islice
 from threading import Lock
+
+import structlog
 
 from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.fleet.status import FleetViews
 from fleetwarden.controllers.autoscaler.report import ServiceEvaluation
-from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros
+from fleetwarden.domain.errors import FleetError
+from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.ports.configuration import ConfigurationSource
+from fleetwarden.ports.console import ChartSegment, Sample
+from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.ports.system import Clock
 
-__all__ = ["Trends"]
+__all__ = ["SPAN_S", "Trends"]
 
-EVERY_S = 10
-SPAN_S = 3600
-POINTS_MAX = 720
-SERVICES_MAX = 100
+log = structlog.get_logger(__name__)
+SPAN_S = 86_400
+REPEAT_S = 6 * 3600
+SIGNAL_EVERY_S = 30
+FLUSH_EVERY_S = 30
+SEGMENT_S = 300
+KEPT_S = SPAN_S + REPEAT_S + 2 * SEGMENT_S  # includes the value at the left edge of a chart
+BUFFERED_MAX = 600  # samples of one service, which matters while the store is unavailable
+POINTS_MAX = 360  # of one series on a page
+SERVICES_MAX = 500  # the first of the registry
+VIEWED_MAX = 100  # further ones, most recently viewed
+COUNTS = ("ready", "replicas")
+Values = dict[str, float | None]
+
+
+@dataclass(slots=True)
+class _Track:
+    """One service's latest sample of each series, and the samples that are not stored yet."""
+
+    last: dict[str, Sample] = field(default_factory=dict)
+    buffered: deque[tuple[str, Sample]] = field(default_factory=lambda: deque(maxlen=BUFFERED_MAX))
+    stored_at: float = -math.inf
+
+    def record(self, now: float, values: Values) -> None:
+        self.last = {series: sample for series, sample in self.last.items() if series in values}
+        for series, value in values.items():
+            at, before = self.last.get(series, (-math.inf, None))
+            changed = value != before and (series in COUNTS or now - at >= SIGNAL_EVERY_S)
+            if changed or (value is not None and now - at >= REPEAT_S):
+                self.last[series] = now, value
+                self.buffered.append((series, (now, value)))
 
 
 class Trends:
@@ -31,55 +67,133 @@ class Trends:
     def __init__(
         self,
         clock: Clock,
+        store: Store,
         configuration: ConfigurationSource,
         fleet: FleetViews,
         evaluation: Callable[[str], ServiceEvaluation | None],
     ) -> None:
         self._clock = clock
+        self._store = store
         self._configuration = configuration
         self._fleet = fleet
         self._evaluation = evaluation
         self._lock = Lock()
-        self._points: OrderedDict[str, deque[dict[str, JsonValue]]] = OrderedDict()
+        self._tracks: dict[str, _Track] = {}
+        self._viewed: OrderedDict[str, None] = OrderedDict()
+        self._flushed_at = clock.monotonic()
 
     def sample(self) -> None:
-        """Sample each tracked service."""
-        now = self._clock.now()
+        """Sample each tracked service, and store the segments that are due."""
+        services, now = self._configuration.current().last_good_fleet.services, self._now()
         with self._lock:
-            for name in islice(self._configuration.current().last_good_fleet.services, SERVICES_MAX):
-                if len(self._points) < SERVICES_MAX:
-                    self._points.setdefault(name, deque(maxlen=POINTS_MAX))
-            for name, points in self._points.items():
-                _record(points, self._point(name, now))
+            names = [*islice(services, SERVICES_MAX), *(name for name in self._viewed if name in services)]
+            self._tracks = {name: self._tracks.get(name) or _Track() for name in names}
+            for name, track in self._tracks.items():
+                track.record(now, self._own(name))
+        if self._clock.monotonic() - self._flushed_at >= FLUSH_EVERY_S:
+            self._flush(SEGMENT_S)
 
-    def of(self, caller: Caller, name: str) -> list[dict[str, JsonValue]]:
-        """The points of a service up to now, oldest first.  None stands for a missing value."""
+    def close(self) -> None:
+        """Store what is buffered, and begin a gap in each series."""
+        now = self._now()
+        with self._lock:
+            for track in self._tracks.values():
+                track.buffered.extend((series, (now, None)) for series in track.last)
+        self._flush(0)
+
+    def of(self, caller: Caller, name: str, span_s: int = SPAN_S) -> dict[str, list[Sample]]:
+        """The samples of each series in the last `span_s`, oldest first and up to now. Raises StoreUnavailable."""
         require(caller, Role.VIEWER)
+        now = self._now()
         with self._lock:
-            points = self._points.setdefault(name, deque(maxlen=POINTS_MAX))
-            self._points.move_to_end(name)
-            if len(self._points) > SERVICES_MAX:
-                self._points.popitem(last=False)
-            latest = self._point(name, self._clock.now())
-            return list(points) if _record(points, latest) else [*points, latest]
+            self._viewed[name] = None
+            self._viewed.move_to_end(name)
+            if len(self._viewed) > VIEWED_MAX:
+                self._viewed.popitem(last=False)
+            track = self._tracks.setdefault(name, _Track())
+            track.record(now, self._own(name))
+            found = _by_series(track.buffered)
+        for segment in self._store.read(lambda tx: tx.charts.of(name, int((now - KEPT_S) * SECOND))):
+            for series, samples in segment.series.items():
+                found[series] += samples
+        for series, value in (self._counts(name) | self._signals(name)).items():
+            found[series].append((now, value))
+        return {series: _reduced(samples, now - span_s, lowest=series == "ready") for series, samples in found.items()}
 
-    def _point(self, name: str, now: Micros) -> dict[str, JsonValue]:
-        seen, evaluation = self._fleet.seen(name, now), self._evaluation(name)
-        signals = () if evaluation is None else evaluation.signals
-        return {
-            "at": round(now / SECOND, 1),
-            "ready": None if seen is None else seen.ready,
-            "replicas": None if seen is None else seen.total,
-            "signals": {signal["signal"]: signal.get("value") for signal in signals},
-        }
+    def _now(self) -> float:
+        return round(self._clock.now() / SECOND, 1)
+
+    def _own(self, name: str) -> Values:
+        return (self._counts(name) if self._fleet.reconciles(name) else {}) | self._signals(name)
+
+    def _counts(self, name: str) -> Values:
+        seen = self._fleet.seen(name, self._clock.now())
+        return dict.fromkeys(COUNTS) if seen is None else {"ready": seen.ready, "replicas": seen.total}
+
+    def _signals(self, name: str) -> Values:
+        """By `name (unit)`, with bytes as MB."""
+        evaluation, values = self._evaluation(name), Values()
+        for signal in () if evaluation is None else evaluation.signals:
+            if (value := signal.get("value")) is not None:
+                unit, value = ("MB", value / 1e6) if signal.get("unit") == "bytes" else (signal.get("unit"), value)
+                values[f"{signal['signal']} ({unit or 'value'})"] = float(f"{value:.4g}")
+        if evaluation is not None and (track := self._tracks.get(name)):  # a signal without a value leaves a gap
+            return {series: None for series in track.last if series not in COUNTS} | values
+        return values
+
+    def _flush(self, age_s: float) -> None:
+        now, self._flushed_at = self._now(), self._clock.monotonic()
+        with self._lock:
+            due = {
+                name: (track, list(track.buffered))
+                for name, track in self._tracks.items()
+                if track.buffered and abs(now - track.stored_at) >= age_s
+            }
+        if not due:
+            return
+
+        def append(tx: Tx) -> None:
+            for name, (_, samples) in due.items():
+                tx.charts.add(ChartSegment(service=name, starts_at=_start(samples, tx), series=_by_series(samples)))
+            tx.charts.prune(int((now - KEPT_S) * SECOND))
+
+        try:
+            self._store.transact("charts", append)
+        except FleetError as error:
+            log.warning("chart samples not stored", error=str(error))
+            return
+        with self._lock:
+            for track, samples in due.values():
+                track.stored_at, stored = now, set(samples)
+                track.buffered = deque((each for each in track.buffered if each not in stored), BUFFERED_MAX)
 
 
-def _record(points: deque[dict[str, JsonValue]], point: dict[str, JsonValue]) -> bool:
-    """Append the point if a count has changed or one is due, and return whether it was appended."""
-    while points and point["at"] - points[0]["at"] > SPAN_S:
-        points.popleft()
-    unchanged = bool(points) and all(point[key] == points[-1][key] for key in ("ready", "replicas"))
-    if unchanged and point["at"] - points[-1]["at"] < EVERY_S:
-        return False
-    points.append(point)
-    return True
+def _start(samples: list[tuple[str, Sample]], tx: Tx) -> int:
+    """The time of the first sample. Its microseconds come from the transaction, to keep two planes' rows apart."""
+    return int(samples[0][1][0]) * SECOND + tx.now() % SECOND
+
+
+def _by_series(samples: Iterable[tuple[str, Sample]]) -> defaultdict[str, list[Sample]]:
+    found = defaultdict[str, list[Sample]](list)
+    for series, sample in samples:
+        found[series].append(sample)
+    return found
+
+
+def _reduced(samples: list[Sample], since: float, *, lowest: bool) -> list[Sample]:
+    """The samples from `since` on. Of too many, each interval keeps its extreme and its last, so outages stay visible."""
+    ordered = sorted(samples, key=lambda sample: sample[0])
+    earlier = [value for at, value in ordered if at < since]
+    shown = [(since, value) for value in earlier[-1:]] + ordered[len(earlier) :]
+    if len(shown) <= POINTS_MAX:
+        return shown
+    width = (shown[-1][0] - shown[0][0]) / (POINTS_MAX // 2 - 1) or 1
+    intervals: Mapping[int, list[Sample]] = defaultdict(list)
+    for sample in shown:
+        intervals[int((sample[0] - shown[0][0]) / width)].append(sample)
+    extreme = min if lowest else max
+    return [
+        sample
+        for members in intervals.values()
+        for sample in dict.fromkeys((extreme(members, key=lambda each: each[1] or 0), members[-1]))
+    ]

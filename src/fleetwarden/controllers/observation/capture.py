@@ -55,8 +55,8 @@ class CaptureCollector:
             log.exception("evidence not captured", action=record.id)
             return {"instances": [], "problem": redact(f"not captured: {type(error).__name__}: {error}")}
 
-    def last_lines(self, service: Service) -> Mapping[str, JsonValue]:
-        """Return current log tails as `{instances, problem?}`, limited and redacted like a capture.
+    def last_lines(self, service: Service, lines_max: int = LINES_MAX) -> Mapping[str, JsonValue]:
+        """Return current log tails as `{instances, problem?}`, redacted. Size limits grow with `lines_max`.
 
         Raises Refused if the substrate has no logs, or Retryable if nothing could be read.
         """
@@ -65,25 +65,28 @@ class CaptureCollector:
             raise Refused(
                 f"the output of {service.name} is unavailable: its substrate provides no logs", code="no_output"
             )
-        return _body(service, source.capture(service, None, lines_max=LINES_MAX, bytes_max=BYTES_MAX))
+        found = source.capture(service, None, lines_max=lines_max, bytes_max=BYTES_MAX * lines_max // LINES_MAX)
+        return _body(service, found, lines_max)
 
 
-def _body(service: Service, found: Sequence[InstanceEvidence]) -> Mapping[str, JsonValue]:
+def _body(service: Service, found: Sequence[InstanceEvidence], lines_max: int = LINES_MAX) -> Mapping[str, JsonValue]:
     """Build a redacted capture, dividing the size limit among the replicas."""
     kept = found[:INSTANCES_MAX]
-    share = min(BYTES_MAX, TOTAL_BYTES_MAX // max(1, len(kept)))
+    share = min(BYTES_MAX, TOTAL_BYTES_MAX // max(1, len(kept))) * lines_max // LINES_MAX
     environment = {} if service.spec is None else service.spec.env
-    body: dict[str, JsonValue] = {"instances": [_clean(instance, share, environment) for instance in kept]}
+    body: dict[str, JsonValue] = {"instances": [_clean(instance, lines_max, share, environment) for instance in kept]}
     if len(found) > len(kept):
         body["problem"] = f"{len(found) - len(kept)} more replicas are not captured"
     return body
 
 
-def _clean(evidence: InstanceEvidence, bytes_max: int, environment: Mapping[str, str]) -> dict[str, JsonValue]:
+def _clean(
+    evidence: InstanceEvidence, lines_max: int, bytes_max: int, environment: Mapping[str, str]
+) -> dict[str, JsonValue]:
     """Redact a replica's log from the end, stopping at the size limit."""
     kept: list[str] = []
     left = bytes_max
-    for line in redact_output(evidence.lines[-LINES_MAX:], environment):
+    for line in redact_output(evidence.lines[-lines_max:], environment):
         clean = line.encode(errors="replace")
         left -= len(clean) + 1
         if left < 0:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Protocol
+from urllib.parse import urlsplit
 
 from fastapi import Request
 
@@ -17,6 +18,7 @@ from fleetwarden.app.actions.approvals import ApprovalOperations
 from fleetwarden.app.actions.proposals import ProposalOperations
 from fleetwarden.app.assembly.components import Components
 from fleetwarden.app.auth.identity import Caller
+from fleetwarden.app.auth.sessions import Sessions
 from fleetwarden.app.autoscaling.intents import Lineages
 from fleetwarden.app.autoscaling.shadow import ShadowReports
 from fleetwarden.app.autoscaling.signals import Signals
@@ -28,6 +30,7 @@ from fleetwarden.app.fleet.handover import HandoverOperations
 from fleetwarden.app.fleet.logs import ReplicaLogs
 from fleetwarden.app.fleet.overrides import OverrideOperations
 from fleetwarden.app.fleet.plan import PlanOperations
+from fleetwarden.app.fleet.replicas import Replicas
 from fleetwarden.app.fleet.shutdown import FleetShutdown
 from fleetwarden.app.fleet.status import FleetViews
 from fleetwarden.app.fleet.trends import Trends
@@ -39,7 +42,7 @@ from fleetwarden.app.notifications.operations import NotificationOperations
 from fleetwarden.app.storage.operations import EpochOperations
 from fleetwarden.ports.system import Clock
 
-__all__ = ["BODY_LIMIT_BYTES", "ServedPlane", "Serving", "plane_of", "serving"]
+__all__ = ["BODY_LIMIT_BYTES", "ServedPlane", "Serving", "plane_of", "root_of", "serving"]
 
 BODY_LIMIT_BYTES = 256 * 1024
 BODY_TIMEOUT_S = 30.0
@@ -58,6 +61,9 @@ class ServedPlane(Protocol):
     fleet: FleetViews
     explaining: Explainer
     trends: Trends
+    replicas: Replicas
+    sessions: Sessions
+    public_url: str
     versions: VersionViews
     logs: ReplicaLogs
     stopping: FleetShutdown
@@ -94,6 +100,11 @@ class Serving:
     on_shutdown: Callable[[], None]
     body_limit_bytes: int = BODY_LIMIT_BYTES
     body_timeout_s: float = BODY_TIMEOUT_S
+
+
+def root_of(plane: ServedPlane) -> str:
+    """The path of the plane's public URL, such as `/fleet`, or ""."""
+    return "".join(f"/{part}" for part in urlsplit(plane.public_url).path.split("/") if part)
 
 
 def serving(request: Request) -> Serving:

@@ -2,20 +2,22 @@
 
 from __future__ import annotations
 
+import re
 from typing import Any
+from urllib.parse import urlsplit
 
 import jinja2
 from fastapi import Request
-from starlette.responses import Response
+from starlette.responses import RedirectResponse, Response
 
-from fleetwarden.app.auth.identity import Caller
+from fleetwarden.app.auth.identity import Caller, Forbidden
+from fleetwarden.app.auth.sessions import LIFETIME_S, Session
 from fleetwarden.domain.errors import FleetError
 from fleetwarden.presentation import labels
-from fleetwarden.web.api.context import plane_of
+from fleetwarden.web.api.context import plane_of, root_of
 from fleetwarden.web.console import formatting, records
-from fleetwarden.web.console.sessions import Session, Sessions
 
-__all__ = ["caller_of", "cookie_name", "describe_error", "render", "session_of", "sessions_of"]
+__all__ = ["caller_of", "describe_error", "redirect", "render", "require_same_origin", "session_of", "set_cookie"]
 
 _TEMPLATES = jinja2.Environment(
     loader=jinja2.PackageLoader("fleetwarden.web"),
@@ -23,34 +25,69 @@ _TEMPLATES = jinja2.Environment(
     undefined=jinja2.StrictUndefined,
     trim_blocks=True,
     lstrip_blocks=True,
+    auto_reload=False,
 )
 _TEMPLATES.globals |= {"fmt": formatting, "labels": labels, "records": records}
+_PAGE = re.compile(r"(/|(/[\w%~-][\w.%~-]*)+)(\?[\w.%~+=&-]*)?", re.ASCII)
+_BELOW_ROOT = "_path"  # ends the name of a cookie that is limited to the public path
 
 
-def render(template: str, status: int = 200, /, **shown: Any) -> Response:
-    return Response(_TEMPLATES.get_template(template).render(**shown), status, media_type="text/html")
+def render(request: Request, template: str, status: int = 200, /, **shown: Any) -> Response:
+    page = _TEMPLATES.get_template(template).render(root=root_of(plane_of(request)), **shown)
+    return Response(page, status, media_type="text/html")
 
 
-def sessions_of(request: Request) -> Sessions:
-    found = request.app.state.sessions
-    assert isinstance(found, Sessions)
-    return found
+def redirect(request: Request, page: str = "/") -> Response:
+    """Redirect to a page of this console and nowhere else. After a form, this keeps a reload from resubmitting it."""
+    return RedirectResponse(root_of(plane_of(request)) + (page if _PAGE.fullmatch(page) else "/"), 303)
 
 
-def cookie_name(request: Request) -> str:
-    """Include the port in the cookie name, since cookies would otherwise be shared by planes on one host."""
-    server = request.scope.get("server")
-    return f"fleetwarden_{server[1] if server else 0}"
+def _from_public_url(request: Request) -> bool:
+    public = urlsplit(plane_of(request).public_url.lower())
+    host = public.netloc.rpartition("@")[2].removesuffix(":443" if public.scheme == "https" else ":80")
+    return bool(host) and request.headers.get("origin") == f"{public.scheme}://{host}"
+
+
+def require_same_origin(request: Request) -> None:
+    """Raise Forbidden unless a form comes from the address in its Host header or from the public URL."""
+    site, origin, host = (request.headers.get(name) for name in ("sec-fetch-site", "origin", "host"))
+    if site not in (None, "same-origin", "none") or origin == "null":
+        raise Forbidden(
+            "Nothing was done: this form was sent from another page", hint="open the page itself and send it from there"
+        )
+    if origin is not None and origin.partition("://")[2] != host and not _from_public_url(request):
+        raise Forbidden(
+            f"Nothing was done: the form came from {origin[:200]}, but its Host header is {str(host)[:200]}",
+            hint="if that is your proxy, set FLEET_PUBLIC_URL to the console's address, or pass the header on with "
+            "its port (in nginx: proxy_set_header Host $http_host)",
+        )
+
+
+def set_cookie(request: Request, response: Response, session_id: str) -> None:
+    """Set the session's cookie, or delete it if `session_id` is "". Other paths of a shared proxy do not get it."""
+    plane, public = plane_of(request), _from_public_url(request)
+    path = root_of(plane) if public else ""
+    response.set_cookie(
+        plane.sessions.cookie_name + (_BELOW_ROOT if path else ""),
+        session_id,
+        max_age=LIFETIME_S if session_id else 0,
+        path=path or "/",
+        httponly=True,
+        samesite="lax",  # links from a chat or mail carry it; forms from other sites do not
+        secure=request.url.scheme == "https" or (public and plane.public_url.lower().startswith("https:")),
+    )
 
 
 def session_of(request: Request) -> Session | None:
-    session_id = request.cookies.get(cookie_name(request), "")
-    return sessions_of(request).find(session_id) if session_id else None
+    """Raises StoreUnavailable."""
+    sessions = plane_of(request).sessions
+    session_ids = filter(None, (request.cookies.get(sessions.cookie_name + end) for end in (_BELOW_ROOT, "")))
+    return next(filter(None, map(sessions.find, session_ids)), None)
 
 
 def caller_of(request: Request, session: Session) -> Caller:
     """Re-authenticate the session's token. Raises Unauthenticated or StoreUnavailable."""
-    return plane_of(request).recognise(session.token_digest)
+    return plane_of(request).recognise(session.stored.token_digest)
 
 
 def describe_error(error: FleetError) -> str:

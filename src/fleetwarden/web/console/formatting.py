@@ -17,6 +17,7 @@ from fleetwarden.presentation.labels import (
     asked_for,
     counted,
     done_words,
+    running_versions,
     state_counts,
     state_of,
     status_word,
@@ -27,6 +28,7 @@ __all__ = [
     "RECORD_TOPICS",
     "ago",
     "approval_facts",
+    "between",
     "budget",
     "change",
     "clock_time",
@@ -34,7 +36,7 @@ __all__ = [
     "last_action",
     "linked",
     "load_in_words",
-    "localised",
+    "megabytes",
     "outcome_in_words",
     "ready",
     "seen_in_words",
@@ -42,6 +44,7 @@ __all__ = [
     "state_label",
     "status_facts",
     "tone",
+    "versions",
 ]
 
 Item = Mapping[str, Any]
@@ -51,13 +54,19 @@ RECORD_TOPICS = {
     "A": "approvals", "C": "foreign", "D": "decisions", "E": "events", "I": "intents", "N": "journal",
     "Q": "quarantines", "V": "watches", "X": "actions",
 }  # fmt: skip
-_RECORD_ID = re.compile(rf"(?<![\w-])([{''.join(RECORD_TOPICS)}]-[0-9]{{1,18}})(?![\w-])")
+_MARKED = re.compile(
+    rf"(?<![\w-])(?P<id>(?:INC|[{''.join(RECORD_TOPICS)}])-[0-9]{{1,18}})(?![\w-])|{times.STAMP.pattern}"
+    r"|`(?P<code>[^`\n]+)`|(?<![\w.,])(?P<seconds>[0-9]{3,9}) s\b"
+    r"|(?<![\w.,])(?P<bytes>[0-9]{1,3}(?:,[0-9]{3}){2,5}|[0-9]{7,18}|[0-9](?:\.[0-9]+)?e\+[01][0-9]) bytes\b"
+)
 _TONES = {
     **dict.fromkeys(("up", "succeeded", "success", "allow", "allow_notify", "auto", "auto_notify", "resolved"), "good"),
-    **dict.fromkeys(("down", "failed", "deny", "forbidden", "critical", "error", "firing"), "bad"),
+    **dict.fromkeys(
+        ("down", "failed", "deny", "forbidden", "critical", "error", "firing", "open", "failed_afterwards"), "bad"
+    ),
     **dict.fromkeys(("degraded", "unknown", "starting", "recovery_pending", "unobserved", "held", "warning"), "warn"),
     **dict.fromkeys(("queue_approval", "approval_required", "pending", "frozen"), "warn"),
-    **dict.fromkeys(("progressing", "paused", "watching", "unverified"), "warn"),
+    **dict.fromkeys(("progressing", "paused", "watching", "unverified", "verifying", "recovering"), "warn"),
 }
 _OUTCOMES = {
     "prepared": "about to begin",
@@ -70,12 +79,17 @@ _OUTCOMES = {
 }
 
 
-def clock_time(at: str, now: str) -> str:
-    return times.shown(at, times.parsed(now))
+def clock_time(at: str) -> Markup:
+    """A time in UTC, which `times.js` rewrites in the reader's zone."""
+    return Markup('<time datetime="{}" data-clock>{} {} UTC</time>').format(at, at[:10], at[11:19])
 
 
 def _age_s(at: str, now: str) -> float:
     return (datetime.fromisoformat(now) - datetime.fromisoformat(at)).total_seconds()
+
+
+def between(start: str, end: str) -> str:
+    return spelled(_age_s(start, end))
 
 
 def ago(at: str, now: str) -> str:
@@ -111,18 +125,19 @@ def _frozen(status: core.Status) -> str:
 
 def freeze_in_words(freeze: core.Freeze, now: str) -> str:
     """Describe a freeze's owner, reason and expiry."""
-    until = f"until {clock_time(freeze['until'], now)}" if freeze["until"] else "until it is lifted"
+    until = f"until {freeze['until']}" if freeze["until"] else "until it is lifted"
     reason = f": {freeze['reason']}" if freeze["reason"] else ""
     return f"frozen by {freeze['owner']} {ago(freeze['at'] or now, now)}, {until}{reason}"
 
 
 def load_in_words(signal: Item) -> str:
     """Format a signal and its target, such as `jobs_waiting 154 jobs, target 50 a replica`, or why it has no value."""
-    target = f"target {amount(signal['target'])} per replica"
+    number, unit = (megabytes, "") if signal.get("unit") == "bytes" else (amount, signal.get("unit") or "")
+    target = f"target {number(signal['target'])} per replica"
     if signal.get("value") is None:
         return f"{signal['signal']}: no usable sample ({signal.get('reason')}); {target}"
     suffix = "" if signal.get("aggregation") == "fleet_total" else " per replica"
-    return f"{signal['signal']} {amount(signal['value'])} {signal.get('unit') or ''}{suffix}, {target}"
+    return f"{signal['signal']} {number(signal['value'])}{unit and ' '}{unit}{suffix}, {target}"
 
 
 def service_state(service: core.Service) -> str:
@@ -171,10 +186,6 @@ def last_action(service: core.Service) -> str:
     return f"{done_words(ended, counts=counts)}{',' if counts else ''} {ago(ended['at'], now)}"
 
 
-def localised(text: str, now: str) -> str:
-    return times.localised(text, times.parsed(now))
-
-
 def _needs(approval: core.Approval) -> str:
     needed = approval["needed"]
     if needed["nobody"]:
@@ -188,7 +199,7 @@ def approval_facts(approval: core.Approval, now: str) -> list[str]:
     """Describe an approval's requester, expiry and quorum."""
     facts = [
         f"requested by {approval['requested_by']} {ago(approval['at'], now)}",
-        f"expires {clock_time(approval['expires_at'], now)}",
+        f"expires {ago(approval['expires_at'], now)}",
         _needs(approval),
     ]
     if approval["votes"]:
@@ -196,10 +207,44 @@ def approval_facts(approval: core.Approval, now: str) -> list[str]:
     return facts
 
 
-def linked(text: object, now: str) -> Markup:
-    """Escaped text with local times, in which record ids link to their pages."""
-    parts, link = _RECORD_ID.split(localised(str(text), now)), Markup('<a href="/records/{0}">{0}</a>')
-    return Markup().join(link.format(part) if index % 2 else part for index, part in enumerate(parts))
+def linked(text: object, root: str | None = "") -> Markup:
+    """Escaped text with times for the reader's zone, and long durations and sizes in larger units.
+
+    Record ids link to their pages below `root`, unless it is None.
+    """
+    parts, end, text = [], 0, str(text)
+    for found in _MARKED.finditer(text):
+        parts += [text[end : found.start()], _marked(found, root)]
+        end = found.end()
+    return Markup().join([*parts, text[end:]])
+
+
+def _marked(found: re.Match[str], root: str | None) -> str:
+    if found["id"]:
+        if root is None:
+            return found[0]
+        topic = "incidents" if found["id"].startswith("INC") else "records"
+        return Markup('<a href="{0}/{1}/{2}">{2}</a>').format(root, topic, found["id"])
+    if found["date"]:
+        return clock_time(stamp) if times.parsed(stamp := f"{found['date']}T{found['time']}Z") else found[0]
+    if found["code"]:
+        return Markup("<code>{}</code>").format(found["code"])
+    return spelled(int(found["seconds"])) if found["seconds"] else megabytes(float(found["bytes"].replace(",", "")))
+
+
+def megabytes(size_bytes: float) -> str:
+    return f"{size_bytes / 1e6:,.{0 if size_bytes >= 1e7 else 1}f} MB"
+
+
+def versions(service: core.Service) -> str:
+    """The versions of a service's replicas, failed ones included, and the declared one if no replica has it."""
+    found = dict.fromkeys(filter(None, (replica["version"] for replica in service["instances"])))
+    shown, declared = ", ".join(found) or running_versions(service), service["desired"]["version"]
+    return (
+        f"{shown} (declared {declared})"
+        if shown and declared and declared not in (*found, shown)
+        else shown or declared or ""
+    )
 
 
 def tone(state: str) -> str:
@@ -212,7 +257,14 @@ def change(request: Item) -> str:
     before, params = request["evidence"], request["params"]
     if "version" in params:
         running = dict.fromkeys(replica["version"] for replica in before.get("instances", ()) if replica.get("version"))
-        return f"version {', '.join(running) or before.get('version') or 'unknown'} → {params['version']}"
+        old = ", ".join(
+            version for version in running or [before.get("version") or "unknown"] if version != params["version"]
+        )
+        if not old:
+            return f"version {params['version']} again"
+        return f"version {old} → {params['version']}" + (
+            ", which some replicas already run" if params["version"] in running else ""
+        )
     if "replicas" in params or request["kind"] == "stop_service":
         return f"{before.get('total', '?')} → {params.get('replicas', 0)} replicas"
     return "count and version stay as they are" if request["kind"] == "restart_service" else ""

@@ -25,7 +25,7 @@ STREAMS_MAX = 64
 _STATIC = files("fleetwarden.web") / "static"
 _BUNDLES = {
     "page.css": ("vendor/uPlot.min.css", "page.css"),
-    "page.js": ("vendor/htmx.min.js", "vendor/idiomorph-ext.min.js", "page.js"),
+    "page.js": ("vendor/idiomorph.min.js", "times.js", "steady.js", "page.js"),
     "chart.js": ("vendor/uPlot.iife.min.js", "chart.js"),
 }
 router = APIRouter(include_in_schema=False)

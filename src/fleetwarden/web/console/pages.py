@@ -5,26 +5,34 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Mapping
 from typing import Any, TypeAlias, TypedDict
+from urllib.parse import quote, urlencode
 
 from fastapi import APIRouter, Request, Response
 
 from fleetwarden.app.auth.identity import Caller, Role, Unauthenticated
-from fleetwarden.app.auth.voting import grant_refusal
+from fleetwarden.app.fleet.trends import SPAN_S
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import FleetError, Misconfigured, NotFound
 from fleetwarden.domain.policy.validation import replica_param
 from fleetwarden.ports.stores import Page
+from fleetwarden.presentation.labels import act
+from fleetwarden.presentation.postmortem import markdown
 from fleetwarden.web.api.context import ServedPlane, plane_of
 from fleetwarden.web.api.errors import status_of
 from fleetwarden.web.api.fields import problem_of_text
 from fleetwarden.web.console import formatting, records
-from fleetwarden.web.console.browser import caller_of, describe_error, render, session_of, sessions_of
+from fleetwarden.web.console.browser import caller_of, describe_error, render, session_of
+from fleetwarden.web.console.steps import Steps
 
 __all__ = ["action_of", "router"]
 
 SERVICES_SHOWN = 50
 RECORDS_SHOWN = 25
 HISTORY_SHOWN = 10
+INCIDENTS_SHOWN = 5
+MERGES_MAX = 10
+LINES_SHOWN = 500
+LINES_SEARCHED = 5000
 ACTIVITY = {
     "actions": "Actions",
     "decisions": "Decisions",
@@ -35,7 +43,7 @@ ACTIVITY = {
     "journal": "Journal",
 }
 Values: TypeAlias = dict[str, Any]
-Reader: TypeAlias = Callable[[ServedPlane, Caller, Mapping[str, str]], Values]
+Reader: TypeAlias = Callable[[ServedPlane, Caller, Mapping[str, str]], Values | Response]
 router = APIRouter(include_in_schema=False)
 
 
@@ -64,92 +72,200 @@ def _number(fields: Mapping[str, str], name: str) -> int:
     return int(text)
 
 
-def _page(path: str, template: str) -> Callable[[Reader], Reader]:
-    """Serve a template with the values that the decorated function reads."""
+def _page(path: str, template: str = "") -> Callable[[Reader], Reader]:
+    """Serve a template with the values that the decorated function reads, or the download that it returns."""
 
     def register(read: Reader) -> Reader:
         def show(request: Request) -> Response:
-            session, plane, back = session_of(request), plane_of(request), request.url.path
-            if session is None:
-                return render("login.html", refusal="", back=back)
+            plane, here = plane_of(request), quote(request.scope["path"])
+            back = f"{here}?{urlencode(request.query_params)}".removesuffix("?")
             try:
+                if (session := session_of(request)) is None:
+                    return render(request, "login.html", refusal="", back=back)
                 caller, query = caller_of(request, session), {**request.query_params, **request.path_params}
                 if problem := problem_of_text("".join(query.values())):
                     raise Misconfigured(problem)
-                values = read(plane, caller, query)
+                if isinstance(values := read(plane, caller, query), Response):
+                    return values
                 status = values.pop("status", None) or plane.fleet.overview(caller, limit=0)
+                breakers = plane.remedies.storms.status(caller)["open"]
             except Unauthenticated:
-                return render("login.html", refusal="The token of this session has expired or was revoked.", back=back)
+                refusal = "The token of this session has expired or was revoked."
+                return render(request, "login.html", refusal=refusal, back=back)
             except FleetError as error:
-                return render("refused.html", status_of(error), refusal=describe_error(error))
+                return render(request, "refused.html", status_of(error), refusal=describe_error(error))
             values |= {
                 "status": status,
+                "breakers": breakers,
                 "now": status["at"],
                 "declared": plane.fleet.declares,
                 "user": caller,
                 "Role": Role,
                 "query": query,
+                "filters": dict(request.query_params),
+                "here": here,
                 "back": back,
             }
-            return render(
-                template, form_secret=session.form_secret, message=sessions_of(request).message_of(session), **values
-            )
+            return render(request, template, form_secret=session.form_secret, message=session.flash, **values)
 
-        router.add_api_route(path, show, name=template)
+        router.add_api_route(path, show, name=path)
         return read
 
     return register
 
 
+def _download(text: str, name: str, media_type: str) -> Response:
+    return Response(
+        text, media_type=media_type, headers={"Content-Disposition": f'attachment; filename="{quote(name)}"'}
+    )
+
+
 @_page("/", "fleet.html")
 def fleet(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> Values:
-    offset = _number(query, "offset")
-    status = plane.fleet.overview(
-        caller, search=query.get("q", ""), state=query.get("state", ""), offset=offset, limit=SERVICES_SHOWN
-    )
-    return {"status": status, "offset": offset, "size": SERVICES_SHOWN}
+    offset, filters = _number(query, "offset"), {name: query.get(name, "") for name in ("state", "group", "sort")}
+    status = plane.fleet.overview(caller, search=query.get("q", ""), offset=offset, limit=SERVICES_SHOWN, **filters)
+    opened = plane.remedies.incidents.views.page(caller, Page(state="open", limit=INCIDENTS_SHOWN + 1))["items"]
+    steps = Steps(plane, caller, status)
+    return {
+        "status": status,
+        "offset": offset,
+        "size": SERVICES_SHOWN,
+        "groups": plane.fleet.groups(caller),
+        "incidents": [(incident, steps.of(incident)) for incident in opened[:INCIDENTS_SHOWN]],
+        "more_incidents": len(opened) > INCIDENTS_SHOWN,
+    }
+
+
+@_page("/incidents", "incidents.html")
+def incidents(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> Values:
+    views, status = plane.remedies.incidents.views, plane.fleet.overview(caller, limit=0)
+    before, steps = _number(query, "before") or None, Steps(plane, caller, status)
+    opened = views.page(caller, Page(state="open", before=_number(query, "open_before") or None, limit=RECORDS_SHOWN))
+    return {
+        "status": status,
+        "incidents": [(incident, steps.of(incident)) for incident in opened["items"]],
+        "open_next": opened["next"],
+        "page": views.page(caller, Page(state="resolved", before=before, limit=RECORDS_SHOWN)),
+    }
+
+
+@_page("/incidents/{id}", "incident.html")
+def incident(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> Values:
+    views, status = plane.remedies.incidents.views, plane.fleet.overview(caller, limit=0)
+    item = asked = views.show(caller, query["id"])
+    for _ in range(MERGES_MAX):  # the link in an earlier notification leads straight to the current next step
+        if item["merged_into"]:
+            item = views.show(caller, item["merged_into"])
+    merged = asked if asked is not item else None
+    return {"status": status, "incident": item, "merged": merged, "steps": Steps(plane, caller, status).of(item)}
+
+
+@_page("/incidents/{id}/markdown")
+def incident_as_markdown(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> Response:
+    item = plane.remedies.incidents.views.show(caller, query["id"])
+    return _download(markdown(item), f"{item['id']}.md", "text/markdown")
 
 
 @_page("/services/{name}", "service.html")
 def service(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> Values:
-    name = query["name"]
+    name, views = query["name"], plane.remedies.incidents.views
     item, recent = plane.fleet.service(caller, name), Page(target=name, limit=RECORDS_SHOWN)
-    executions = plane.lists.page(caller, "executions", recent)["items"]
-    marks = [(done["at"], done["kind"].removesuffix("_service")) for done in executions if not done["dry_run"]]
+    status = plane.fleet.overview(caller, limit=0)
+    actions = _with_watches(plane, caller, plane.lists.page(caller, "actions", recent)["items"])
+    marks = [(each["started_at"], act(each["kind"])) for each in actions if each["started_at"] and not each["dry_run"]]
     marks += [(change["at"], "drift") for change in plane.lists.page(caller, "foreign", recent)["items"]]
     entries = plane.history.of(caller, name, limit=3 * HISTORY_SHOWN)["items"]
+    span_s = 3600 if query.get("span") == "hour" else SPAN_S
+    figures, usage_problem = plane.replicas.of(caller, name)
+    current = views.of_service(caller, name)
     return {
+        "status": status,
         "service": item,
-        "chart": {"points": plane.trends.of(caller, name), "marks": marks},
+        "incidents": [] if current is None else [(current, Steps(plane, caller, status).of(current))],
+        "chart": {"series": plane.trends.of(caller, name, span_s), "marks": marks},
+        "figures": figures,
+        "usage_problem": usage_problem,
         "versions": plane.versions.of(caller, name),
+        "quarantined": _quarantined(plane, caller, name),
         "rollout": plane.remedies.rollout_progress.of(caller, name, fresh=False)
         if plane.fleet.declares(name)
         else None,
-        "history": list(records.history(entries))[:HISTORY_SHOWN],
+        "history": records.history(entries, actions, views.page(caller, recent)["items"])[:HISTORY_SHOWN],
     }
+
+
+def _with_watches(plane: ServedPlane, caller: Caller, actions: list[Values]) -> list[Values]:
+    """Add to each action the `watch` that verified it, or None."""
+    done = [action for action in actions if action["state"] == "succeeded"]
+    watches = plane.lists.watches_of(caller, [action["id"] for action in done]) if done else {}
+    return [{**action, "watch": watches.get(action["id"])} for action in actions]
+
+
+def _quarantined(plane: ServedPlane, caller: Caller, name: str) -> dict[str, str]:
+    """The reason of each version's active quarantine."""
+    found = plane.lists.page(caller, "quarantines", Page(target=name, limit=100))["items"]
+    return {each["version"]: each["reason"] for each in found if each["stands"]}
+
+
+def _logs(plane: ServedPlane, caller: Caller, query: Mapping[str, str], lines_max: int) -> Values:
+    """The replicas' last lines that contain `q`, in any case."""
+    found, wanted = plane.logs.of(caller, query["name"], lines_max), query.get("q", "").casefold()
+    found["instances"] = [
+        {**replica, "lines": [line for line in replica["lines"] if wanted in line.casefold()]}
+        for replica in found["instances"]
+    ]
+    return found
 
 
 @_page("/services/{name}/logs", "logs.html")
 def logs(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> Values:
-    return {"logs": plane.logs.of(caller, query["name"])}
+    found = _logs(plane, caller, query, LINES_SEARCHED if query.get("q") else LINES_SHOWN)
+    return {"logs": found, "shown": LINES_SHOWN, "searched": LINES_SEARCHED}
+
+
+@_page("/services/{name}/logs/download")
+def logs_as_text(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> Response:
+    found = _logs(plane, caller, query, LINES_SEARCHED)
+    lines = [f"{found['service']}#{each['id']} {line}\n" for each in found["instances"] for line in each["lines"]]
+    if found["problem"]:
+        lines.append(f"({found['problem']})\n")
+    return _download("".join(lines), f"{found['service']}.log", "text/plain")
 
 
 @_page("/propose", "propose.html")
 def propose(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> Values:
-    return {"preview": plane.proposing.preview(caller, **action_of(query))}
+    action, break_glass = action_of(query), query.get("break_glass") == "yes"
+    name = action["target"]
+    if not action["params"] and action["kind"] in (Kind.DEPLOY, Kind.SCALE):  # an incident's step names no parameter
+        desired = plane.fleet.service(caller, name)["desired"]
+        key = "version" if action["kind"] == Kind.DEPLOY else "replicas"
+        action["params"] = {key: value for value in [dict(desired)[key]] if value is not None}
+    preview = plane.proposing.preview(caller, **action, break_glass=break_glass)
+    blocked = preview["verdict"] in ("deny", "queue_approval") and not break_glass
+    glass_helps = blocked and plane.proposing.preview(caller, **action, break_glass=True)["verdict"] not in (
+        "deny",
+        preview["verdict"],
+    )
+    stops = action["kind"] == Kind.STOP or action["params"].get("replicas") == 0
+    return {
+        "preview": preview,
+        "break_glass": break_glass,
+        "glass_helps": glass_helps,
+        "quarantined": _quarantined(plane, caller, name),
+        "dependants": plane.fleet.dependants(caller, name) if stops else [],
+    }
 
 
 @_page("/approvals", "approvals.html")
 def approvals(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> Values:
-    page = plane.lists.page(
-        caller, "approvals", Page(state="pending", before=_number(query, "before") or None, limit=RECORDS_SHOWN)
-    )
-    status = plane.fleet.overview(caller, limit=0)
-    for approval in page["items"]:
-        allowed = status["policy"]["allow_self_approval"]
-        approval["grant_refusal"] = grant_refusal(caller, approval, allow_self_approval=allowed)
+    status, offset = plane.fleet.overview(caller, limit=0), _number(query, "offset")
+    pending = list(Steps(plane, caller, status).pending.values())
+    shown = pending[offset : offset + RECORDS_SHOWN]
+    for approval in shown:
         approval["decision"] = plane.lists.show(caller, "decisions", approval["decision_id"])
-    return {"page": page, "status": status}
+        stops = approval["kind"] == Kind.STOP or approval["params"].get("replicas") == 0
+        approval["dependants"] = plane.fleet.dependants(caller, approval["target"]) if stops else []
+    return {"status": status, "pending": pending, "shown": shown, "offset": offset, "size": RECORDS_SHOWN}
 
 
 @_page("/activity", "activity.html")
@@ -159,7 +275,10 @@ def activity(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> Va
         raise NotFound(f"unknown topic {topic[:40]!r}", hint=f"choose one of {', '.join(ACTIVITY)}")
     wanted = Page(target=query.get("target") or None, before=_number(query, "before") or None, limit=RECORDS_SHOWN)
     unknown = plane.administration.unknown(caller)["items"][:RECORDS_SHOWN]
-    return {"topics": ACTIVITY, "topic": topic, "page": plane.lists.page(caller, topic, wanted), "unknown": unknown}
+    page = plane.lists.page(caller, topic, wanted)
+    if topic == "actions":
+        page["items"] = _with_watches(plane, caller, page["items"])
+    return {"topics": ACTIVITY, "topic": topic, "page": page, "unknown": unknown}
 
 
 @_page("/records/{id}", "record.html")
@@ -168,11 +287,26 @@ def record(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> Valu
     if topic is None:
         raise NotFound(f"unknown record {query['id'][:40]!r}")
     item, captured = plane.lists.show(caller, topic, query["id"]), None
+    output = None
     if topic == "actions" and item["started_at"] and item["finished_at"]:
-        watches = plane.lists.page(caller, "watches", Page(target=item["target"], limit=100))["items"]
-        item["watch_id"] = next((watch["id"] for watch in watches if watch["action_id"] == item["id"]), None)
+        [item] = _with_watches(plane, caller, [item])
+        item["watch_id"] = item["watch"] and item["watch"]["id"]
         captured = plane.lists.show(caller, "executions", item["id"])["captured"]
-    return {"record": item, "topic": topic, "captured": captured}
+        if item["kind"] == Kind.DEPLOY and records.summary(topic, item).state != "succeeded":
+            output = _output_after(plane, caller, item)
+    return {"record": item, "topic": topic, "captured": captured, "output": output}
+
+
+def _output_after(plane: ServedPlane, caller: Caller, deploy: Values) -> Mapping[str, Any] | None:
+    """The last output of the version that a failed deploy started, from its incident."""
+    views, version = plane.remedies.incidents.views, deploy["params"].get("version", "")
+    for each in views.page(caller, Page(target=deploy["target"], limit=RECORDS_SHOWN))["items"]:
+        if (each["resolved_at"] or deploy["at"]) >= deploy["at"]:
+            item = views.show(caller, each["id"])
+            output, tried = item["output"], {entry["ref"] for entry in item["tried"]}
+            if output and deploy["id"] in tried and output["version"] in ("", version):
+                return {**output, "incident": item["id"]}
+    return None
 
 
 @_page("/policy", "policy.html")

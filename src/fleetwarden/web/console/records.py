@@ -6,13 +6,14 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from fleetwarden.app.responses.overrides import Entry
+from fleetwarden.domain.incidents.wording import action_phrase
 from fleetwarden.presentation.labels import act, asked_for
 from fleetwarden.presentation.times import spelled
 
-__all__ = ["Summary", "fields", "history", "rule_terms", "summary", "value_text"]
+__all__ = ["Event", "Summary", "fields", "history", "rule_terms", "summary", "value_text"]
 
 Item = Mapping[str, Any]
-_IN_HEADING = frozenset({"id", "job_id", "short_id", "state", "status", "verdict"})
+_IN_HEADING = frozenset({"id", "job_id", "short_id", "state", "status", "verdict", "watch"})
 _TECHNICAL = frozenset({
     "at", "digest", "evidence", "fence", "fingerprint", "grace_until", "horizon_at", "intent_id", "key", "kind",
     "numbers", "ok", "policy_digest", "poll_s", "prepared_at", "probes", "request_digest", "service", "usable",
@@ -28,12 +29,21 @@ class Summary(NamedTuple):
     detail: str
 
 
+class Event(NamedTuple):
+    """A row of a service's history. `page` is the path of its record."""
+
+    at: str
+    by: str
+    summary: Summary
+    page: str
+
+
 def summary(topic: str, record: Item) -> Summary:
     """Summarise a record of any list."""
     title, state, detail = topic.removesuffix("s"), record.get("state", ""), record.get("reason", "")
     match topic:
         case "actions":
-            title, detail = asked_for(record), record["detail"] or record["note"]
+            title, (state, detail) = asked_for(record), _outcome(record)
         case "decisions":
             title, state = asked_for(record), record["verdict"]
         case "approvals":
@@ -55,30 +65,60 @@ def summary(topic: str, record: Item) -> Summary:
     return Summary(title, state, detail)
 
 
-def history(entries: Sequence[Entry]) -> Iterator[tuple[Entry, Summary]]:
-    """One row per event: decisions and notifications that only repeat an action or approval are left out."""
-    executed = {entry["id"] for entry in entries if entry["what"] == "execution"}
-    shown: set[str] = set()
+def _outcome(action: Item) -> tuple[str, str]:
+    """An action's state and detail. One that was executed is only done once its watch has passed."""
+    watch, detail = action.get("watch"), action["detail"] or action["note"]
+    if watch is None or watch["status"] == "success":
+        return action["state"], detail
+    if watch["status"] == "running":
+        return "verifying", f"{watch['healthy']} of {watch['looks']} checks passed"
+    if watch["status"] == "failed":
+        return "failed_afterwards", watch["reason"]
+    if watch["status"] == "replaced":
+        return "unverified", "another action followed before it was verified"
+    return "unverified", watch["reason"]
+
+
+def history(entries: Sequence[Entry], actions: Sequence[Item], incidents: Sequence[Item]) -> list[Event]:
+    """What happened to a service, newest first. Records that only repeat an action or approval are left out."""
+    events, actors = [], {entry["id"]: entry["actor"] for entry in entries}
+    for action in actions:
+        state, detail = _outcome(action)
+        title = _phrase(action) + (" (dry run)" if action["dry_run"] else "")
+        row = Summary(title, state, "" if state == "succeeded" else detail)
+        by = actors.get(action["id"], action["requested_by"])
+        events.append(Event(action["started_at"] or action["at"], by, row, f"/records/{action['id']}"))
     for entry in entries:
         record = entry["record"]
-        if entry["id"] in shown:  # an earlier state of an action whose outcome was unknown
-            continue
-        shown.add(entry["id"])
         if entry["id"].startswith("N-"):  # its `what` is a journal topic, which may be "approval"
-            if entry["what"] != "approval" and not _repeats(record["detail"]):
-                yield entry, summary("journal", record)
-        elif entry["what"] == "execution":
-            state = "succeeded" if record["state"] == "executed" else record["state"]
-            yield entry, Summary(act(record["kind"]), state, record["detail"])
+            if entry["what"] == "approval" or _repeats(record["detail"]):
+                continue
+            row = Summary(record["summary"], "", "")
         elif entry["what"] == "approval":
-            yield entry, summary("approvals", record)
-        elif record["action_id"] not in executed and record["verdict"] != "queue_approval":
-            yield entry, summary("decisions", record)
+            row = summary("approvals", record)._replace(title=f"{_phrase(record)} requested")
+        elif entry["what"] == "decision" and record["verdict"] == "deny":
+            row = summary("decisions", record)._replace(title=f"{_phrase(record)} requested")
+        else:
+            continue
+        events.append(Event(entry["at"], entry["actor"], row, f"/records/{record.get('short_id', entry['id'])}"))
+    events += [
+        Event(
+            each["opened_at"], "", Summary(f"Incident: {each['title']}", each["state"], ""), f"/incidents/{each['id']}"
+        )
+        for each in incidents
+    ]
+    return sorted(events, key=lambda event: event.at, reverse=True)
+
+
+def _phrase(request: Item) -> str:
+    phrase = action_phrase(request["kind"], request["params"])
+    return phrase[:1].upper() + phrase[1:]
 
 
 def _repeats(detail: Item) -> bool:
-    """Whether a journal entry only announces an action, its outcome or a new approval."""
-    return set(detail) in ({"action", "code", "state"}, {"action", "decision"}, {"approval", "decision"})
+    """Whether a journal entry only announces an action, its outcome, its watch, an incident or a new approval."""
+    announcements = ({"action", "code", "state"}, {"action", "decision"}, {"approval", "decision"})
+    return set(detail) in announcements or ("watch" in detail and "quarantine" not in detail) or "incident" in detail
 
 
 def fields(record: Item, *, technical: bool) -> Iterator[tuple[str, str, Any]]:

@@ -6,17 +6,17 @@ and a same-origin request. A form's result or error appears on the next page.
 
 from __future__ import annotations
 
-import re
+from collections import Counter
 from collections.abc import Callable
 from typing import TypeAlias
-from urllib.parse import urlsplit
 
-from fastapi import APIRouter, Depends, Request
+from fastapi import APIRouter, Request
 from starlette.concurrency import run_in_threadpool
-from starlette.responses import RedirectResponse, Response
+from starlette.responses import Response
 
 from fleetwarden.app.auth.identity import Caller, Forbidden, Role, Unauthenticated, require, secret_digest
-from fleetwarden.domain.errors import FleetError
+from fleetwarden.app.auth.sessions import Session
+from fleetwarden.domain.errors import FleetError, StoreUnavailable
 from fleetwarden.domain.parsing.durations import parse_duration
 from fleetwarden.domain.policy import freezes
 from fleetwarden.web.api.auth import SECRET_LENGTH_MAX
@@ -24,118 +24,175 @@ from fleetwarden.web.api.bodies import form_of
 from fleetwarden.web.api.context import plane_of
 from fleetwarden.web.api.errors import Malformed, status_of
 from fleetwarden.web.api.fields import REASON_MAX
-from fleetwarden.web.console.browser import caller_of, cookie_name, describe_error, render, session_of, sessions_of
+from fleetwarden.web.console.browser import (
+    caller_of,
+    describe_error,
+    redirect,
+    render,
+    require_same_origin,
+    session_of,
+    set_cookie,
+)
 from fleetwarden.web.console.pages import action_of
-from fleetwarden.web.console.sessions import Session
 
 __all__ = ["router"]
 
-Act: TypeAlias = Callable[[Request, Caller, dict[str, str]], str]  # handles a form and returns a message
+Form: TypeAlias = dict[str, str]
+Act: TypeAlias = Callable[[Request, Caller, Form], str]  # handles a form and returns a message
+MESSAGES_SHOWN = 3
 
 router = APIRouter(include_in_schema=False)
 
 
-def _back(path: str = "/") -> Response:
-    """Redirect to a page of this console (POST/redirect/GET), so that a reload does not resubmit."""
-    return RedirectResponse(path if re.fullmatch(r"(/[\w.-]+)+", path, re.ASCII) else "/", 303)
+def _post(path: str, handle: Callable[[Request, Form], Response]) -> None:
+    """Serve a same-origin form on a thread. An error becomes a page."""
+
+    async def submit(request: Request) -> Response:
+        try:
+            require_same_origin(request)
+            return await run_in_threadpool(handle, request, await form_of(request))
+        except FleetError as error:
+            return render(request, "refused.html", status_of(error), refusal=describe_error(error))
+
+    router.add_api_route(path, submit, methods=["POST"], name=path)
 
 
-def same_origin(request: Request) -> None:
-    """Reject cross-origin form submissions. Raises Forbidden."""
-    site, origin = request.headers.get("sec-fetch-site"), request.headers.get("origin")
-    cross_origin = site is not None and site not in ("same-origin", "none")
-    if origin is not None and urlsplit(origin).netloc != request.headers.get("host", ""):
-        cross_origin = True
-    if cross_origin:
-        raise Forbidden("this form was sent from another page", hint="open the page itself and send it from there")
-
-
-@router.post("/login", dependencies=[Depends(same_origin)])
-async def log_in(request: Request) -> Response:
+def _log_in(request: Request, form: Form) -> Response:
     """Open a session for a token with read access."""
-    form = await form_of(request)
-    return await run_in_threadpool(_log_in, request, form.get("token", "").strip(), form.get("back", ""))
-
-
-def _log_in(request: Request, secret: str, back: str) -> Response:
+    secret, back = form.get("token", "").strip(), form.get("back", "")
     try:
         if len(secret) > SECRET_LENGTH_MAX:
             raise Unauthenticated("no valid token")
-        caller = plane_of(request).authenticate(secret)
-        require(caller, Role.VIEWER)
+        require(plane_of(request).authenticate(secret), Role.VIEWER)
+        session_id = plane_of(request).sessions.open(secret_digest(secret))
     except Unauthenticated:
-        return render("login.html", 401, back=back, refusal="Invalid token.")
+        return render(request, "login.html", 401, back=back, refusal="Invalid token.")
     except FleetError as error:
-        return render("login.html", status_of(error), back=back, refusal=describe_error(error))
-    session_id = sessions_of(request).open(secret_digest(secret))
-    response = _back(back)
-    response.set_cookie(
-        cookie_name(request), session_id, httponly=True, samesite="strict", secure=request.url.scheme == "https"
-    )
+        return render(request, "login.html", status_of(error), back=back, refusal=describe_error(error))
+    response = redirect(request, back)
+    set_cookie(request, response, session_id)
     return response
 
 
-@router.post("/logout", dependencies=[Depends(same_origin)])
-async def log_out(request: Request) -> Response:
-    """End the session."""
+def _log_out(request: Request, form: Form) -> Response:
+    if (session := _session_of_form(request, form)) is not None:
+        plane_of(request).sessions.end(session)
+    response = redirect(request)
+    set_cookie(request, response, "")
+    return response
+
+
+_post("/login", _log_in)
+_post("/logout", _log_out)
+
+
+def _session_of_form(request: Request, form: Form) -> Session | None:
+    """Raises Forbidden if the form lacks the session's CSRF secret."""
     session = session_of(request)
-    if session is not None:
-        if not session.sent_form((await form_of(request)).get("form_secret", "")):
-            return _invalid_form_secret()
-        sessions_of(request).end(request.cookies[cookie_name(request)])
-    response = _back()
-    response.delete_cookie(cookie_name(request), httponly=True, samesite="strict")
-    return response
+    if session is not None and not session.sent_form(form.get("form_secret", "")):
+        raise Forbidden(
+            "This form does not belong to this session: nothing was done",
+            hint="load the page again and send it from there",
+        )
+    return session
 
 
-@router.post("/page/approvals", dependencies=[Depends(same_origin)])
-async def answer_approval(request: Request) -> Response:
-    """Approve or reject a pending approval."""
-    return await _act(request, _answer_approval)
+def _form(path: str) -> Callable[[Act], Act]:
+    """Serve a form that needs a session, keeping its result for the next page."""
+
+    def register(act: Act) -> Act:
+        def handle(request: Request, form: Form) -> Response:
+            def sign_in(why: str) -> Response:
+                refusal = f"{why}, so nothing was done. Sign in to return to the page."
+                return render(request, "login.html", 401, refusal=refusal, back=form.get("page", form.get("back", "")))
+
+            if (session := _session_of_form(request, form)) is None:
+                return sign_in("Your session has ended")
+            try:
+                message, good = act(request, caller_of(request, session), form), True
+            except Unauthenticated:
+                return sign_in("The token has expired or was revoked")
+            except FleetError as error:
+                message, good = describe_error(error), False
+            try:
+                plane_of(request).sessions.flash(session, message, good=good)
+            except FleetError as error:  # the user still has to learn what was done
+                return render(request, "refused.html", status_of(error), refusal=f"{message} {describe_error(error)}")
+            return redirect(request, form.get("back", ""))
+
+        _post(path, handle)
+        return act
+
+    return register
 
 
-def _answer_approval(request: Request, caller: Caller, form: dict[str, str]) -> str:
-    """Answer `job_id` or every ticked approval.  One that fails does not stop the others."""
-    messages, failed = [], False
-    for job in [value for name, value in form.items() if name.startswith("job_id")]:
+@_form("/page/approvals")
+def _answer_approval(request: Request, caller: Caller, form: Form) -> str:
+    """Approve or reject exactly the approvals that the `job_id…` fields list.  One that fails does not stop the others."""
+    jobs = dict.fromkeys(job for name, value in form.items() if name.startswith("job_id") for job in value.split())
+    done, failed, outcomes = [], [], Counter[str]()
+    for job in jobs:
         try:
             answer = plane_of(request).approving.answer(
                 caller, job, decision=form.get("decision"), reason=form.get("reason", "")
             )
-            messages.append(f"{answer['message']}.")
         except FleetError as error:
-            messages.append(describe_error(error))
-            failed = True
-    if failed or not messages:
-        raise FleetError(" ".join(messages).removesuffix(".") or "No approval is selected")
-    return " ".join(messages)
+            failed.append(describe_error(error))
+            if isinstance(error, StoreUnavailable):
+                break
+        else:
+            done.append(f"{answer['message']}.")
+            outcomes["need more votes" if answer["outcome"] == "noted" else answer["outcome"]] += 1
+    if len(jobs) > MESSAGES_SHOWN:
+        counts = [f"{count} {outcome}" for outcome, count in outcomes.items()]
+        done = [f"Of {len(jobs)} requests: {', '.join(counts) or 'none decided'}."]
+    if failed[MESSAGES_SHOWN:]:
+        failed[MESSAGES_SHOWN:] = [f"{len(failed) - MESSAGES_SHOWN} more failed."]
+    if failed or not jobs:
+        raise FleetError(" ".join(done + failed).removesuffix(".") or "No approval is selected")
+    return " ".join(done)
 
 
-@router.post("/page/propose", dependencies=[Depends(same_origin)])
-async def propose(request: Request) -> Response:
+def _reason(form: Form) -> str:
+    """The reason given, or else the incident whose step this is."""
+    given = form.get("reason", "")
+    return given if given.strip() or not form.get("incident") else f"next step of {form['incident']}"
+
+
+@_form("/page/breaker")
+def _clear_breaker(request: Request, caller: Caller, form: Form) -> str:
+    plane_of(request).remedies.storms.clear(caller, reason=_reason(form))
+    return "The circuit breaker is cleared. Repairs resume."
+
+
+@_form("/page/quarantine")
+def _clear_quarantine(request: Request, caller: Caller, form: Form) -> str:
+    name = form.get("target", "")
+    cleared = plane_of(request).remedies.quarantining.clear(caller, name, reason=_reason(form))["items"]
+    return f"{name} {', '.join(each['version'] for each in cleared)} is no longer in quarantine."
+
+
+@_form("/page/propose")
+def _propose(request: Request, caller: Caller, form: Form) -> str:
     """Propose the action that was previewed."""
-    return await _act(request, _propose)
-
-
-def _propose(request: Request, caller: Caller, form: dict[str, str]) -> str:
     result = plane_of(request).proposing.propose(
-        caller, **action_of(form), reason=form.get("reason", ""), key=form.get("key")
+        caller,
+        **action_of(form),
+        reason=form.get("reason", ""),
+        key=form.get("key"),
+        break_glass=form.get("break_glass") == "yes",
     )
     if result["decision"] == "deny":
-        raise FleetError(f"{result['decision_id']}: {result['reason']}")
+        raise FleetError(f"Nothing was done: {result['reason']} ({result['decision_id']})")
     if result["action_id"] is None:
-        return f"Pending approval: {result['approval_id']}."
-    return f"Allowed{' as a dry run' if result['dry_run'] else ''}: {result['action_id']}."
+        return f"The request waits for approval ({result['approval_id']})."
+    return f"The request is allowed{' as a dry run' if result['dry_run'] else ''} ({result['action_id']})."
 
 
-@router.post("/page/service", dependencies=[Depends(same_origin)])
-async def change_desired_state(request: Request) -> Response:
+@_form("/page/service")
+def _change_desired_state(request: Request, caller: Caller, form: Form) -> str:
     """Clear a service's override, or adopt or revert its drift."""
-    return await _act(request, _change_desired_state)
-
-
-def _change_desired_state(request: Request, caller: Caller, form: dict[str, str]) -> str:
-    overrides, name, reason = plane_of(request).wishes, form.get("target", ""), form.get("reason", "")
+    overrides, name, reason = plane_of(request).wishes, form.get("target", ""), _reason(form)
     match form.get("change"):
         case "clear":
             return f"Override {overrides.clear_override(caller, name, reason=reason)['id']} is cleared."
@@ -146,37 +203,25 @@ def _change_desired_state(request: Request, caller: Caller, form: dict[str, str]
     raise Malformed("the form names no change", hint="nothing was changed")
 
 
-@router.post("/page/rollout", dependencies=[Depends(same_origin)])
-async def command_rollout(request: Request) -> Response:
+@_form("/page/rollout")
+def _command_rollout(request: Request, caller: Caller, form: Form) -> str:
     """Pause, resume, promote or abort a rollout."""
-    return await _act(request, _command_rollout)
-
-
-def _command_rollout(request: Request, caller: Caller, form: dict[str, str]) -> str:
     control, reason = plane_of(request).remedies.rollout_control, form.get("reason", "")[:REASON_MAX]
     return f"{control.command(caller, form.get('target', ''), form.get('command', ''), reason=reason)['message']}."
 
 
-@router.post("/page/settle", dependencies=[Depends(same_origin)])
-async def settle(request: Request) -> Response:
+@_form("/page/settle")
+def _settle(request: Request, caller: Caller, form: Form) -> str:
     """Settle an unknown outcome."""
-    return await _act(request, _settle)
-
-
-def _settle(request: Request, caller: Caller, form: dict[str, str]) -> str:
     action, outcome = form.get("action", ""), form.get("outcome", "")
     plane_of(request).administration.settle(caller, action, outcome=outcome, reason=form.get("reason", "")[:REASON_MAX])
     return f"{action} is settled as {outcome}."
 
 
-@router.post("/page/freeze", dependencies=[Depends(same_origin)])
-async def set_freeze(request: Request) -> Response:
+@_form("/page/freeze")
+def _set_freeze(request: Request, caller: Caller, form: Form) -> str:
     """Set or lift a freeze."""
-    return await _act(request, _set_freeze)
-
-
-def _set_freeze(request: Request, caller: Caller, form: dict[str, str]) -> str:
-    administration, reason = plane_of(request).administration, form.get("reason", "")
+    administration, reason = plane_of(request).administration, _reason(form)
     if len(reason) > REASON_MAX:
         raise Malformed(f"a reason must be text of at most {REASON_MAX} characters")
     scope, value = form.get("scope") or "all", form.get("value", "").strip()
@@ -201,30 +246,3 @@ def _set_freeze(request: Request, caller: Caller, form: dict[str, str]) -> str:
     if len(parts) < len(left["freezes"]):
         return "Still frozen: an administrator has to release the restored store."
     return "The freeze is lifted." + (f" Still frozen: {', '.join(parts)}." if parts else "")
-
-
-async def _act(request: Request, act: Act) -> Response:
-    """Validate and handle a form, keeping its result for the next page."""
-    session = session_of(request)
-    if session is None:
-        return _back()
-    form = await form_of(request)
-    if not session.sent_form(form.get("form_secret", "")):
-        return _invalid_form_secret()
-    return await run_in_threadpool(_handle, request, session, form, act)
-
-
-def _handle(request: Request, session: Session, form: dict[str, str], act: Act) -> Response:
-    try:
-        message, good = act(request, caller_of(request, session), form), True
-    except Unauthenticated:
-        return render("login.html", 401, refusal="The token has expired or was revoked; nothing was done.")
-    except FleetError as error:
-        message, good = describe_error(error), False
-    sessions_of(request).flash(session, message, good=good)
-    return _back(form.get("back", ""))
-
-
-def _invalid_form_secret() -> Response:
-    message = "This form does not belong to this session: nothing was done. Load the page again and send it from there."
-    return render("refused.html", 403, refusal=message)

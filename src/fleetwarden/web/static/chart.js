@@ -1,5 +1,6 @@
 // The service chart: replicas on the left axis, the first signal on the right, and a line for each action or drift.
 ;(() => {
+  const COUNTS = ["ready", "replicas"];
   const target = document.getElementById("plot");
   const colour = (name) => () => getComputedStyle(target).getPropertyValue(name);
   const axis = { stroke: colour("--soft"), grid: { stroke: colour("--line"), width: 1 }, ticks: { show: false } };
@@ -33,20 +34,20 @@
 
   function options(signals) {
     const steps = { paths: uPlot.paths.stepped({ align: 1 }), width: 2, points: { show: false } };
-    const line = (label, index) => ({ label, scale: `signal${index}`, stroke: colour(index ? "--bad" : "--link"), width: 2 });
+    const line = (label, index) => ({ ...steps, label, scale: `signal${index}`, stroke: colour(index ? "--bad" : "--link") });
     return {
       ...size(),
       hooks: { draw: [drawMarks, showLatest], setCursor: [showLatest] },
       cursor: { drag: { x: false } },
       scales: { x: { range: (_, first, last) => [Math.min(first, last - 60), last + 1] }, y: fromZero, signal0: fromZero },
       axes: [
-        { ...axis, space: 90, size: 30, values: "{HH}:{mm}:{ss}" },
+        { ...axis, space: 90, size: 30, values: (_, ticks, __, ___, step) => ticks.map((at) => new Date(at * 1000).toTimeString().slice(0, step < 60 ? 8 : 5)) },
         { ...axis, size: 36, incrs: [1, 2, 5, 10, 50, 100, 1000, 10000] },
         { ...axis, show: signals.length > 0, scale: "signal0", side: 1, stroke: colour("--link"), grid: { show: false },
           values: (_, ticks) => ticks.map((tick) => tick.toLocaleString("en", { notation: "compact" })) },
       ],
       series: [
-        { label: "time", value: "{HH}:{mm}:{ss}" },
+        { label: "time", value: (_, at) => (at == null ? "" : clockTime(new Date(at * 1000))) },
         { ...steps, label: "ready", stroke: colour("--good"), fill: colour("--good-ground") },
         { ...steps, label: "replicas", stroke: colour("--soft"), dash: [6, 4] },
         ...signals.map(line),
@@ -56,11 +57,16 @@
 
   function draw() {
     const chart = JSON.parse(document.getElementById("chart").dataset.chart);
-    const signals = Object.keys(chart.points.at(-1).signals);
-    const data = [
-      ...["at", "ready", "replicas"].map((key) => chart.points.map((point) => point[key])),
-      ...signals.map((key) => chart.points.map((point) => point.signals[key] ?? null)),
-    ];
+    const signals = Object.keys(chart.series).filter((name) => !COUNTS.includes(name));
+    const times = [...new Set(Object.values(chart.series).flat().map(([at]) => at))].sort((a, b) => a - b);
+    const aligned = (samples) => { // a value lasts until the next sample of its series
+      let next = 0;
+      return times.map((at) => {
+        while (next < samples.length && samples[next][0] <= at) next++;
+        return samples[next - 1]?.[1] ?? null;
+      });
+    };
+    const data = [times, ...[...COUNTS, ...signals].map((name) => aligned(chart.series[name]))];
     marks = chart.marks;
     if (drawnSignals === signals.join()) return plot.setData(data);
     plot?.destroy();
@@ -69,7 +75,7 @@
   }
 
   draw();
-  document.addEventListener("htmx:afterSettle", draw);
+  document.addEventListener("updated", draw);
   matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => {
     drawnSignals = null;
     draw();

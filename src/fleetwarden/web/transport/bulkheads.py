@@ -14,6 +14,7 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from fleetwarden.web.api.errors import problem
 from fleetwarden.web.transport.headers import HEADERS
+from fleetwarden.web.transport.subpath import route_path
 
 __all__ = ["Bulkheads", "reserve_threads"]
 
@@ -71,9 +72,10 @@ class _Slot:
 
 
 class Bulkheads:
-    """ASGI middleware for one event loop.  `prefix` is the API's."""
+    """ASGI middleware for one event loop.  `prefix` is the API's, and `root` the path of the public URL."""
 
-    def __init__(self, app: ASGIApp, prefix: str) -> None:
+    def __init__(self, app: ASGIApp, prefix: str, root: str = "") -> None:
+        self._root = root
         self._app = app
         self._prefix = prefix
         self._bulkheads = {name: _Bulkhead(count) for name, count in {**THREADS, "alert": REQUESTS_MAX}.items()}
@@ -82,7 +84,7 @@ class Bulkheads:
         if scope["type"] != "http" or (scope["path"] == "/livez" and scope["method"] in ("GET", "HEAD")):
             await self._app(scope, receive, send)
             return
-        name = self._class_of(scope["method"], scope["path"])
+        name = self._class_of(scope["method"], route_path(scope["path"], self._root))
         bulkhead = self._bulkheads[name]
         if bulkhead.requests >= REQUESTS_MAX:
             detail = f"{REQUESTS_MAX} {name} requests are in progress"

@@ -36,10 +36,13 @@ class DockerSubstrate:
         )
         self.actuator = DockerActuator(self.observer, store_url=context.store_url)
         self.stepper = DockerStepper(self.observer, store_url=context.store_url)
-        self._meter = UsageMeter(self.observer)
+        self._meter, self._console_meter = UsageMeter(self.observer), UsageMeter(self.observer)
 
     def usage(self, services: Sequence[Service]) -> Mapping[str, Usage]:
         return self._meter.usage(services)
+
+    def replica_usage(self, service: Service) -> Usage:
+        return self._console_meter.usage([service]).get(service.name, Usage())
 
     def judge(self, record: OutboxRecord, observed: ObservedService) -> Judgement:
         request = record.request

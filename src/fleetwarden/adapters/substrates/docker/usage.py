@@ -33,15 +33,21 @@ class UsageMeter:
                 found |= {service.name: Usage(problem=str(error)) for service in batch}
         return found
 
-    def _running(self, batch: Sequence[Service]) -> dict[str, dict[str, Json]]:
-        """By service and container id, the reserved resources. A starting replica's use says nothing about load."""
+    def _running(self, batch: Sequence[Service]) -> dict[str, dict[str, tuple[str, Json]]]:
+        """By service and container id, the replica's name and reserved resources.
+
+        A starting replica's use says nothing about load.
+        """
         specs = {service.name: spec_of(service) for service in batch}
         endpoint = self._observer.endpoint(spec_of(batch[0]))
         if spec_of(batch[0]).swarm:
             swarm = read_services(endpoint.engine, {spec.swarm for spec in specs.values()})
             return {
                 name: {
-                    container_of(task): task["Spec"].get("Resources", {}).get("Reservations", {})
+                    container_of(task): (
+                        next((slot for slot, tasks in swarm[spec.swarm].slots.items() if task in tasks), ""),
+                        task["Spec"].get("Resources", {}).get("Reservations", {}),
+                    )
                     for task in (swarm[spec.swarm].running if spec.swarm in swarm else ())
                 }
                 for name, spec in specs.items()
@@ -49,7 +55,7 @@ class UsageMeter:
         found = endpoint.replicas([spec.selector for spec in specs.values()])
         return {
             name: {
-                replica.container.id: {}
+                replica.container.id: (replica.name, {})
                 for replica in found[spec.selector]
                 if replica.container.state == "running" and replica.container.health != "starting"
             }
@@ -72,13 +78,13 @@ class UsageMeter:
                 found[name] = Usage(problem=f"{problem}; define this signal in signals.yml")
             else:
                 replicas = tuple(
-                    _replica(sample, previous.get(key), containers[key]) for key, sample in current.items()
+                    _replica(sample, previous.get(key), *containers[key]) for key, sample in current.items()
                 )
                 found[name] = Usage(replicas=replicas, at=at)
         return found
 
 
-def _replica(sample: Json, previous: Json | None, reserved: Json) -> ReplicaUsage:
+def _replica(sample: Json, previous: Json | None, name: str, reserved: Json) -> ReplicaUsage:
     """Memory excludes the inactive page cache, as in `docker stats`."""
     cpu = None
     if previous is not None and micros(previous["read"]):
@@ -89,6 +95,7 @@ def _replica(sample: Json, previous: Json | None, reserved: Json) -> ReplicaUsag
     counters = memory.get("stats", {})
     cache = counters.get("total_inactive_file", counters.get("inactive_file", 0))
     return ReplicaUsage(
+        id=name,
         cpu_percent=cpu,
         ram_bytes=max(0, memory["usage"] - cache) if "usage" in memory else None,
         cpu_request_percent=reserved.get("NanoCPUs", 0) / 1e7 or None,

@@ -64,6 +64,7 @@ def _replica(pod: Pod, metrics: PodMetrics | None) -> ReplicaUsage:
     requested = [container.resources.requests for container in containers]
     whole_pod = [pod.spec.resources.requests]
     return ReplicaUsage(
+        id=pod.metadata.name,
         cpu_percent=None if metrics is None or _covers_startup(pod, metrics) else _total(used, "cpu", 100),
         ram_bytes=_total(used, "memory", 1),
         cpu_request_percent=_total(whole_pod, "cpu", 100) or _total(requested, "cpu", 100),

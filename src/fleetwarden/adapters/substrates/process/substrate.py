@@ -24,9 +24,10 @@ from fleetwarden.adapters.substrates.process.termination import Terminator
 from fleetwarden.adapters.substrates.process.upstream import Upstreams
 from fleetwarden.adapters.substrates.process.usage import ProcessUsage
 from fleetwarden.domain.actions import OutboxRecord
-from fleetwarden.domain.fleet import ObservedService, ProcessSpec
+from fleetwarden.domain.fleet import ObservedService, ProcessSpec, Service
 from fleetwarden.domain.reconciliation import recovery
 from fleetwarden.domain.rollouts.versions import ROLLOUTS
+from fleetwarden.ports.substrates import Usage
 from fleetwarden.ports.system import Clock
 
 __all__ = ["ProcessSubstrate"]
@@ -69,6 +70,7 @@ class ProcessSubstrate:
         self._upstreams = Upstreams(self.supervisor, public, on_exit or (lambda _: None), acting=acting)
         self.observer = ProcessObserver(self.supervisor, inherited, probes_max=probes_max, upstreams=self._upstreams)
         self.usage = ProcessUsage(self.supervisor, self.observer.starting).measure
+        self._console_usage = ProcessUsage(self.supervisor, self.observer.starting)
         self.evidence = ProcessEvidence(self.supervisor, self.logs)
         launcher = Launcher(self.supervisor, spawner or PosixSpawner(), self.logs, inherited)
         terminator = Terminator(self.supervisor, signaller or PosixSignaller())
@@ -90,6 +92,9 @@ class ProcessSubstrate:
         taken = self.supervisor.inventories(others)
         alive = {name: sum(slot.leader is not None for slot in inventory.slots) for name, inventory in taken.items()}
         return {name: count for name, count in alive.items() if count}
+
+    def replica_usage(self, service: Service) -> Usage:
+        return self._console_usage.measure([service])[service.name]
 
     def close(self) -> None:
         """Stop watching, probing and rotating. Instances keep running."""

@@ -73,5 +73,5 @@ class ProcessUsage:
             totals[slot.leader.id], percent = cpu, None
             if last is not None and cpu >= (before := last.cpu_seconds.get(slot.leader.id, math.inf)):
                 percent = 100 * (cpu - before) / (now - last.at)
-            replicas.append(ReplicaUsage(cpu_percent=percent, ram_bytes=ram))
+            replicas.append(ReplicaUsage(cpu_percent=percent, ram_bytes=ram, id=str(slot.index)))
         return _Measurement(now, totals, Usage(replicas=tuple(replicas), at=clock.now()))

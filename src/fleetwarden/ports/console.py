@@ -1,0 +1,64 @@
+"""The console's stored state: browser sessions and chart samples. Neither is part of the ledger."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Protocol, TypeAlias
+
+from fleetwarden.domain.identifiers import Micros
+from fleetwarden.domain.records import Record
+
+__all__ = ["ChartSegment", "ChartSegments", "ConsoleSession", "ConsoleSessions", "Flash", "Sample"]
+
+Sample: TypeAlias = tuple[float, float | None]  # seconds since the epoch, and the value from then on; None is a gap
+
+
+class Flash(Record):
+    """The result of a session's last form, shown on its pages until `until`."""
+
+    text: str
+    good: bool
+    until: Micros
+
+
+class ConsoleSession(Record):
+    """A browser session. `digest` is that of its id."""
+
+    digest: str
+    token_digest: str
+    ends_at: Micros
+    flash: Flash | None = None
+
+
+class ConsoleSessions(Protocol):
+    def add(self, session: ConsoleSession, *, keep: int) -> None:
+        """Store a session. Delete those that have ended, and the oldest beyond `keep`."""
+
+    def get(self, digest: str) -> ConsoleSession | None:
+        """The session, even if it has ended."""
+
+    def update(self, session: ConsoleSession) -> None:
+        """Replace a session, unless it was deleted."""
+
+    def delete(self, digest: str) -> None: ...
+
+
+class ChartSegment(Record):
+    """Samples of one service by series, oldest first."""
+
+    service: str
+    starts_at: Micros
+    series: Mapping[str, Sequence[Sample]]
+
+
+class ChartSegments(Protocol):
+    """Segments are only added and deleted, so planes never overwrite each other."""
+
+    def add(self, segment: ChartSegment) -> None:
+        """Store a segment, unless its service has one with the same start."""
+
+    def of(self, service: str, since: Micros) -> Sequence[ChartSegment]:
+        """The segments that start at `since` or later, oldest first."""
+
+    def prune(self, before: Micros) -> int:
+        """Delete the segments that start earlier, and return their number."""

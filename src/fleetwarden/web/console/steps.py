@@ -1,0 +1,98 @@
+"""What the buttons of an incident's next steps need: the approvals that they grant, and who may press them."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Mapping
+from functools import cached_property
+from typing import Any
+from urllib.parse import urlencode
+
+from fleetwarden.app.auth.identity import Caller, Role
+from fleetwarden.app.auth.voting import grant_refusal
+from fleetwarden.app.responses import core
+from fleetwarden.app.responses.incidents import IncidentStep
+from fleetwarden.domain.actions import Kind
+from fleetwarden.domain.incidents.model import Remedy
+from fleetwarden.domain.policy import freezes
+from fleetwarden.presentation.labels import act
+from fleetwarden.web.api.context import ServedPlane
+
+__all__ = ["Steps"]
+
+Item = dict[str, Any]
+
+
+class Steps:
+    """Reads for one page. Roles only decide what is offered: each operation checks them again."""
+
+    def __init__(self, plane: ServedPlane, caller: Caller, status: core.Status) -> None:
+        self._plane = plane
+        self._caller = caller
+        self._status = status
+
+    @cached_property
+    def pending(self) -> dict[str, Item]:
+        """The pending approvals by short id, oldest first. `refusal` is why the caller cannot grant one, or None."""
+        own, found = self._status["policy"]["allow_self_approval"], {}
+        for approval, group in self._plane.fleet.pending_approvals(self._caller):
+            may = self._caller.may(Role.APPROVER, group)
+            refusal = grant_refusal(self._caller, approval, allow_self_approval=own)
+            found[approval["short_id"]] = {
+                **approval,
+                "may_reject": may,
+                "refusal": refusal if may else _needs(Role.APPROVER, group),
+            }
+        return found
+
+    def of(self, incident: Mapping[str, Any]) -> list[Item]:
+        """Each next step, with `refusal` ("" if the caller may take it) and what its control needs."""
+        return [{**step, "refusal": "", **self._control(incident, step)} for step in incident["next_steps"]]
+
+    def _control(self, incident: Mapping[str, Any], step: IncidentStep) -> Item:
+        action, name = Remedy(step["action"]), step["service"] or incident["service"]
+        if action is Remedy.APPROVE:
+            return self._approval(incident, step)
+        if action is Remedy.INSPECT:
+            return {"service": name}
+        group = None if action is Remedy.CLEAR_BREAKER else self._plane.fleet.group_of(name)
+        role = Role.ADMIN if action is Remedy.BREAK_GLASS else Role.OPERATOR
+        control: Item = {"service": name, "refusal": "" if self._caller.may(role, group) else _needs(role, group)}
+        if action is Remedy.LIFT_FREEZE:
+            control["freezes"] = [
+                freeze
+                for freeze in self._status["freezes"]
+                if not name
+                or freezes.covers_service(freeze["scope"], freeze["value"], service=name, group=group or "")
+                or (freeze["scope"] == "kind" and step["kind"] in ("", freeze["value"]))
+            ]
+            if file := self._status["freeze_file"]:
+                control["refusal"] = f"the file {file} freezes everything until it is removed"
+        elif action in (Remedy.ROLL_BACK, Remedy.PROPOSE, Remedy.BREAK_GLASS):
+            kind = Kind.ROLLBACK if action is Remedy.ROLL_BACK else step["kind"] or Kind.RESTART
+            query = {"kind": kind, "target": name, "replica": step["ref"], "incident": incident["id"]}
+            query["break_glass"] = "yes" if action is Remedy.BREAK_GLASS else ""
+            control["query"] = urlencode({key: value for key, value in query.items() if value})
+        return control
+
+    def _approval(self, incident: Mapping[str, Any], step: IncidentStep) -> Item:
+        if step["ref"]:
+            ids = [step["ref"]]
+        elif "approvals" in incident:
+            ids = incident["approvals"]
+        else:
+            ids = self._plane.remedies.incidents.views.show(self._caller, incident["id"])["approvals"]
+        pending = [self.pending[each] for each in ids if each in self.pending]
+        granted = [each for each in pending if not each["refusal"]]
+        kinds = Counter(act(each["kind"]) for each in granted)
+        return {
+            "approvals": granted or pending,
+            "left_out": len(pending) - len(granted),
+            "kinds": ", ".join(f"{kind}: {count}" for kind, count in kinds.most_common()),
+            "refusal": "" if granted else pending[0]["refusal"] if pending else "it is no longer pending",
+        }
+
+
+def _needs(role: Role, group: str | None) -> str:
+    limited = group and role is not Role.ADMIN
+    return f"it needs the role {role.value}" + (f" for group {group}" if limited else "")

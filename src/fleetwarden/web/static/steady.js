@@ -1,0 +1,96 @@
+// Merges a fresh copy of the page so that no button changes under the pointer unnoticed.
+// - The items of a [data-list] keep their order and height. New ones go last; those that have ended stay, disabled.
+// - A [data-steady] element never shrinks, and a [data-keep] one never changes.
+// - If a button that acts still lands where another control was, its first press only says so.
+const mergeSteadily = (() => {
+  const SECOND_PRESS_MS = 700; // a double tap is one press
+  const ACTING = "form[method=post] button";
+  const IN_USE = "[data-keep], [data-edited], input:focus, input:checked, select:focus, label:has(:checked)";
+  const places = new Map(); // where each button that acts has been, and what it did
+  const warnedAt = new WeakMap();
+
+  function meaning(control) {
+    if (!control.matches(ACTING)) return "";
+    const fields = [...control.form.querySelectorAll("[type=hidden]")].map((field) => field.value);
+    return [control.form.getAttribute("action"), control.value, control.textContent, ...fields].join("\n");
+  }
+
+  function measure(selector) {
+    return [...document.querySelectorAll(selector)].flatMap((control) => {
+      const { left, right, top, bottom } = control.getBoundingClientRect();
+      if (left === right || control.matches(":disabled")) return [];
+      return [{ control, does: meaning(control), left, right, top: top + scrollY, bottom: bottom + scrollY }];
+    });
+  }
+
+  const key = (place) => [place.does, Math.round(place.left), Math.round(place.top)].join();
+  const overlap = (a, b) => a.left < b.right && b.left < a.right && a.top < b.bottom && b.top < a.bottom;
+
+  function keepOrder(fresh) {
+    for (const list of document.querySelectorAll("[data-list]")) {
+      const freshList = fresh.querySelector(`#${CSS.escape(list.id)}`);
+      const items = new Map([...(freshList?.children ?? [])].map((item) => [item.id, item]));
+      const known = [...list.children].map((item) => {
+        if (items.has(item.id)) return items.get(item.id);
+        const ended = fresh.ownerDocument.createElement(item.tagName);
+        ended.id = item.id;
+        ended.dataset.gone = "";
+        return ended;
+      });
+      freshList?.replaceChildren(...new Set([...known, ...items.values()]));
+    }
+  }
+
+  const callbacks = {
+    beforeNodeMorphed(old, fresh) {
+      if (!old.id || old.id !== fresh.id) return true;
+      if (!("gone" in fresh.dataset)) {
+        old.inert = false;
+        return !old.matches(IN_USE);
+      }
+      old.dataset.gone = "";
+      old.inert = true;
+      for (const control of old.querySelectorAll("button, input")) Object.assign(control, { disabled: true, checked: false });
+      return false;
+    },
+    beforeAttributeUpdated: (name) => !["open", "style", "data-changed"].includes(name),
+  };
+
+  document.addEventListener("click", (event) => {
+    const button = event.target.closest("[data-changed]");
+    if (!button) return;
+    if (!warnedAt.has(button)) warnedAt.set(button, event.timeStamp);
+    if (event.timeStamp - warnedAt.get(button) >= SECOND_PRESS_MS) return;
+    event.preventDefault();
+    document.getElementById("changed").hidden = false;
+  }, true);
+  addEventListener("resize", () => {
+    if (document.body.dataset.width === `${innerWidth}`) return; // a phone's address bar changes only the height
+    document.body.dataset.width = innerWidth;
+    for (const item of document.querySelectorAll("[data-list] > *, [data-steady]")) item.style.minHeight = "";
+  });
+  document.body.dataset.width = innerWidth;
+
+  return (live, fresh) => {
+    const steady = [...document.querySelectorAll("[data-list] > *, [data-steady]")];
+    const heights = steady.map((item) => item.getBoundingClientRect().height);
+    steady.forEach((item, index) => (item.style.minHeight = `${heights[index]}px`));
+    const before = measure("#live :is(a, button, input, select, summary)");
+    for (const place of before) if (place.does) places.set(key(place), place);
+    const scrolled = scrollY;
+    keepOrder(fresh);
+    Idiomorph.morph(live, fresh, { callbacks });
+
+    const after = measure(ACTING);
+    const earlier = new Set([...places.values(), ...before]);
+    const shift = scrollY - scrolled; // the browser scrolls to keep the visible content in place
+    for (const place of earlier) Object.assign(place, { top: place.top + shift, bottom: place.bottom + shift });
+    const unchanged = new Set(before.map(key));
+    for (const place of after) {
+      const same = before.some((old) => old.control === place.control && old.does === place.does);
+      if (same && unchanged.has(key(place))) continue;
+      warnedAt.delete(place.control);
+      if ([...earlier].some((old) => old.does !== place.does && overlap(old, place))) place.control.dataset.changed = "";
+    }
+  };
+})();
