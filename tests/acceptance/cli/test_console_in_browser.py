@@ -1,19 +1,17 @@
-"""An incident, run from the console in Chromium.  FLEETWARDEN_SCREENSHOTS names a folder for pictures of every page."""
+"""An incident, run from the console in Chromium."""
 
 import os
 import re
-import shutil
 import signal
-from contextlib import closing
 
 import pytest
-from axe_playwright_python.sync_playwright import Axe
-from playwright.sync_api import expect, sync_playwright
+from playwright.sync_api import expect
 
+from tests.acceptance.cli.browser import check_layout, chromium_page, sign_in
 from tests.acceptance.cli.world import AUTO, eventually
 
 pytestmark = pytest.mark.needs("chromium")
-FIRST_LOAD_BYTES = """performance.getEntries().filter((entry) => entry.initiatorType !== "xmlhttprequest")
+FIRST_LOAD_BYTES = """performance.getEntries().filter((entry) => entry.initiatorType !== "fetch")
     .reduce((sum, entry) => sum + (entry.decodedBodySize ?? 0), 0)"""
 MARKUP = "<img src=x onerror=alert(1)>"
 REGISTRY = f"""\
@@ -25,7 +23,7 @@ services:
     replicas: 2
     version: "%s"
     scaling: {{min: 2, max: 4, signal: ram, target: 1000000000}}
-    process: {{command: [sh, -c, "echo 'listening {MARKUP}'; exec sleep 900"], versions: {{"1.0": {{}}, "1.1": {{}}}}}}
+    process: {{command: [sh, -c, "seq 700; echo 'listening {MARKUP}'; exec sleep 900"], versions: {{"1.0": {{}}, "1.1": {{}}}}}}
 """
 
 
@@ -42,21 +40,10 @@ def page(world):
     )
     world.wait_until_up("api", "web")
     world.write("fleet.yml", REGISTRY % "1.1")
-    expect.set_options(timeout=60_000)
-    with (
-        sync_playwright() as playwright,
-        closing(playwright.chromium.launch(executable_path=shutil.which("chromium"))) as browser,
-    ):
-        page, errors = browser.new_page(base_url=plane.url), []
-        page.set_default_timeout(60_000)
-        page.on("pageerror", lambda error: errors.append(error))  # noqa: PLW0108
-        page.on("console", lambda message: "Content Security Policy" in message.text and errors.append(message.text))
-        page.goto("/services/web")  # as from a notification
-        page.get_by_label("Token").fill((world.data / "admin.token").read_text().strip())
-        page.keyboard.press("Enter")
+    with chromium_page(plane.url) as page:
+        sign_in(page, plane.token, "/services/web")  # as from a notification
         eventually(lambda: any(watch["ended_at"] for watch in world.ask("/watches?kind=deploy_service")["items"]))
         yield page
-        assert errors == []
 
 
 def check_every_page(page):
@@ -64,19 +51,7 @@ def check_every_page(page):
     for path in (*paths, "propose?kind=scale_service&target=web&replicas=3"):
         page.goto(f"/{path}")
         assert page.evaluate(FIRST_LOAD_BYTES) < 200_000, path
-        for width, scheme in ((1440, "light"), (390, "dark"), (1440, "dark"), (390, "light")):
-            page.set_viewport_size({"width": width, "height": 800})
-            page.emulate_media(color_scheme=scheme)
-            assert page.evaluate("document.documentElement.scrollWidth") <= width, path
-            if (width == 1440) == (scheme == "light"):
-                found = Axe().run(page).response["violations"]
-                assert [
-                    (path, each["id"], each["nodes"][0]["html"])
-                    for each in found
-                    if each["impact"] in ("serious", "critical")
-                ] == []
-            if folder := os.environ.get("FLEETWARDEN_SCREENSHOTS"):
-                page.screenshot(path=f"{folder}/{width}-{scheme}-{re.sub(r'[^a-z]', '', path)[:16]}.png")
+        check_layout(page, re.sub(r"[^a-z]", "", path)[:16] or "fleet")
 
 
 def test_an_incident(world, page):
@@ -89,8 +64,17 @@ def test_an_incident(world, page):
     expect(page.locator("h1")).to_contain_text("degraded")
     expect(page.get_by_label("Replicas", exact=True)).to_have_value("7")
     expect(page.locator("#plot canvas")).to_be_visible()
+    expect(page.locator("[data-label=Memory]", has_text="MB")).to_have_count(1)
+    expect(page.locator("[data-label=CPU]", has_text="%")).to_have_count(1)
     click("Logs", "link")
     expect(page.locator("pre").first).to_contain_text(MARKUP)
+    expect(page.locator("pre").first).to_contain_text("\n300\n")
+    page.get_by_label("Search the logs").fill("100")
+    page.keyboard.press("Enter")
+    expect(page.locator("pre").first).to_have_text(re.compile(r"^(100\s*)+$"))
+    with page.expect_download() as download:
+        click("Download", "link")
+    assert set(download.value.path().read_text().splitlines()) == {"web#0 100", "web#1 100"}
 
     click("Approvals", "link")
     page.locator("#reason-A-1").fill("half a sentence")
@@ -103,12 +87,13 @@ def test_an_incident(world, page):
         expect(page.locator(f"#A-{number} [name=job_id]")).to_have_value(f"action_approval:{number}")
     check_every_page(page)
     page.goto("/approvals")
-    click("Select all")
+    click("Select all", "checkbox")
     click("Approve selected")
     expect(page.get_by_role("status")).to_contain_text("A-1 is granted")
     page.goto("/services/web")
     expect(page.locator("h1 .badge")).to_have_text("up")
     eventually(lambda: (len(world.pids("web")), len(world.pids("api"))) == (2, 1))
+    expect(page.locator("[data-label=Restarts]", has_text="1")).to_have_count(1)
 
     page.get_by_label("Version to roll back to").select_option("1.0")
     click("Roll back")

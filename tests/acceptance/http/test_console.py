@@ -23,8 +23,8 @@ from fleetwarden.web.console.pages import ACTIVITY
 from tests.acceptance.http.world import ORIGIN, Browser, World
 
 PAGES = (
-    "", "services/web", "services/web/logs", "approvals", "policy", "freezes", "records/A-1", "records/D-1", "incidents",
-    "propose?kind=stop_service&target=web", *(f"activity?topic={topic}" for topic in ACTIVITY),
+    "", "services/web", "services/web/logs", "approvals", "policy", "freezes", "records/A-1", "records/D-1",
+    "incidents", "propose?kind=stop_service&target=web", *(f"activity?topic={topic}" for topic in ACTIVITY),
 )  # fmt: skip
 FORMS = (
     "/logout",

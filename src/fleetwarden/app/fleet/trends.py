@@ -181,7 +181,7 @@ def _by_series(samples: Iterable[tuple[str, Sample]]) -> defaultdict[str, list[S
 
 
 def _reduced(samples: list[Sample], since: float, *, lowest: bool) -> list[Sample]:
-    """The samples from `since` on. Of too many, each interval keeps its extreme and its last, so outages stay visible."""
+    """The samples from `since` on. Of too many, each interval keeps its extreme and its last one."""
     ordered = sorted(samples, key=lambda sample: sample[0])
     earlier = [value for at, value in ordered if at < since]
     shown = [(since, value) for value in earlier[-1:]] + ordered[len(earlier) :]

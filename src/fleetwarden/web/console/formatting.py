@@ -240,11 +240,9 @@ def versions(service: core.Service) -> str:
     """The versions of a service's replicas, failed ones included, and the declared one if no replica has it."""
     found = dict.fromkeys(filter(None, (replica["version"] for replica in service["instances"])))
     shown, declared = ", ".join(found) or running_versions(service), service["desired"]["version"]
-    return (
-        f"{shown} (declared {declared})"
-        if shown and declared and declared not in (*found, shown)
-        else shown or declared or ""
-    )
+    if shown and declared and declared not in (*found, shown):
+        return f"{shown} (declared {declared})"
+    return shown or declared or ""
 
 
 def tone(state: str) -> str:

@@ -238,8 +238,9 @@ def propose(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> Val
     name = action["target"]
     if not action["params"] and action["kind"] in (Kind.DEPLOY, Kind.SCALE):  # an incident's step names no parameter
         desired = plane.fleet.service(caller, name)["desired"]
-        key = "version" if action["kind"] == Kind.DEPLOY else "replicas"
-        action["params"] = {key: value for value in [dict(desired)[key]] if value is not None}
+        wanted: Values
+        wanted = {"version": desired["version"]} if action["kind"] == Kind.DEPLOY else {"replicas": desired["replicas"]}
+        action["params"] = {key: value for key, value in wanted.items() if value is not None}
     preview = plane.proposing.preview(caller, **action, break_glass=break_glass)
     blocked = preview["verdict"] in ("deny", "queue_approval") and not break_glass
     glass_helps = blocked and plane.proposing.preview(caller, **action, break_glass=True)["verdict"] not in (

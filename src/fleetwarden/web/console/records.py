@@ -86,7 +86,7 @@ def history(entries: Sequence[Entry], actions: Sequence[Item], incidents: Sequen
         state, detail = _outcome(action)
         title = _phrase(action) + (" (dry run)" if action["dry_run"] else "")
         row = Summary(title, state, "" if state == "succeeded" else detail)
-        by = actors.get(action["id"], action["requested_by"])
+        by = actors.get(action["id"]) or str(action["requested_by"])
         events.append(Event(action["started_at"] or action["at"], by, row, f"/records/{action['id']}"))
     for entry in entries:
         record = entry["record"]

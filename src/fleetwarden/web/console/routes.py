@@ -128,7 +128,10 @@ def _form(path: str) -> Callable[[Act], Act]:
 
 @_form("/page/approvals")
 def _answer_approval(request: Request, caller: Caller, form: Form) -> str:
-    """Approve or reject exactly the approvals that the `job_id…` fields list.  One that fails does not stop the others."""
+    """Approve or reject exactly the approvals that the `job_id…` fields list.
+
+    One that fails does not stop the others.
+    """
     jobs = dict.fromkeys(job for name, value in form.items() if name.startswith("job_id") for job in value.split())
     done, failed, outcomes = [], [], Counter[str]()
     for job in jobs:

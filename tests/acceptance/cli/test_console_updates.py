@@ -1,0 +1,102 @@
+"""Live updates in Chromium, on a plane whose passes the test runs: nothing moves under the pointer."""
+
+import queue
+import threading
+from contextlib import contextmanager
+
+import pytest
+from playwright.sync_api import expect
+
+from fleetwarden.app.auth.identity import local_admin
+from fleetwarden.web.server import serve
+from tests.acceptance.cli.browser import PHONE, check_layout, chromium_page, sign_in
+from tests.web.console.world import Console
+
+pytestmark = [pytest.mark.needs("chromium"), pytest.mark.deep]
+
+
+@pytest.fixture
+def fleet(tmp_path):
+    made = Console(tmp_path)
+    yield made
+    made.stop()
+
+
+@contextmanager
+def console(site, path, **options):
+    ready, ends = queue.Queue(), threading.Event()
+    settings = {"host": "127.0.0.1", "port": 0, "on_ready": ready.put, "ends": ends}
+    server = threading.Thread(target=serve, args=(site.plane,), kwargs=settings)
+    server.start()
+    try:
+        with chromium_page(ready.get(timeout=60), **options) as page:
+            sign_in(page, site.token(), path)
+            yield page
+    finally:
+        ends.set()
+        server.join()
+
+
+def request(site, kind, target):
+    site.plane.proposing.propose(local_admin(), kind=f"{kind}_service", target=target, params={}, reason="maintenance")
+
+
+def reject(site, approval):
+    site.plane.approving.answer(local_admin(), approval, decision="denied", reason="")
+
+
+def test_cards_and_banners_that_come_and_go_move_no_button(fleet):
+    fleet.policy(restart="approval_required", stop="approval_required")
+    fleet.start(web={}, api={}, db={})
+    request(fleet, "restart", "web")
+    request(fleet, "restart", "api")
+    with console(fleet, "/approvals") as page:
+        button = page.get_by_role("button", name="Approve A-2")
+        page.get_by_label("Select all").check()
+        place = button.bounding_box()
+        request(fleet, "stop", "db")
+        reject(fleet, "A-1")
+        fleet.plane.administration.freeze(local_admin(), reason="", for_s=None, scope="service", value="web")
+        expect(page.locator("#banners")).to_contain_text("Partly frozen")
+        expect(page.locator("#A-1 [value=approved]")).to_be_disabled()
+        assert button.bounding_box() == place
+        expect(page.locator("[data-changed]")).to_have_count(0)
+        check_layout(page, "approvals-updated", audit=False)
+        page.get_by_role("button", name="Approve selected").click()
+        expect(page.get_by_role("status")).to_contain_text("A-2 is granted")
+        assert [each.id for each in fleet.pending()] == ["A-3"]
+
+
+def test_a_new_next_step_does_not_take_the_place_of_the_old_one(fleet):
+    fleet.policy(restart="approval_required")
+    fleet.start(web={})
+    fleet.crash("web")
+    with console(fleet, "/incidents/INC-1", **PHONE, timezone_id="Asia/Tokyo") as page:
+        old = page.locator("#steps button")
+        expect(old).to_be_in_viewport(ratio=1)
+        expect(page.locator("[data-clock]").first).to_contain_text("GMT+9")
+        expect(page.locator(".zone")).to_contain_text("Asia/Tokyo")
+        check_layout(page, "incident")
+        place = old.bounding_box()
+        reject(fleet, "A-1")
+        fleet.run(10)
+        new = page.get_by_role("link", name="request it again")
+        expect(old).to_be_disabled()
+        assert new.bounding_box()["y"] > place["y"] + place["height"]
+        check_layout(page, "incident-updated", audit=False)
+
+
+def test_a_button_whose_requests_have_changed_needs_a_second_press(fleet):
+    fleet.storm(12)
+    fleet.plane.remedies.storms.clear(local_admin(), reason="fixed")
+    fleet.run(40)
+    with console(fleet, "/") as page:
+        expect(page.get_by_role("button", name="Approve all 12")).to_be_visible()
+        reject(fleet, "A-1")
+        button = page.get_by_role("button", name="Approve all 11")
+        button.dblclick()
+        expect(page.locator("#changed")).to_be_visible()
+        assert len(fleet.pending()) == 11
+        check_layout(page, "fleet-changed")
+        button.click(delay=800)
+        expect(page.get_by_role("status")).to_contain_text("11 granted")

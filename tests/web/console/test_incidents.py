@@ -1,0 +1,156 @@
+"""Every next step of an incident can be taken in the console."""
+
+import re
+
+import pytest
+
+from fleetwarden.app.auth.identity import local_admin
+from fleetwarden.domain.incidents.model import Incident, IncidentKind, NextStep, Remedy
+from fleetwarden.testing.substrate import Delivery
+from tests.web.console.world import text_of
+
+
+def seed(fleet, *steps, **fields):
+    def put(tx):
+        return tx.incidents.put(
+            Incident(
+                opened_at=tx.now(), kind=IncidentKind.DOWN, subject="web", title="web is down", steps=steps, **fields
+            )
+        )
+
+    return f"/incidents/{fleet.plane.store.transact('seed', put).id}"
+
+
+def test_one_press_approves_the_restart_and_no_link_does(fleet):
+    fleet.policy(restart="approval_required")
+    fleet.start(web={"group": "shop"})
+    fleet.crash("web")
+    other = fleet.user("approver:data")
+    assert "You cannot approve this: it needs the role approver for group shop" in other.open("/incidents/INC-1")
+    assert "/page/approvals" not in other.page
+    user = fleet.user("approver:shop")
+    for path in ("/", "/services/web", "/incidents", "/incidents/INC-1"):
+        assert "Impact restarts #0" in user.open(path)
+        assert user.form("Approve the restart")[1]["job_ids"] == "A-1"
+    assert user.http.get("/page/approvals", params=user.form("Approve")[1]).status_code == 405
+    assert len(fleet.pending()) == 1
+    assert "A-1 is granted" in user.press("Approve")
+    fleet.run(50)
+    assert "resolved" in user.open("/incidents/INC-1")
+    assert user.follow("Download as Markdown").startswith("# web has recovered")
+    assert "web has recovered" in user.open("/incidents")
+
+
+def test_a_storm_is_cleared_and_only_the_requests_shown_are_approved(fleet):
+    names = fleet.storm(30)
+    user = fleet.user()
+    assert "The circuit breaker is open" in user.open("/")
+    assert "storm since" not in user.page
+    user.press("clear the circuit breaker")
+    fleet.run(40)
+    user.open("/approvals")
+    assert re.findall(r'<article class="card" id="A-(\d+)"', user.page) == [str(number) for number in range(1, 26)]
+    assert len(re.search(r'name="job_ids" value="([^"]*)"', user.page)[1].split()) == 30
+    assert user.page.index("Select all 30") < user.page.index("<article")
+    user.open("/")
+    fleet.policy(restart="approval_required", stop="approval_required")
+    fleet.run(4)
+    fleet.plane.proposing.propose(local_admin(), kind="stop_service", target=names[0], params={}, reason="later")
+    assert "30 granted" in user.press("Approve all 30")
+    assert [each.request.kind for each in fleet.pending()] == ["stop_service"]
+
+
+def test_a_spent_budget_is_passed_by_an_administrator_with_a_reason(fleet):
+    fleet.spend_budget()
+    assert "it needs the role admin" in fleet.user("operator").open("/")
+    user = fleet.user()
+    assert "Break glass…" in user.open("/propose?kind=restart_service&target=web")
+    assert "in the last 1 h" in text_of(user.page)
+    user.open("/")
+    user.follow("break glass")
+    assert "reason" in user.press("Break glass")
+    assert fleet.calls() == ["restart"]
+    user.follow("break glass")
+    assert "The request is allowed" in user.press("Break glass", reason="the cause is fixed")
+    fleet.run(4)
+    assert fleet.calls() == ["restart"] * 2
+
+
+def test_a_bad_release_is_readable_and_its_quarantine_can_be_cleared(fleet):
+    fleet.release(rollback="approval_required")
+    user = fleet.user()
+    assert re.search(r"version 1\.2 → 1\.1", user.open("/incidents/INC-1"))
+    assert "Last output shop 1.2" in user.open("/records/X-1")
+    assert 'badge good">done' not in user.page
+    user.open("/")
+    user.press("Approve the rollback")
+    fleet.run(60)
+    assert "Deploy 1.2 (quarantined)" in user.open("/services/shop")
+    assert "shop 1.2 is no longer in quarantine" in user.press("Clear the quarantine of 1.2", reason="fixed")
+    assert "(quarantined)" not in user.page
+
+
+def test_a_restart_that_died_at_once_is_not_done(fleet):
+    fleet.start(web={"version": "1"})
+    fleet.substrate.broken.add("1")
+    fleet.crash("web", seconds=30)
+    user = fleet.user()
+    for path in ("/services/web", "/activity", "/records/X-1"):
+        assert "failed afterwards" in user.open(path)
+        assert 'badge good">done' not in user.page
+
+
+def test_a_freeze_is_lifted_from_the_incident(fleet):
+    fleet.start(web={})
+    fleet.plane.administration.freeze(local_admin(), reason="audit", for_s=None, scope="service", value="web")
+    fleet.crash("web", seconds=40)
+    user = fleet.user("operator")
+    assert "The freeze is lifted" in user.press("Lift the freeze of service web")
+
+
+def test_an_unknown_outcome_is_settled_from_the_incident(fleet):
+    fleet.start(web={})
+    fleet.substrate._deliver = lambda call: Delivery(lands=False)
+    fleet.crash("web", seconds=4)
+    user = fleet.user("operator")
+    user.open(seed(fleet, NextStep(action=Remedy.SETTLE, label="Settle it", command="", service="web", ref="X-1")))
+    assert "X-1 is settled as failed" in user.press("It failed", reason="checked")
+
+
+@pytest.mark.parametrize(
+    ("action", "kind", "ref", "shown"),
+    [
+        (Remedy.PROPOSE, "restart_service", "1", "restart web#1"),
+        (Remedy.PROPOSE, "scale_service", "", "scale web to 2 replicas"),
+        (Remedy.INSPECT, "", "", "Logs of web"),
+    ],
+)
+def test_a_step_leads_to_its_page(fleet, action, kind, ref, shown):
+    fleet.start(web={"replicas": 2})
+    user = fleet.user("operator")
+    user.open(seed(fleet, NextStep(action=action, label="the logs", command="", service="web", kind=kind, ref=ref)))
+    assert shown in user.follow("the logs")
+    assert fleet.calls() == []
+
+
+def test_every_remedy_has_a_control_and_a_merged_incident_leads_on(fleet):
+    fleet.start(web={})
+    steps = [NextStep(action=each, label="Do `it`", command="", service="web") for each in Remedy]
+    seed(fleet, *steps)
+    user = fleet.user()
+    assert "INC-2 was merged into this incident" in user.open(seed(fleet, merged_into=1, resolved_at=1))
+    assert user.page.count('class="step"') == len(Remedy)
+
+
+def test_a_stop_names_the_dependants(fleet):
+    fleet.start(db={}, api={"depends_on": ["db"]}, web={"depends_on": ["api"]})
+    assert "api, web depend on it" in fleet.user().open("/propose?kind=stop_service&target=db")
+
+
+def test_the_fleet_is_sorted_and_filtered_by_group(fleet):
+    fleet.start(a={"group": "y"}, b={}, c={"group": "x"})
+    user = fleet.user("viewer")
+    for query, names in {"sort=group": "cab", "sort=-name": "cba", "group=x": "c"}.items():
+        user.open(f"/?{query}")
+        assert "".join(re.findall(r'id="service-(\w+)"', user.page)) == names
+    assert "invalid sort" in user.open("/?sort=age")
