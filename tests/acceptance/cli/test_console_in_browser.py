@@ -23,7 +23,9 @@ services:
     replicas: 2
     version: "%s"
     scaling: {{min: 2, max: 4, signal: ram, target: 1000000000}}
-    process: {{command: [sh, -c, "seq 700; echo 'listening {MARKUP}'; exec sleep 900"], versions: {{"1.0": {{}}, "1.1": {{}}}}}}
+    process:
+      command: [sh, -c, "seq 700; echo 'listening {MARKUP}'; exec sleep 900"]
+      versions: {{"1.0": {{}}, "1.1": {{}}}}
 """
 
 

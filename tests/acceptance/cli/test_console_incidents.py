@@ -1,6 +1,7 @@
 """Incidents of real processes, finished on a phone in the console alone; and the console behind nginx."""
 
 import os
+import re
 import signal
 import socket
 import subprocess
@@ -9,13 +10,23 @@ import pytest
 from playwright.sync_api import expect
 
 from tests.acceptance.cli.browser import PHONE, check_layout, chromium_page, sign_in, tap
-from tests.acceptance.cli.world import eventually
+from tests.acceptance.cli.world import AUTO, eventually
 
 pytestmark = [pytest.mark.needs("chromium"), pytest.mark.deep]
 RESTARTS = """version: 1
 rules:
   - {kind: start_service, target: "*", tier: auto, blast_radius: {max_targets: 500, window_s: 60}}
   - {kind: restart_service, target: "*", %s}
+"""
+RELEASE = """version: 1
+services:
+  - name: shop
+    replicas: 2
+    version: "%s"
+    watch: {window_s: 4, poll_s: 1, grace_s: 2}
+    process:
+      command: [sleep, "900"]
+      versions: {"1.1": {}, "1.2": {command: [python, -c, "import payments"]}}
 """
 NGINX = """daemon off; master_process off; pid nginx.pid; error_log stderr; events {}
 http { access_log off; client_body_temp_path t; proxy_temp_path t;
@@ -75,6 +86,28 @@ def test_a_spent_restart_budget(world):
         expect(page.get_by_role("status")).to_contain_text("The request is allowed")
         world.wait_until_up("web")
         assert world.ask("/decisions?state=allow_notify")["items"][0]["break_glass"]
+
+
+def test_a_bad_release_shows_the_output_of_the_new_version(world):
+    world.write("fleet.yml", RELEASE % "1.1")
+    world.write("policy.yml", AUTO + '  - {kind: rollback_service, target: "*", tier: approval_required}')
+    plane = world.up()
+    world.wait_until_up("shop")
+    eventually(lambda: not world.ask("/watches?state=running")["items"])
+    world.write("fleet.yml", RELEASE % "1.2")
+    eventually(lambda: world.ask("/approvals?state=pending")["items"])
+    eventually(lambda: any(each["next_steps"] for each in world.ask("/incidents?state=open")["items"]))
+    with chromium_page(plane.url, **PHONE) as page:
+        sign_in(page, plane.token, "/records/X-2")
+        expect(page.get_by_role("group", name="Last output")).to_contain_text("No module named 'payments'")
+        for name, path in (("deploy", "/records/X-2"), ("release-service", "/services/shop"), ("release-fleet", "/")):
+            page.goto(path)
+            check_layout(page, name, audit=False)
+        tap(page, "shop 1.2 failed", "link")
+        check_layout(page, "release")
+        tap(page, "Approve the rollback to 1.1")
+        expect(page.locator("#about .badge")).to_have_text(re.compile("recovering|resolved"))
+        check_layout(page, "release-recovered", audit=False)
 
 
 @pytest.mark.needs("nginx")

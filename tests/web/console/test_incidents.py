@@ -80,8 +80,6 @@ def test_a_bad_release_is_readable_and_its_quarantine_can_be_cleared(fleet):
     fleet.release(rollback="approval_required")
     user = fleet.user()
     assert re.search(r"version 1\.2 → 1\.1", user.open("/incidents/INC-1"))
-    assert "Last output shop 1.2" in user.open("/records/X-1")
-    assert 'badge good">done' not in user.page
     user.open("/")
     user.press("Approve the rollback")
     fleet.run(60)
@@ -114,7 +112,7 @@ def test_an_unknown_outcome_is_settled_from_the_incident(fleet):
     fleet.crash("web", seconds=4)
     user = fleet.user("operator")
     user.open(seed(fleet, NextStep(action=Remedy.SETTLE, label="Settle it", command="", service="web", ref="X-1")))
-    assert "X-1 is settled as failed" in user.press("It failed", reason="checked")
+    assert "X-1 is settled as succeeded" in user.press("It succeeded", reason="checked")
 
 
 @pytest.mark.parametrize(

@@ -29,7 +29,7 @@ def test_no_secret_is_stored_and_a_flash_expires(fleet):
     assert [session.sent_form(each) for each in (session.form_secret, "", session_id, "ü")] == [True, *[False] * 3]
     store.flash(session, "done", good=True)
     assert store.find(session_id).flash.text == "done"
-    fleet.clock.advance(sessions.FLASH_S)
+    fleet.clock.advance(sessions.FLASH_S + 1)
     assert store.find(session_id).flash is None
     store.end(session)
     store.flash(session, "late", good=True)

@@ -1,13 +1,14 @@
 """A whole plane on a fake substrate, and a user of its console without JavaScript."""
 
 import html
+import json
 import re
 
 from starlette.testclient import TestClient
 
 from fleetwarden.app.auth.identity import local_admin
 from fleetwarden.web.application import create_app
-from tests.app.test_incidents import OnCall
+from tests.app.test_incidents import WATCH, OnCall
 
 ORIGIN = "http://127.0.0.1:8800"
 
@@ -53,6 +54,11 @@ class User:
 
 class Console(OnCall):
     tokens = 0
+
+    def services(self, **entries):
+        listed = [{"name": name, "watch": WATCH, **fields} for name, fields in entries.items()]
+        groups = {each["group"]: {} for each in listed if "group" in each}
+        self.write("fleet.yml", json.dumps({"version": 1, "groups": groups, "services": listed}))
 
     def token(self, role="admin"):
         self.tokens += 1
