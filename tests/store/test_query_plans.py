@@ -88,6 +88,8 @@ QUERIES = {
     "newest change of version": lambda tx: tx.watches.newest_change("web"),
     "tally": lambda tx: tx.watches.tally(Tally(seqs=(1, 2), usable=True, healthy=True)),
     "next steps": lambda tx: tx.work.again_each({1: 2}, not_before=5),
+    "console session": lambda tx: tx.console_sessions.get("d"),
+    "chart segments": lambda tx: (tx.charts.of("web", 5), tx.charts.prune(5)),
     "notices": lambda tx: tx.journal.after(FeedMark(seq=5), topic="notice", limit=3),
 }
 OPEN = (
@@ -114,6 +116,8 @@ LARGE = {
     "alerts",
     "deliveries",
     "seals",
+    "console_sessions",
+    "chart_segments",
 }
 
 

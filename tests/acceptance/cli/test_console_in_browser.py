@@ -13,6 +13,7 @@ from tests.acceptance.cli.world import AUTO, eventually
 pytestmark = pytest.mark.needs("chromium")
 FIRST_LOAD_BYTES = """performance.getEntries().filter((entry) => entry.initiatorType !== "fetch")
     .reduce((sum, entry) => sum + (entry.decodedBodySize ?? 0), 0)"""
+FULL = os.environ.get("FLEETWARDEN_TEST_DEPTH") == "full"  # an accessibility audit takes a second per page
 MARKUP = "<img src=x onerror=alert(1)>"
 REGISTRY = f"""\
 version: 1
@@ -53,7 +54,7 @@ def check_every_page(page):
     for path in (*paths, "propose?kind=scale_service&target=web&replicas=3"):
         page.goto(f"/{path}")
         assert page.evaluate(FIRST_LOAD_BYTES) < 200_000, path
-        check_layout(page, re.sub(r"[^a-z]", "", path)[:16] or "fleet")
+        check_layout(page, re.sub(r"[^a-z]", "", path)[:16] or "fleet", audit=not path or FULL)
 
 
 def test_an_incident(world, page):

@@ -68,7 +68,10 @@ CONSOLE_PAGES = {
 
 def test_a_console_page_is_a_503_if_any_one_of_its_reads_fails(world: World) -> None:
     assert set(CONSOLE_PAGES) == {route.path for route in pages.router.routes}
-    world.client().post("/approvals/grant", json={"job_id": world.ask_for_restart(), "decision": "approved"})
+    job_id = world.ask_for_restart()
+    world.plane.tick("service_faults")
+    world.plane.tick("incidents")
+    world.client().post("/approvals/grant", json={"job_id": job_id, "decision": "approved"})
     world.look()
     world.client().post("/actions", json={"kind": "stop_service", "target": "web", "reason": "retired"})
     browser = world.browser(Role.OPERATOR)
