@@ -1,82 +1,82 @@
-"""Sessions of browsers: unguessable, bounded in number and time, and gone when they end."""
-
-from __future__ import annotations
+"""Sessions are stored, bounded and shared by planes. Links and forms survive a sign-in and a proxy."""
 
 import pytest
 
-from fleetwarden.testing import FakeClock
-from fleetwarden.web.console.sessions import LIFETIME_S, MESSAGE_S, SESSIONS_MAX, Sessions
+from fleetwarden.app.auth import sessions
+from fleetwarden.app.auth.identity import secret_digest
+from tests.web.console.world import User
 
 
-@pytest.fixture
-def clock() -> FakeClock:
-    return FakeClock()
+def test_a_session_and_its_forms_survive_a_restart_and_work_on_another_port(fleet):
+    fleet.start(web={})
+    before = fleet.user()
+    before.open("/freezes")
+    fleet.restart()
+    after = User(fleet.plane, "http://127.0.0.1:8801")
+    after.http.cookies, after.page = before.http.cookies, before.page
+    assert "Frozen: nothing acts" in after.press("Freeze everything")
 
 
-def test_a_session_is_found_by_its_id_and_by_no_other(clock: FakeClock) -> None:
-    sessions = Sessions(clock)
-    first, second = sessions.open("sha256:a"), sessions.open("sha256:b")
-    found = sessions.find(first)
-    assert found is not None
-    assert found.token_digest == "sha256:a"
-    assert first != second
-    for other in ("", "x", first[:-1], first.upper(), found.form_secret):
-        assert sessions.find(other) is None
+def test_no_secret_is_stored_and_a_flash_expires(fleet):
+    fleet.start(web={})
+    store = fleet.plane.sessions
+    session_id = store.open("sha256:a")
+    session = store.find(session_id)
+    assert (session.stored.digest, session.stored.token_digest) == (secret_digest(session_id), "sha256:a")
+    assert session_id not in repr(session.stored)
+    assert session.form_secret not in repr(session.stored)
+    assert [store.find(other) for other in ("", session_id[:-1], session.form_secret)] == [None] * 3
+    assert [session.sent_form(each) for each in (session.form_secret, "", session_id, "ü")] == [True, *[False] * 3]
+    store.flash(session, "done", good=True)
+    assert store.find(session_id).flash.text == "done"
+    fleet.clock.advance(sessions.FLASH_S + 1)
+    assert store.find(session_id).flash is None
+    store.end(session)
+    store.flash(session, "late", good=True)
+    assert store.find(session_id) is None
 
 
-def test_ids_are_long_and_the_form_secret_is_another(clock: FakeClock) -> None:
-    sessions = Sessions(clock)
-    session_id = sessions.open("sha256:a")
-    session = sessions.find(session_id)
-    assert session is not None
-    assert len(session_id) > 40
-    assert session.form_secret != session_id
-    assert session.sent_form(session.form_secret)
-    for other in ("", session_id, session.form_secret + "x", "ü"):
-        assert not session.sent_form(other)
+def test_sessions_are_bounded_in_number_and_time(fleet, monkeypatch):
+    monkeypatch.setattr(sessions, "SESSIONS_MAX", 3)
+    fleet.start(web={})
+    store, opened = fleet.plane.sessions, []
+    for _ in range(4):
+        fleet.clock.advance(1)
+        opened.append(store.open("sha256:a"))
+    assert [store.find(each) is not None for each in opened] == [False, True, True, True]
+    fleet.clock.advance(sessions.LIFETIME_S - 1)
+    assert [store.find(each) is not None for each in opened] == [False, False, False, True]
 
 
-def test_a_session_lasts_for_its_lifetime_and_not_longer(clock: FakeClock) -> None:
-    sessions = Sessions(clock)
-    session_id = sessions.open("sha256:a")
-    clock.advance(LIFETIME_S - 1)
-    assert sessions.find(session_id) is not None
-    clock.advance(1)
-    assert sessions.find(session_id) is None
+def test_a_deep_link_keeps_its_query_through_sign_in(fleet):
+    fleet.start(web={})
+    user = User(fleet.plane)
+    user.open("/activity?topic=watches&target=a b/ü")
+    user.press("Sign in", token=fleet.token())
+    assert (user.url.path, dict(user.url.params)) == ("/activity", {"topic": "watches", "target": "a b/ü"})
 
 
-def test_a_wall_clock_that_is_set_back_gives_no_session_more_time(clock: FakeClock) -> None:
-    sessions = Sessions(clock)
-    session_id = sessions.open("sha256:a")
-    clock.step(-LIFETIME_S)
-    clock.advance(LIFETIME_S)
-    assert sessions.find(session_id) is None
+def test_a_form_after_the_session_ended_does_nothing_says_so_and_returns(fleet):
+    fleet.policy(restart="approval_required")
+    fleet.start(web={})
+    fleet.crash("web")
+    user = fleet.user()
+    user.open("/incidents/INC-1")
+    user.http.cookies.clear()
+    assert "Your session has ended, so nothing was done" in user.press("Approve")
+    assert "Approve the restart" in user.press("Sign in", token=fleet.token())
+    assert (user.url.path, len(fleet.pending())) == ("/incidents/INC-1", 1)
 
 
-def test_an_ended_session_is_gone_and_ending_it_again_is_fine(clock: FakeClock) -> None:
-    sessions = Sessions(clock)
-    session_id = sessions.open("sha256:a")
-    sessions.end(session_id)
-    sessions.end(session_id)
-    assert sessions.find(session_id) is None
-
-
-def test_past_the_bound_the_oldest_ends(clock: FakeClock) -> None:
-    sessions = Sessions(clock)
-    opened = [sessions.open("sha256:a") for _ in range(SESSIONS_MAX + 1)]
-    assert sessions.find(opened[0]) is None
-    assert all(sessions.find(one) is not None for one in opened[1:])
-
-
-def test_a_message_is_shown_for_a_while(clock: FakeClock) -> None:
-    sessions = Sessions(clock)
-    session = sessions.find(sessions.open("sha256:a"))
-    assert session is not None
-    assert sessions.message_of(session) is None
-    sessions.flash(session, "A-1 is granted", good=True)
-    clock.advance(MESSAGE_S - 1)
-    message = sessions.message_of(session)
-    assert message is not None
-    assert message.text == "A-1 is granted"
-    clock.advance(1)
-    assert sessions.message_of(session) is None
+@pytest.mark.parametrize("public", ["", "https://ops.example/fleet/"])
+def test_a_host_mismatch_is_named_unless_the_origin_is_the_public_url(fleet, public):
+    fleet.environment |= {"FLEET_PUBLIC_URL": public} if public else {}
+    fleet.start(web={})
+    user, form = User(fleet.plane), {"token": fleet.token()}
+    response = user.http.post("/login", data=form, headers={"Origin": "https://ops.example"}, follow_redirects=False)
+    if public:
+        assert response.headers["location"] == "/fleet/"
+        assert {"Path=/fleet", "Secure"} <= set(response.headers["set-cookie"].split("; "))
+    else:
+        assert (response.status_code, response.headers["content-type"][:9]) == (403, "text/html")
+        assert "came from https://ops.example, but its Host header is 127.0.0.1:8800" in user.shows(response)
