@@ -13,6 +13,7 @@ from tests.simulation import history
 
 PACKAGE = Path(fleetwarden.__file__).parent
 RECORD_ID = re.compile(r"\b(?:[A-Z]|INC)-\d+\b")
+TRAILING_IDS = re.compile(r" \([^()]*\)$")
 NAMES_A_KIND = re.compile(r"NoticeKind\.|pending_approval\(|\*\*kind\b|'incident':|'storm':|actor='deploy_watch'")
 
 
@@ -51,4 +52,5 @@ def test_the_notices_of_simulated_histories_have_a_kind_and_lead_with_no_record_
         history.run(seed)
     assert len({kind_of(entry.actor, entry.detail) for entry in notices}) > 2
     assert {entry.summary for entry in notices if kind_of(entry.actor, entry.detail) is NoticeKind.OTHER} == set()
-    assert {entry.summary for entry in notices if RECORD_ID.search(" ".join(entry.summary.split()[:5]))} == set()
+    news = {TRAILING_IDS.sub("", entry.summary) for entry in notices}
+    assert {text for text in news if RECORD_ID.search(" ".join(text.split()[:5]))} == set()

@@ -53,7 +53,7 @@ def message_of(delivery: Delivery, sender: str, link: str = "") -> Message:
     }
     return Message(
         severity=delivery.severity,
-        title=f"[{label}] {fit(summary, TITLE_CHARACTERS_MAX)}{more}",
+        title=f"[{label}] {fit(summary.removeprefix('Resolved: '), TITLE_CHARACTERS_MAX)}{more}",
         body=body,
         id=f"msg_{delivery.at}_{delivery.seq}",
         key=key,
