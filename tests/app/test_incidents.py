@@ -9,7 +9,7 @@ from fleetwarden.controllers.incidents import controller
 from fleetwarden.domain.incidents.lifecycle import REMIND_AFTER
 from fleetwarden.ports.stores import Page
 from fleetwarden.presentation.postmortem import markdown
-from tests.app.site import Site
+from tests.app.site import PASSES, Site
 
 ADMIN = local_admin()
 WATCH = {"window_s": 20, "poll_s": 1, "grace_s": 1}
@@ -274,3 +274,21 @@ def test_only_the_newest_resolved_incidents_are_kept(fleet, monkeypatch):
         fleet.substrate.revive("web", 0)
         fleet.run(400, step=50)
     assert [each["id"] for each in fleet.incidents()] == ["INC-3", "INC-4"]
+
+
+def test_a_target_gets_the_page_and_the_resolve_but_no_second_request_for_approval(fleet):
+    fleet.write(
+        "notify.yml",
+        """version: 1
+targets: {oncall: {url: "http://127.0.0.1:9/a"}, chat: {url: "http://127.0.0.1:9/b"}}
+routes: [{kind: [incident, approval], to: [oncall]}, {kind: approval, to: [chat]}]""",
+    )
+    fleet.policy(restart="approval_required")
+    fleet.start(web={})
+    sent, passes = [], (*PASSES, "messages")
+    fleet.plane.remedies.telling.channel.send = lambda target, message: sent.append((target.name, message.severity))
+    fleet.substrate.crash("web", 0)
+    fleet.run(40, passes=passes)
+    fleet.approve()
+    fleet.run(60, passes=passes)
+    assert sent == [("oncall", "critical"), ("chat", "warning"), ("oncall", "info")]

@@ -14,6 +14,7 @@ from threading import Lock
 import structlog
 
 from fleetwarden.controllers.notifications.formatting import message_of
+from fleetwarden.controllers.notifications.needless import why_needless
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.errors import Conflict, FleetError
 from fleetwarden.domain.identifiers import SECOND, Micros
@@ -105,8 +106,14 @@ class NotificationSender:
         if fence is not None:
             tx.leases.check(fence)
         now = tx.now()
-        due = self._backoffs[name].choose(tx.deliveries.open(name, limit=LOOKED_AT), now)
-        return None if due is None else tx.deliveries.claim(due.seq, until=now + CLAIM)
+        waiting = list(tx.deliveries.open(name, limit=LOOKED_AT))
+        while (due := self._backoffs[name].choose(waiting, now)) is not None:
+            claimed = tx.deliveries.claim(due.seq, until=now + CLAIM)
+            if not (reason := why_needless(tx, name, claimed.fields)):
+                return claimed
+            tx.deliveries.finish(claimed, state=DeliveryState.WITHDRAWN, not_before=claimed.not_before, error=reason)
+            waiting.remove(due)
+        return None
 
     def _send(self, claimed: Delivery) -> None:
         target = self._source.current().targets.get(claimed.target)

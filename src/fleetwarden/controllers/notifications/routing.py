@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 
+from fleetwarden.controllers.notifications.needless import why_needless
 from fleetwarden.controllers.notifications.relay import CURSOR as TOLD_TO
 from fleetwarden.controllers.notifications.relay import mark_of
 from fleetwarden.domain.actions import LeaseFence
@@ -69,7 +70,8 @@ class NotificationRouter:
                 names = document.recipients(self._groups(entry), notice.severity, notice.fields.kind)
                 alerted.get(notice.key, set()).update(names)
             for name in names:
-                by_target.setdefault(name, []).append(notice)
+                if not why_needless(tx, name, notice.fields):
+                    by_target.setdefault(name, []).append(notice)
         for name, notices in by_target.items():
             self._put(tx, name, notices, tx.now())
         if entries:

@@ -46,12 +46,13 @@ OPEN_MESSAGES: Final = ("waiting", "sending")  # states, as the store spells the
 
 
 class DeliveryState(StrEnum):
-    """waiting → sending → delivered | dead; sending → waiting after a failure."""
+    """waiting → sending → delivered | dead | withdrawn; sending → waiting after a failure."""
 
     WAITING = "waiting"
     SENDING = "sending"
     DELIVERED = "delivered"
     DEAD = "dead"
+    WITHDRAWN = "withdrawn"
 
 
 class Line(Record):
