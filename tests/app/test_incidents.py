@@ -193,6 +193,18 @@ def test_a_failed_release_names_its_version_and_its_rollback(fleet):
     assert fleet.messages()[1:] == [("info", "Resolved: shop 1.2 failed and 1.1 runs again, 2 of 2 ready")]
 
 
+def test_a_failing_release_is_named_before_its_watch_has_a_verdict(fleet):
+    fleet.policy(restart="forbidden")
+    fleet.start(shop={"version": "1.1"})
+    fleet.services(shop={"version": "1.2", "watch": {"window_s": 600, "poll_s": 1, "grace_s": 300}})
+    fleet.run(10)
+    fleet.substrate.sicken("shop", 0)
+    fleet.run(80, step=10)
+    assert fleet.messages() == [
+        ("critical", "shop 1.2 is failing, 0 of 1 ready. Its watch has no verdict yet. Roll it back now")
+    ]
+
+
 def test_a_failed_release_that_is_rolled_back_by_itself_is_still_reported(fleet):
     fleet.release()
     fleet.run(60)

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
+from datetime import datetime
 from typing import Any
-
-from fleetwarden.presentation import times
 
 __all__ = ["markdown"]
 
@@ -15,12 +14,13 @@ _MARKUP = re.compile(r"[\\`*_\[\]<>|&~]")
 
 def markdown(incident: Mapping[str, Any]) -> str:
     """Format the response of `GET /incidents/{incident}`."""
-    opened, resolved = times.parsed(incident["opened_at"]), times.parsed(incident["resolved_at"])
+    ended = incident["resolved_at"]
+    lasted = ended and datetime.fromisoformat(ended) - datetime.fromisoformat(incident["opened_at"])
     facts = {
         "Incident": f"{incident['id']}, {incident['state']}",
         "Opened": _time(incident["opened_at"]),
         "Resolved": _time(incident["resolved_at"]),
-        "Duration": times.spelled((resolved - opened).total_seconds()) if opened and resolved else "",
+        "Duration": lasted and str(lasted).partition(".")[0],
         "Merged into": incident["merged_into"],
         "Impact": incident["impact"],
         "Cause": incident["cause"],

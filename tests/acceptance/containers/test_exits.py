@@ -39,7 +39,7 @@ def test_an_engine_restart_is_neither_an_operators_stop_nor_a_storm(world, rig):
 def test_a_server_that_exits_with_code_0_is_notified_and_not_restarted(world, rig):
     manage(world, rig, {"web": []}, BLOCKED_PAGE_S="1")
     rig.docker("exec", "--detach", "web", "kill", "1")
-    eventually(lambda: "web is down and its repair has been blocked" in str(world.ask("/journal")))
+    eventually(lambda: "web is down, 0 of 1 ready. It is not repaired automatically" in str(world.ask("/journal")))
     assert "exited with code 0" in world.ask("/services/web")["reason"]
     assert actions(world) == []
 

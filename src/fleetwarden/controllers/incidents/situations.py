@@ -17,7 +17,7 @@ from fleetwarden.domain.incidents.model import Fault
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
 from fleetwarden.domain.rollouts import versions
 from fleetwarden.domain.rollouts.releases import EXTERNAL, running_revisions
-from fleetwarden.domain.rollouts.watch import WatchStatus
+from fleetwarden.domain.rollouts.watch import OnFail, WatchStatus
 from fleetwarden.ports.configuration import Configuration
 from fleetwarden.ports.notices import BlockedRow
 from fleetwarden.ports.pages import Page
@@ -27,6 +27,7 @@ __all__ = ["situations"]
 
 RECURS_WITHIN: Micros = 3600 * SECOND
 NEEDS_MAX = 200
+WATCHED_MAX = 100  # more faults are a storm, whose title names no release
 
 
 def situations(
@@ -38,7 +39,7 @@ def situations(
     seen: Mapping[str, ObservedService],
     acting: Collection[str],
 ) -> Iterator[Situation]:
-    """One for each service of `blocks`. Only a failed release and a recovery cost queries of their own."""
+    """One for each service of `blocks`."""
     if not (names := list(blocks)):
         return
     services = effective_configuration(tx, files, names).fleet.services
@@ -65,6 +66,7 @@ def situations(
             or (running is not None and (running.is_manual or running.kind != Kind.RESTART)),
             escalation=None if row is None else Escalation(at=row.since, code=row.code, reason=row.reason),
             release=_failed_release(tx, service, observed, pending) if judged and observed is not None else None,
+            watched=_watched(tx, name) if len(names) <= WATCHED_MAX else None,
             verified_at=_verified_at(tx, name) if fault is not None and fault.healthy_since is not None else 0,
             recurs=name in troubled,
             simulated=service.mode is Mode.DRY_RUN or service.substrate not in acting,
@@ -82,6 +84,11 @@ def _needs(service: Service, services: Mapping[str, Service]) -> tuple[str, ...]
         if name in services and len(found) < NEEDS_MAX:
             found += [each for each in services[name].depends_on if each not in found]
     return tuple(found)
+
+
+def _watched(tx: Tx, name: str) -> str | None:
+    watch = tx.watches.running(name)
+    return watch.version if watch is not None and watch.on_fail is OnFail.ROLLBACK else None
 
 
 def _verified_at(tx: Tx, name: str) -> Micros:

@@ -21,7 +21,7 @@ from fleetwarden.domain.fleet import (
 )
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.incidents import remedies
-from fleetwarden.domain.incidents.model import Fault, IncidentKind, NextStep
+from fleetwarden.domain.incidents.model import Fault, IncidentKind, NextStep, Remedy
 from fleetwarden.domain.incidents.wording import action_phrase, clipped, duration
 from fleetwarden.domain.records import Record
 
@@ -41,6 +41,7 @@ STABLE: Micros = 30 * SECOND
 STABLE_AFTER_RELAPSE: Micros = 300 * SECOND
 SHOWN_MIN: Micros = 4 * SECOND  # a fault that has ended stays this long, for its incident to take the last report
 FOLLOW_UP_MAX: Micros = 20 * SECOND  # a failed release waits this long for its rollback to be decided
+VERDICT_MAX: Micros = 45 * SECOND  # a failing release waits at least this long for the verdict of its watch
 REPEATED_FAILURE = "repeated_failure"
 TEXT_MAX = 500
 _APPROVALS = (Cause.APPROVAL, Cause.WINDOW, Cause.LIMIT)
@@ -88,6 +89,7 @@ class Situation(Record):
     """Everything about one service at `now`.
 
     - `running`: the request that is being executed. `changing`: the observation may show that, and no failure.
+    - `watched`: the version of a release that is still being judged, or None.
     - `verified_at`: when a watch last succeeded with every replica ready.
     - `recurs`: it had an incident a short while ago.
     - `simulated`: its actions are dry runs. `final`: the observation will not be repeated, as with a resolved alert.
@@ -103,6 +105,7 @@ class Situation(Record):
     changing: bool = False
     escalation: Escalation | None = None
     release: FailedRelease | None = None
+    watched: str | None = None
     verified_at: Micros = 0
     recurs: bool = False
     simulated: bool = False
@@ -193,7 +196,7 @@ def _measured(fault: Fault, situation: Situation, observed: ObservedService) -> 
         managed=service.mode is not Mode.OBSERVE or fault.escalated_at is not None,
         ready=observed.ready,
         total=observed.total or service.replicas,
-        version=observed.version or fault.version,
+        version=observed.version or next((each.version for each in observed.instances), "") or fault.version,
     )
 
 
@@ -211,6 +214,8 @@ def _failing(
         notify_at = fault.since + delays.other
     else:
         notify_at = fault.since + (delays.person if for_a_person else delays.other if observed.ready else delays.outage)
+    if situation.watched is not None and not for_a_person:
+        notify_at = max(notify_at, fault.since + VERDICT_MAX)
     if release is not None:
         notify_at = min(notify_at, release.at + FOLLOW_UP_MAX * release.undecided)
         handled = release.undecided or (situation.running is not None and not _approvals(situation))
@@ -220,7 +225,7 @@ def _failing(
     return replace(
         fault,
         kind=kind,
-        title=_title(fault, observed, release),
+        title=_title(fault, observed, release, situation.watched),
         cause=clipped(release.reason if release is not None else cause, TEXT_MAX),
         opens_at=fault.opens_at if routine else fault.since,
         notify_at=notify_at,
@@ -233,15 +238,19 @@ def _failing(
     )
 
 
-def _title(fault: Fault, observed: ObservedService, release: FailedRelease | None) -> str:
+def _title(fault: Fault, observed: ObservedService, release: FailedRelease | None, watched: str | None) -> str:
     if observed.status is ServiceStatus.UNKNOWN:
         return f"{fault.service} has failed and cannot be observed"
     if observed.presence is not Presence.STARTED:
         return f"{fault.service} is not started"
     if release is not None:
         state = f"{release.version} failed" if release.version else "has a failed release"
-    elif fault.escalation == REPEATED_FAILURE:
+    elif watched is not None:
+        state = f"{watched} is failing" if watched else "has a failing release"
+    elif fault.escalation == REPEATED_FAILURE or (fault.escalation and fault.relapsed):
         state = "keeps failing"
+    elif 0 < fault.total <= fault.ready:
+        state = "has a failing replica"
     else:
         state = "is degraded" if observed.ready else "is down"
     return f"{fault.service} {state}, {fault.ready} of {fault.total} ready"
@@ -258,7 +267,7 @@ def _plan(situation: Situation, observed: ObservedService, release: FailedReleas
     """The fields that say what blocks the repair, what the plane is doing, and what a person can do."""
     name, block, running = situation.service.name, _block(situation), situation.running
     failed = failed_replicas(observed)
-    steps: list[NextStep] = [remedies.approve(each) for each in _approvals(situation)[:2]]
+    steps: list[NextStep] = [remedies.approve(each) for each in _approvals(situation)[:1]]
     progress, blocked_by = "", "" if block is None else block.reason
     if running is not None:
         progress = f"The {action_phrase(running.kind, running.params)} is in progress"
@@ -268,6 +277,9 @@ def _plan(situation: Situation, observed: ObservedService, release: FailedReleas
     if block is not None and block.cause not in (*_APPROVALS, Cause.ROLLBACK):
         step = remedies.for_block(block, failed[0].id if len(failed) == 1 and observed.ready else "")
         steps.insert(0 if block.info.postpones else len(steps), step)
+    if situation.watched is not None and running is None:
+        progress = "Its watch has no verdict yet"
+        steps.insert(sum(step.action is Remedy.APPROVE for step in steps), remedies.roll_back(name, ""))
     if release is not None and running is None:
         if not (release.undecided or any(step.kind == Kind.ROLLBACK for step in steps)):
             blocked_by = release.follow_up or blocked_by
@@ -279,7 +291,7 @@ def _plan(situation: Situation, observed: ObservedService, release: FailedReleas
         how = "observes" if situation.service.mode is Mode.OBSERVE else "simulates actions on"
         steps = [remedies.inspect(name, f"The plane only {how} it: repair it by hand")]
     elif not (progress or steps) and observed.status is not ServiceStatus.UP:
-        progress = "A repair is due" if failed else "It is starting"
+        progress = "The plane will restart it unless it recovers" if failed else "It is starting again"
     return {
         "steps": tuple(dict.fromkeys(steps or [remedies.inspect(name)])),
         "progress": progress,

@@ -43,7 +43,7 @@ def advanced(group: Group, now: Micros) -> Incident:
         title=_title(after, group, failing, leading),
         storms=tuple(sorted(group.storms)),
         steps=_steps(group, leading),
-        progress="" if lead is None or leading[1:] else lead.progress,
+        progress=_progress(leading),
         blocked_by="" if lead is None or (leading[1:] and _asks(lead.steps) == "") else lead.blocked_by,
     )
     if group.storms:
@@ -53,6 +53,12 @@ def advanced(group: Group, now: Micros) -> Incident:
     if after.blocked_by and _asks(after.steps) != _asks(before.steps) and after.steps[0].action is not Remedy.APPROVE:
         after = _logged(after, now, f"Blocked: {after.blocked_by}")
     return after
+
+
+def _progress(leading: Sequence[Fault]) -> str:
+    if leading[1:]:
+        return "The plane is repairing them" if all(fault.progress for fault in leading) else ""
+    return leading[0].progress if leading else ""
 
 
 def _roots(faults: Sequence[Fault]) -> list[Fault]:
@@ -132,7 +138,7 @@ def _recovered(incident: Incident) -> str:
         return f"{incident.subject} no longer fails" if incident.subject else "The storm is over"
     others = sum(each.name != incident.subject for each in incident.services)
     if incident.subject and incident.kind is not IncidentKind.STORM:
-        return f"{incident.subject} and its {others} dependant{'s' * (others > 1)} have recovered"
+        return f"{incident.subject} and its {f'{others} dependants' if others > 1 else 'dependant'} have recovered"
     return f"All {incident.affected} services have recovered"
 
 

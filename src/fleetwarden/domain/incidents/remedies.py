@@ -23,7 +23,7 @@ _BY_CAUSE = {  # the labels are templates for {action}, {verb} and {ref}
     Cause.DEPENDENCY: (Remedy.INSPECT, "Check its dependency {ref}"),
     Cause.ROLLBACK: (Remedy.ROLL_BACK, "Roll it back"),
     Cause.DRIFT: (Remedy.RESOLVE_DRIFT, "Adopt or revert the change made outside fleetwarden"),
-    Cause.INCURABLE: (Remedy.INSPECT, "It is not restarted automatically: find and remove the cause"),
+    Cause.INCURABLE: (Remedy.INSPECT, "The plane will not restart it: read its logs and fix the cause"),
     Cause.UNKNOWN_OUTCOME: (Remedy.SETTLE, "Check whether its last action took effect, and settle it"),
     Cause.UNSUPPORTED: (Remedy.INSPECT, "The plane cannot {verb}: repair it by hand"),
 }
@@ -65,7 +65,11 @@ def approve_all(count: int) -> NextStep:
 def roll_back(service: str, version: str) -> NextStep:
     command = f"fleetwarden rollback {service} --reason …"
     return NextStep(
-        action=Remedy.ROLL_BACK, label=f"Roll back to {version}", command=command, service=service, kind=Kind.ROLLBACK
+        action=Remedy.ROLL_BACK,
+        label=f"Roll back to {version}" if version else "Roll it back now",
+        command=command,
+        service=service,
+        kind=Kind.ROLLBACK,
     )
 
 
