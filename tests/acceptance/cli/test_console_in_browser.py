@@ -9,11 +9,12 @@ from playwright.sync_api import expect
 
 from tests.acceptance.cli.browser import check_layout, chromium_page, sign_in
 from tests.acceptance.cli.world import AUTO, eventually
+from tests.conftest import DEPTH
 
 pytestmark = pytest.mark.needs("chromium")
 FIRST_LOAD_BYTES = """performance.getEntries().filter((entry) => entry.initiatorType !== "fetch")
     .reduce((sum, entry) => sum + (entry.decodedBodySize ?? 0), 0)"""
-FULL = os.environ.get("FLEETWARDEN_TEST_DEPTH") == "full"  # an accessibility audit takes a second per page
+FULL = DEPTH == "full"  # an accessibility audit takes a second per page
 MARKUP = "<img src=x onerror=alert(1)>"
 REGISTRY = f"""\
 version: 1

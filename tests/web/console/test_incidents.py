@@ -45,7 +45,7 @@ def test_a_storm_is_cleared_and_only_the_requests_shown_are_approved(fleet):
     names = fleet.storm(30)
     user = fleet.user()
     assert "The circuit breaker is open" in user.open("/")
-    assert "storm since" not in user.page
+    assert 'id="warnings"' not in user.page
     user.press("clear the circuit breaker")
     fleet.run(40)
     user.open("/approvals")
@@ -58,6 +58,15 @@ def test_a_storm_is_cleared_and_only_the_requests_shown_are_approved(fleet):
     fleet.plane.proposing.propose(local_admin(), kind="stop_service", target=names[0], params={}, reason="later")
     assert "30 granted" in user.press("Approve all 30")
     assert [each.request.kind for each in fleet.pending()] == ["stop_service"]
+
+
+def test_an_open_breaker_can_be_cleared_even_if_newer_incidents_hide_its_own(fleet):
+    fleet.storm(6)
+    for _ in range(5):
+        seed(fleet)
+    user = fleet.user("operator")
+    assert "The circuit breaker is cleared" in user.press("Clear the circuit breaker", reason="fixed")
+    assert "The circuit breaker is open" not in user.page
 
 
 def test_a_spent_budget_is_passed_by_an_administrator_with_a_reason(fleet):

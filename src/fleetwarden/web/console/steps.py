@@ -88,8 +88,8 @@ class Steps:
         return {
             "approvals": granted or pending,
             "left_out": len(pending) - len(granted),
-            "kinds": ", ".join(f"{kind}: {count}" for kind, count in kinds.most_common()),
-            "refusal": "" if granted else pending[0]["refusal"] if pending else "it is no longer pending",
+            "kinds": ", ".join(f"{kind} ({count})" for kind, count in kinds.most_common()),
+            "refusal": pending[0]["refusal"] if pending and not granted else "",
         }
 
 
