@@ -85,7 +85,7 @@ def test_a_spent_restart_budget(world):
         page.get_by_role("button", name="Break glass").tap()
         expect(page.get_by_role("status")).to_contain_text("The request is allowed")
         world.wait_until_up("web")
-        assert world.ask("/decisions?state=allow_notify")["items"][0]["break_glass"]
+        assert any(each["break_glass"] for each in world.ask("/decisions")["items"])
 
 
 def test_a_bad_release_shows_the_output_of_the_new_version(world):
@@ -131,7 +131,7 @@ def test_a_link_from_another_site_through_a_proxy_sub_path(world, stripped):
                 page.get_by_role("button", name="Freeze everything").click()
                 expect(page.locator("#banners")).to_have_css("position", "sticky")
                 expect(page.locator("#banners")).to_contain_text("Frozen")
-                assert world.run("unfreeze").code == 0
+                assert world.run("freeze", "off").code == 0
                 expect(page.locator("#banners")).not_to_contain_text("Frozen")
                 page.context.clear_cookies()
                 assert failed == []

@@ -107,7 +107,7 @@ def test_a_session_ends_with_its_token_its_time_or_by_signing_out(world: World) 
     assert left.send("/logout").status_code == 303
     left.http.cookies.update(kept)  # also for somebody who kept the cookie
     assert "Sign in" in left.page()
-    world.clock.advance(LIFETIME_S)
+    world.clock.advance(LIFETIME_S + 1)
     assert "Sign in" in old.page()
 
 

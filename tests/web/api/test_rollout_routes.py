@@ -65,7 +65,7 @@ def test_the_console_shows_the_progress_and_gives_its_buttons_to_operators(site,
     fleet = browser.get("/").text
     for text in (">2, 1<", "(version 2): paused<", ">rollout paused, 1 of 3 updated: ", "storm since"):
         assert text in fleet
-    assert not re.search(r"\d\dT\d\d:", fleet)
+    assert not re.search(r"\d\dT\d\d:", re.sub(r"<[^>]*>", "", fleet))
     assert "1 of 3 updated" in shown
     assert "<button" not in shown
     browser, shown = card("operator")

@@ -99,6 +99,7 @@ class Trends:
         with self._lock:
             for track in self._tracks.values():
                 track.buffered.extend((series, (now, None)) for series in track.last)
+                track.last = {}
         self._flush(0)
 
     def of(self, caller: Caller, name: str, span_s: int = SPAN_S) -> dict[str, list[Sample]]:
