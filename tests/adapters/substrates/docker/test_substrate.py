@@ -170,3 +170,5 @@ def test_usage_tells_a_busy_container_from_an_idle_one(bench):
         return idle.cpu_percent < 1 and 5 < busy.cpu_percent < 30 and 0 < idle.ram_bytes < 50e6
 
     eventually(measured)
+    [own] = bench.substrate.replica_usage(services[1]).replicas
+    assert (own.id, own.cpu_percent) == (bench.see(services[1]).instances[0].id, None)  # its interval is separate

@@ -128,6 +128,8 @@ def test_an_action_that_cannot_work_writes_nothing(bench, proxy, option, replica
 def test_usage_is_not_reported_if_some_tasks_are_on_other_nodes(bench, rig, proxy):
     service = swarm(bench, "--reserve-cpu=0.1")
     assert [replica.cpu_request_percent for replica in bench.substrate.usage([service])["web"].replicas] == [10, 10]
+    measured = bench.substrate.replica_usage(service).replicas
+    assert {replica.id for replica in measured} == {replica.id for replica in bench.see(service).instances}
     task = min(rig.tasks("web"))  # a manager answers 404 for the containers of other nodes, as for a removed one
     proxy.fault = lambda _, path: task in path and rig.docker("rm", "--force", task)
     usage = bench.substrate.usage([service])["web"]
