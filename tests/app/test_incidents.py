@@ -6,6 +6,7 @@ import pytest
 
 from fleetwarden.app.auth.identity import local_admin
 from fleetwarden.controllers.incidents import controller
+from fleetwarden.domain.errors import Retryable
 from fleetwarden.domain.incidents.lifecycle import REMIND_AFTER
 from fleetwarden.ports.stores import Page
 from fleetwarden.presentation.postmortem import markdown
@@ -246,6 +247,23 @@ def test_a_frozen_service_pages_late_then_every_four_hours_and_its_removal_resol
     fleet.services(other={})
     fleet.run(12)
     assert fleet.messages() == [page, page, ("info", "Resolved: web is no longer declared")]
+
+
+@pytest.mark.parametrize("lasts_s", [40, 100])
+def test_an_engine_that_stays_away_is_one_incident(fleet, lasts_s):
+    def fail(*_):
+        raise Retryable("cannot reach Docker")
+
+    fleet.start(web={}, mail={})
+    fleet.substrate.observe = fail
+    fleet.run(lasts_s, step=10)
+    del fleet.substrate.observe
+    fleet.run(30, step=10)
+    page = "2 services cannot be observed, so they are not repaired: mail and web. Check the host, engine or cluster"
+    assert fleet.messages() == [("critical", page), ("info", "Resolved: All 2 services have recovered")] * (
+        lasts_s > 60
+    )
+    assert ["is unavailable" in each["cause"] for each in fleet.incidents()] == [True] * (lasts_s > 60)
 
 
 def test_an_explicit_delay_holds_back_the_page_of_an_approval(fleet):

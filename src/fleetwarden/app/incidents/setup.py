@@ -30,7 +30,7 @@ class Incidents(Component):
         self._recorder = recorder.FaultRecorder(
             parts.store,
             parts.configuration,
-            status=parts.reconciler.standing if self._reconciling else None,
+            statuses=parts.reconciler.standings if self._reconciling else None,
             seen=parts.sightings.last,
             lease=parts.reconciler_lease if self._reconciling else lambda: self._fence,
             captures=parts.captures,

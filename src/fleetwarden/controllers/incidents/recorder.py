@@ -6,7 +6,7 @@ store. A healthy fleet costs one read and no write.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 
 import structlog
@@ -16,7 +16,8 @@ from fleetwarden.controllers.incidents.situations import situations
 from fleetwarden.controllers.observation.capture import CaptureCollector
 from fleetwarden.controllers.reconciler.controller import ReconcileStatus
 from fleetwarden.domain.actions import LeaseFence
-from fleetwarden.domain.fleet import ObservedService, Service, ServiceStatus
+from fleetwarden.domain.blocks import Block, Cause
+from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.domain.incidents.faults import Delays, assess, ended, failed_replicas, is_failing
 from fleetwarden.domain.incidents.model import Fault, Output
 from fleetwarden.domain.sharding import covered_by
@@ -32,17 +33,18 @@ CAPTURES_MAX = 3  # in one pass
 WITH_OUTPUT_MAX = 50  # faults; the output of more would not be read
 LINES_MAX = 20
 LINE_MAX = 300
+_AT_REST = frozenset({"stopped", "scaled_to_zero"})
 
 
 class FaultRecorder:
-    """`status` is None if the reconciler is off. `lease` is None while another plane reconciles."""
+    """`statuses` is None if the reconciler is off. `lease` is None while another plane reconciles."""
 
     def __init__(
         self,
         store: Store,
         configuration: ConfigurationSource,
         *,
-        status: Callable[[str], ReconcileStatus | None] | None,
+        statuses: Callable[[], Mapping[str, ReconcileStatus]] | None,
         seen: Callable[[], Mapping[str, ObservedService]],
         lease: Callable[[], LeaseFence | None],
         captures: CaptureCollector,
@@ -51,7 +53,7 @@ class FaultRecorder:
     ) -> None:
         self._store = store
         self._configuration = configuration
-        self._status = status
+        self._statuses = statuses
         self._seen = seen
         self._lease = lease
         self._captures = captures
@@ -64,15 +66,12 @@ class FaultRecorder:
         files, seen = self._configuration.current(), self._seen()
         known, escalated = self._store.read(lambda tx: (tx.faults.all(), tx.blocked.all()))
         self._captured = {name: failure for name, failure in self._captured.items() if name in known}
-        names = {*known, *escalated}
-        if self._status is not None:  # otherwise only escalations are the plane's concern
-            names.update(
-                name for name, each in seen.items() if each.status is not ServiceStatus.UP and self._suspect(each)
-            )
+        statuses = None if self._statuses is None else self._statuses()
+        names = {*known, *escalated, *_suspects(statuses or {}, seen, files.fleet.services)}
         if not names or files.fleet.error or (fence := self._lease()) is None:
             return 0
         own = sorted(filter(covered_by(fence), names))
-        after = self._store.read(lambda tx: self._assessed(tx, files, own, known, escalated, seen))
+        after = self._store.read(lambda tx: self._assessed(tx, files, own, known, escalated, seen, statuses))
         if len(known) <= WITH_OUTPUT_MAX:
             after |= self._with_output(after, files.fleet.services, seen)
         changed = {name: fault for name, fault in after.items() if fault != known.get(name)}
@@ -80,11 +79,6 @@ class FaultRecorder:
         if changed or taken:
             self._store.transact("service_faults", partial(_write, fence, changed, taken))
         return len(changed)
-
-    def _suspect(self, observed: ObservedService) -> bool:
-        status = None if self._status is None else self._status(observed.name)
-        idle = status is None or status.code in ("stopped", "scaled_to_zero")
-        return not idle and is_failing(observed)
 
     def _assessed(
         self,
@@ -94,20 +88,19 @@ class FaultRecorder:
         known: Mapping[str, Fault],
         escalated: Mapping[str, BlockedRow],
         seen: Mapping[str, ObservedService],
+        statuses: Mapping[str, ReconcileStatus] | None,
     ) -> dict[str, Fault | None]:
-        fleet, status = files.fleet, self._status
+        fleet = files.fleet
         removed = [name for name in names if name not in fleet.services and name not in fleet.rejected]
         after = {
             name: ended(known[name], f"{name} is no longer declared", tx.now()) if name in known else None
             for name in removed
         }
-        statuses = {name: None if status is None else status(name) for name in names if name in fleet.services}
-        # A plane that has just taken over has no status yet, and must not report that nothing blocks the repair.
-        blocks = {
-            name: None if each is None else each.block
-            for name, each in statuses.items()
-            if status is None or each is not None
-        }
+        declared = [name for name in names if name in fleet.services]
+        if statuses is None:
+            blocks: dict[str, Block | None] = dict.fromkeys(declared)
+        else:  # a plane that has just taken over has no status yet, and must not report that nothing blocks the repair
+            blocks = {name: statuses[name].block for name in declared if name in statuses}
         for situation in situations(tx, files, blocks, known, escalated, seen, self._acting):
             name = situation.service.name
             after[name] = assess(known.get(name), situation, self._delays)
@@ -135,6 +128,22 @@ class FaultRecorder:
                 version, how = each["version"], each["ended"]
                 return Output(service=service.name, replica=replica, version=version, ended=how, lines=lines)
         return None
+
+
+def _suspects(
+    statuses: Mapping[str, ReconcileStatus], seen: Mapping[str, ObservedService], services: Mapping[str, Service]
+) -> Iterator[str]:
+    """The services that may have a new fault."""
+    for name, status in statuses.items():
+        if status.code in _AT_REST or name not in services:
+            continue
+        observed = seen.get(name)
+        if status.block is not None and status.block.cause is Cause.UNOBSERVED:
+            suspect = services[name].spec is not None and not (observed is not None and observed.missing)
+        else:
+            suspect = status.block is not None if observed is None else is_failing(observed)
+        if suspect:
+            yield name
 
 
 def _write(fence: LeaseFence, changed: Mapping[str, Fault | None], taken: Sequence[str], tx: Tx) -> None:

@@ -42,6 +42,7 @@ STABLE_AFTER_RELAPSE: Micros = 300 * SECOND
 SHOWN_MIN: Micros = 4 * SECOND  # a fault that has ended stays this long, for its incident to take the last report
 FOLLOW_UP_MAX: Micros = 20 * SECOND  # a failed release waits this long for its rollback to be decided
 VERDICT_MAX: Micros = 45 * SECOND  # a failing release waits at least this long for the verdict of its watch
+UNOBSERVED_MIN: Micros = 60 * SECOND  # an engine or a plane may take this long to restart
 REPEATED_FAILURE = "repeated_failure"
 TEXT_MAX = 500
 _APPROVALS = (Cause.APPROVAL, Cause.WINDOW, Cause.LIMIT)
@@ -127,12 +128,24 @@ def assess(known: Fault | None, situation: Situation, delays: Delays) -> Fault |
     service, observed, now = situation.service, situation.observed, situation.now
     if (reason := _excused(service, observed)) and not (situation.escalation and service.wanted):
         return None if known is None else ended(known, f"{service.name} {reason}", now)
+    idle = known is None or known.observer or known.healthy_since is not None
+    if idle and situation.escalation is None and _is_unobserved(situation):
+        return _unobserved(known, situation, delays)
     if observed is None or observed.status is ServiceStatus.UNKNOWN:
         if situation.escalation is None:
             return known
         observed = ObservedService(name=service.name, observed_at=now, source="", status=ServiceStatus.UNKNOWN)
+    return _assess_observed(known, situation, observed, delays)
+
+
+def _assess_observed(
+    known: Fault | None, situation: Situation, observed: ObservedService, delays: Delays
+) -> Fault | None:
+    service, now = situation.service, situation.now
     if known is not None and situation.escalation is None and observed.observed_at < known.observed_at:
         return known  # a slow observation, or that of a plane which has just taken over
+    if known is not None and known.observer and known.opens_at > now:
+        known = None  # the gap was too short to count
     if known is None:
         if situation.escalation is None and not _begins(situation, observed):
             return None
@@ -162,9 +175,41 @@ def ended(fault: Fault, title: str, now: Micros) -> Fault | None:
     return None if now - fault.healthy_since >= SHOWN_MIN else fault
 
 
+def _is_unobserved(situation: Situation) -> bool:
+    """A service that only alerts report on has no observation while it is healthy."""
+    cause = None if situation.block is None else situation.block.cause
+    if cause is Cause.NOT_READY:
+        return situation.observed is None
+    return cause is Cause.UNOBSERVED and situation.service.spec is not None
+
+
+def _unobserved(known: Fault | None, situation: Situation, delays: Delays) -> Fault:
+    service, observed, block = situation.service, situation.observed, situation.block
+    assert block is not None
+    if known is None or not known.observer or known.healthy_since is not None:
+        due = situation.now + max(delays.outage, UNOBSERVED_MIN)
+        opens_at = due if known is None else known.opens_at
+        since = situation.now if known is None else known.since
+        known = Fault(service=service.name, since=since, kind=IncidentKind.UNOBSERVED, title="")
+        known = replace(known, opens_at=opens_at, notify_at=due)
+    return replace(
+        known,
+        title=f"{service.name} cannot be observed, so it is not repaired",
+        group=service.group,
+        managed=service.mode is not Mode.OBSERVE,
+        total=service.replicas,
+        observer=f"{service.substrate}@{service.host or ''}",
+        cause=clipped(block.reason, TEXT_MAX),
+        critical=observed is None or observed.status is not ServiceStatus.UNKNOWN,
+        steps=(remedies.for_block(replace(block, cause=Cause.UNOBSERVED), ""),),
+    )
+
+
 def _excused(service: Service, observed: ObservedService | None) -> str:
     if service.desired is DesiredState.STOPPED:
         return "is now meant to be stopped"
+    if observed is not None and observed.missing:
+        return "was removed outside fleetwarden"
     if observed is not None and service.count_as_found and observed.presence is Presence.STOPPED_BY_OTHER:
         return "was stopped outside fleetwarden"
     return "is now scaled to 0" if service.replicas == 0 and not (observed and observed.total) else ""
@@ -231,6 +276,7 @@ def _failing(
         notify_at=notify_at,
         critical=not (observed.ready and handled),
         frozen=frozen,
+        observer="",
         was_down=fault.was_down or not observed.ready,
         relapsed=fault.relapsed or fault.healthy_since is not None,
         healthy_since=None,
@@ -314,6 +360,8 @@ def _recovering(
             )
             title = f"{name} {fault.failed_version or 'had a release that'} failed and {runs}, {ready}"
             fault = replace(fault, cause=fault.cause if release is None else clipped(release.reason, TEXT_MAX))
+        elif fault.observer:
+            title = f"{name} is observed again, {ready}"
         elif situation.escalation is not None:
             title = f"{name} is up, {ready}, but its last action failed"
         else:
@@ -324,7 +372,9 @@ def _recovering(
         fault = replace(fault, observed_at=observed.observed_at)
         return fault if situation.escalation is None else replace(fault, steps=(remedies.inspect(name),))
     healthy_for = (now if situation.final else observed.observed_at) - fault.healthy_since
-    verified = situation.final or situation.verified_at > max(fault.since, fault.escalated_at or 0)
+    verified = (
+        situation.final or bool(fault.observer) or situation.verified_at > max(fault.since, fault.escalated_at or 0)
+    )
     stable = verified or healthy_for >= (STABLE_AFTER_RELAPSE if fault.relapsed else STABLE)
     return None if stable and now - fault.healthy_since >= SHOWN_MIN else fault
 

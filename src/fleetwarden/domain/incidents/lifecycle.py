@@ -111,7 +111,7 @@ def _with_cause(incident: Incident, group: Group) -> Incident:
         incident,
         subject=awaited.pop() if len(awaited) == 1 and not stormy else "",
         kind=IncidentKind.STORM if stormy else IncidentKind.DOWN if root.was_down else root.kind,
-        cause=cause or (root.cause and f"{root.service}: {root.cause}"),
+        cause=cause or (root.cause if root.observer or not root.cause else f"{root.service}: {root.cause}"),
         output=incident.output or next((fault.output for fault in roots if fault.output), None),
     )
 
@@ -125,6 +125,8 @@ def _title(incident: Incident, group: Group, failing: Sequence[Fault], leading: 
         others = len(failing) - 1
         dependants = f"; {_services(others)} failing with it" if others else ""
         return leading[0].title + dependants
+    if failing and all(fault.observer for fault in failing):
+        return f"{len(failing)} services cannot be observed, so they are not repaired: {names}"
     if failing:
         shared = f" that depend on {incident.subject}" if incident.subject else ""
         return f"{len(failing)} services{shared} are failing: {names}"
@@ -158,6 +160,8 @@ def _steps(group: Group, leading: Sequence[Fault]) -> tuple[NextStep, ...]:
         steps.append(remedies.approve_all(len(approvals)))
         firsts = [step for step in firsts if step.action is not Remedy.APPROVE]
     distinct = {step.command: step for step in firsts if not (group.storms and step.action is Remedy.CLEAR_BREAKER)}
+    if len(distinct) == 1 and not approvals and firsts[1:]:  # one remedy for all
+        return (*steps, *distinct.values())
     steps += [replace(step, label=f"{step.service}: {step.label}") for step in list(distinct.values())[:STEPS_MAX]]
     return tuple(steps[:STEPS_MAX])
 
@@ -178,7 +182,7 @@ def severity_due(incident: Incident, group: Group, now: Micros) -> str:
     """The severity of the notification to send now, or ""."""
     managed = [fault for fault in group.faults if fault.managed]
     due = [fault for fault in managed if fault.notify_at is not None and fault.notify_at <= now]
-    down = sum(not fault.ready and fault.healthy_since is None for fault in managed)
+    down = sum(not (fault.ready or fault.observer) and fault.healthy_since is None for fault in managed)
     wide = bool(group.storms) or (down >= WIDE and not any(fault.frozen for fault in managed))
     if not (due or wide):
         return ""

@@ -27,6 +27,7 @@ class IncidentKind(StrEnum):
     DEGRADED = auto()
     FAILED_RELEASE = auto()
     STORM = auto()
+    UNOBSERVED = auto()
 
 
 class Remedy(StrEnum):
@@ -95,6 +96,7 @@ class Fault(Record):
     progress: str = ""
     steps: tuple[NextStep, ...] = ()
     waits_for: str = ""
+    observer: str = ""  # while it is unobserved: its substrate and host
     opens_at: Micros = 0
     notify_at: Micros | None = None
     critical: bool = False

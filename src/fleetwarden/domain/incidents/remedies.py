@@ -25,6 +25,7 @@ _BY_CAUSE = {  # the labels are templates for {action}, {verb} and {ref}
     Cause.DRIFT: (Remedy.RESOLVE_DRIFT, "Adopt or revert the change made outside fleetwarden"),
     Cause.INCURABLE: (Remedy.INSPECT, "The plane will not restart it: read its logs and fix the cause"),
     Cause.UNKNOWN_OUTCOME: (Remedy.SETTLE, "Check whether its last action took effect, and settle it"),
+    Cause.UNOBSERVED: (Remedy.INSPECT, "Check the host, engine or cluster"),
     Cause.UNSUPPORTED: (Remedy.INSPECT, "The plane cannot {verb}: repair it by hand"),
 }
 
