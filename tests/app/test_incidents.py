@@ -8,6 +8,7 @@ from fleetwarden.app.auth.identity import local_admin
 from fleetwarden.controllers.incidents import controller
 from fleetwarden.domain.errors import Retryable
 from fleetwarden.domain.incidents.lifecycle import REMIND_AFTER
+from fleetwarden.domain.reconciliation.impact import summary_of
 from fleetwarden.ports.stores import Page
 from fleetwarden.presentation.postmortem import markdown
 from tests.app.site import PASSES, Site
@@ -103,6 +104,34 @@ def test_a_crash_that_the_plane_repairs_is_recorded_and_wakes_nobody(fleet):
     fleet.run(2, passes=("fleet_reconciler", "service_faults", "incidents"))
     fleet.run(60)
     assert ([each["state"] for each in fleet.incidents()], fleet.messages()) == (["resolved"], [])
+
+
+def test_a_crash_within_the_watch_of_a_start_wakes_nobody_either(fleet):
+    fleet.services(web={})
+    fleet.restart()
+    fleet.substrate.crash("web", 0)
+    fleet.run(60)
+    assert ([each["state"] for each in fleet.incidents()], fleet.messages()) == (["resolved"], [])
+
+
+def test_a_request_of_a_person_is_not_among_the_repairs_to_approve(fleet):
+    fleet.policy(restart="forbidden", stop="approval_required")
+    fleet.start(web={})
+    fleet.substrate.crash("web", 0)
+    fleet.run(2)
+    fleet.propose("stop")
+    fleet.run(4)
+    assert (len(fleet.pending()), fleet.incidents()[0]["approvals"]) == (1, [])
+
+
+def test_a_rejected_rollback_sends_no_further_message(fleet):
+    fleet.release(rollback="approval_required")
+    fleet.run(80, step=10)
+    [approval] = fleet.pending()
+    assert "no ready replica is lost" in summary_of(approval.request)
+    fleet.plane.approving.answer(ADMIN, approval.job_id, decision="denied", reason="")
+    fleet.run(20)
+    assert (len(fleet.messages()), fleet.incidents()[0]["next_steps"][0]["label"]) == (1, "Roll back to 1.1")
 
 
 def test_deploys_restarts_and_stops_that_go_well_are_no_incidents(fleet):

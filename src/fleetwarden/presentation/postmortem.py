@@ -13,7 +13,7 @@ _MARKUP = re.compile(r"[\\`*_\[\]<>|&~]")
 
 
 def markdown(incident: Mapping[str, Any]) -> str:
-    """Format the response of `GET /incidents/{incident}`."""
+    """Format the response of `GET /incidents/{id}`."""
     ended = incident["resolved_at"]
     lasted = ended and datetime.fromisoformat(ended) - datetime.fromisoformat(incident["opened_at"])
     facts = {

@@ -12,6 +12,7 @@ from fleetwarden.app.responses.core import PageOf
 from fleetwarden.controllers.incidents.timeline import with_ledger
 from fleetwarden.domain.identifiers import parse_id, rfc3339, show_id
 from fleetwarden.domain.incidents import wording
+from fleetwarden.domain.incidents.faults import is_repair
 from fleetwarden.domain.incidents.model import PREFIX, Entry, Incident
 from fleetwarden.domain.lifecycles import ApprovalState
 from fleetwarden.ports.pages import Page
@@ -76,7 +77,7 @@ def _detail(tx: Tx, incident: Incident) -> responses.IncidentDetail:
     pending: list[str] = []
     if incident.resolved_at is None:
         incident, members = with_ledger(tx, incident), tx.faults.assigned()
-        approvals = tx.approvals.in_state(ApprovalState.PENDING)
+        approvals = (each for each in tx.approvals.in_state(ApprovalState.PENDING) if is_repair(each.request))
         pending = [each.id for each in approvals if members.get(each.request.target) == incident.seq]
     output = to_builtins(incident.output)
     if output is not None:

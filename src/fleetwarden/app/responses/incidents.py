@@ -76,7 +76,7 @@ class Incident(TypedDict):
 
 
 class IncidentDetail(Incident):
-    """`approvals` are the pending ones of its services. `tried` has the actions of the timeline, oldest first."""
+    """`approvals` are those of the plane's own repairs that wait. `tried` has the actions of the timeline."""
 
     services: list[AffectedService]
     output: LastOutput | None

@@ -12,7 +12,7 @@ from fleetwarden.domain.actions import ActionApproval, Kind, OutboxRecord, Revis
 from fleetwarden.domain.blocks import Block
 from fleetwarden.domain.fleet import Mode, ObservedService, Service, ServiceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros
-from fleetwarden.domain.incidents.faults import Escalation, FailedRelease, Situation
+from fleetwarden.domain.incidents.faults import REPAIRS, Escalation, FailedRelease, Situation
 from fleetwarden.domain.incidents.model import Fault
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
 from fleetwarden.domain.rollouts import versions
@@ -49,8 +49,8 @@ def situations(
     for name in names:
         service, observed, fault, row = services[name], seen.get(name), known.get(name), escalated.get(name)
         pending = tuple(each for each in approvals.get(name, ()) if each.status is ApprovalState.PENDING)
-        granted = next((each.request for each in approvals.get(name, ()) if each not in pending), None)
-        record, last = records.get(name), executions.get(name)
+        granted = next((each.request for each in approvals.get(name, ()) if _is_granted(each)), None)
+        record, last, block = records.get(name), executions.get(name), blocks[name]
         running = record.request if record is not None and _in_progress(record) else None
         outdated = observed is not None and last is not None and last.ok and last.at > observed.observed_at
         judged = row is not None or (fault is not None and fault.escalated_at is not None)
@@ -59,9 +59,9 @@ def situations(
             service=service,
             observed=observed,
             needs=_needs(service, services),
-            block=blocks[name],
+            block=block,
             approvals=pending,
-            running=running or (granted if blocks[name] is None else None),
+            running=running or (granted if block is None or not block.info.postpones else None),
             changing=(outdated and last is not None and not last.dry_run)
             or (running is not None and (running.is_manual or running.kind != Kind.RESTART)),
             escalation=None if row is None else Escalation(at=row.since, code=row.code, reason=row.reason),
@@ -72,6 +72,10 @@ def situations(
             simulated=service.mode is Mode.DRY_RUN or service.substrate not in acting,
             final=observed is not None and observed.source == FROM_ALERTS,
         )
+
+
+def _is_granted(approval: ActionApproval) -> bool:
+    return approval.status is ApprovalState.GRANTED and approval.request.kind in REPAIRS
 
 
 def _in_progress(record: OutboxRecord) -> bool:

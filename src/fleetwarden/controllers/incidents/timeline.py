@@ -7,11 +7,11 @@ from typing import TypeVar
 
 from msgspec.structs import replace
 
-from fleetwarden.domain.actions import ActionApproval, ActionRequest, OutboxRecord
+from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, OutboxRecord
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.incidents.model import Entry, Incident
 from fleetwarden.domain.incidents.wording import action_phrase, clipped
-from fleetwarden.domain.lifecycles import OPEN_RECORDS
+from fleetwarden.domain.lifecycles import OPEN_RECORDS, ApprovalState
 from fleetwarden.domain.rollouts.watch import WatchStatus
 from fleetwarden.ports.pages import Page
 from fleetwarden.ports.stores import Tx
@@ -27,7 +27,11 @@ SINGLY_MAX = 12  # more services are read in one query
 def with_ledger(tx: Tx, incident: Incident) -> Incident:
     """A copy with what was tried, and with the approvals among its entries."""
     names, since = [each.name for each in incident.services], incident.opened_at - LEAD
-    records = _newest(tx.outbox.list, names, since)
+    records = [
+        record
+        for record in _newest(tx.outbox.list, names, since)
+        if record.prepared_at >= incident.opened_at or record.request.kind != Kind.START
+    ]
     if incident.release is not None and all(record.seq != incident.release for record in records):
         records += tx.outbox.list(Page(before=incident.release + 1, limit=1))
     tried = [_tried(tx, record) for record in records if record.request.target in names]
@@ -77,3 +81,5 @@ def _approval(approval: ActionApproval) -> Iterator[Entry]:
         answer = "approved" if vote.decision == "approved" else "rejected"
         text = f"{action} was {answer} by {vote.by}" + (f": {vote.reason}" if vote.reason else "")
         yield Entry(at=vote.at, text=clipped(text, 300), ref=approval.id)
+    if approval.status is ApprovalState.EXPIRED and approval.ended_at is not None:
+        yield Entry(at=approval.ended_at, text=clipped(f"{action} was not approved in time", 300), ref=approval.id)

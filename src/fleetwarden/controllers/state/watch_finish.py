@@ -13,10 +13,11 @@ from fleetwarden.controllers.state.failure_streaks import escalate
 from fleetwarden.controllers.state.quarantine import quarantine
 from fleetwarden.domain.actions import Kind, Outcome, Revision
 from fleetwarden.domain.identifiers import show_id
+from fleetwarden.domain.incidents.faults import RELAPSE
 from fleetwarden.domain.incidents.wording import action_phrase
 from fleetwarden.domain.rollouts import releases
 from fleetwarden.domain.rollouts.releases import EXTERNAL
-from fleetwarden.domain.rollouts.watch import DeployWatch, OnFail, WatchStatus, WatchVerdict, proves
+from fleetwarden.domain.rollouts.watch import DeployWatch, OnFail, Sight, WatchStatus, WatchVerdict, proves
 from fleetwarden.ports.stores import Tx
 
 __all__ = ["NO_ACTION", "PENDING", "FollowUpResult", "describe_failure", "end_watch", "notify_watch"]
@@ -58,12 +59,11 @@ def end_watch(tx: Tx, watch: DeployWatch, verdict: WatchVerdict) -> DeployWatch:
         aside = "" if quarantined is None else f"; version {quarantined.version} is in quarantine ({quarantined.id})"
         if ended.follows_rollback:
             aside = "; that revision worked before, so look at what was not restored, such as its data or a dependency"
-        notify_watch(
-            tx,
-            ended,
-            "error" if follows and not ended.changes_version else "critical",
-            f"{describe_failure(ended)}: {verdict.reason}{aside}",
-        )
+        summary = f"{describe_failure(ended)}: {verdict.reason}{aside}"
+        crashed = not (follows or ended.changes_version) and ended.last is Sight.DOWN
+        if crashed:  # its repair goes on, so this alone wakes nobody
+            escalate_service(tx, ended.service, RELAPSE, verdict.reason)
+        notify_watch(tx, ended, "error" if crashed or (follows and not ended.changes_version) else "critical", summary)
         if ended.kind == Kind.RESTART and ended.action_seq is not None:
             escalate(tx, tx.outbox.get(ended.action_seq), Outcome(ok=False, detail="down again within its watch"))
     elif verdict.status is WatchStatus.UNOBSERVED:

@@ -26,6 +26,8 @@ from fleetwarden.domain.incidents.wording import action_phrase, clipped, duratio
 from fleetwarden.domain.records import Record
 
 __all__ = [
+    "RELAPSE",
+    "REPAIRS",
     "REPEATED_FAILURE",
     "Delays",
     "Escalation",
@@ -35,6 +37,7 @@ __all__ = [
     "ended",
     "failed_replicas",
     "is_failing",
+    "is_repair",
 ]
 
 STABLE: Micros = 30 * SECOND
@@ -43,12 +46,13 @@ SHOWN_MIN: Micros = 4 * SECOND  # a fault that has ended stays this long, for it
 FOLLOW_UP_MAX: Micros = 20 * SECOND  # a failed release waits this long for its rollback to be decided
 VERDICT_MAX: Micros = 45 * SECOND  # a failing release waits at least this long for the verdict of its watch
 UNOBSERVED_MIN: Micros = 60 * SECOND  # an engine or a plane may take this long to restart
+RELAPSE = "relapse"  # the code of an escalation that only reports a crash
 REPEATED_FAILURE = "repeated_failure"
 TEXT_MAX = 500
 _APPROVALS = (Cause.APPROVAL, Cause.WINDOW, Cause.LIMIT)
 _FREEZES = (Cause.FREEZE, Cause.FREEZE_FILE, Cause.RESTORED)
 _FOR_A_PERSON = (*_APPROVALS, Cause.RATE, Cause.RATE_ZERO, Cause.UNKNOWN_OUTCOME)
-_REPAIRS = (Kind.ROLLBACK, Kind.RESTART, Kind.START)  # in the order in which their approvals are offered
+REPAIRS = (Kind.ROLLBACK, Kind.RESTART, Kind.START)  # in the order in which their approvals are offered
 
 
 class Delays(Record):
@@ -115,6 +119,11 @@ class Situation(Record):
 
 def failed_replicas(observed: ObservedService) -> list[ObservedInstance]:
     return [each for each in observed.instances if each.status is InstanceStatus.DOWN or each.incurable]
+
+
+def is_repair(request: ActionRequest) -> bool:
+    """A person's own request may be anything, so it is never approved in bulk as a repair."""
+    return request.kind in REPAIRS and not request.is_manual
 
 
 def is_failing(observed: ObservedService) -> bool:
@@ -231,7 +240,9 @@ def _block(situation: Situation) -> Block | None:
 
 def _measured(fault: Fault, situation: Situation, observed: ObservedService) -> Fault:
     service, escalation = situation.service, situation.escalation
-    if escalation is not None:
+    if escalation is not None and escalation.code == RELAPSE:
+        fault = replace(fault, opens_at=fault.since, cause=fault.cause or clipped(escalation.reason, TEXT_MAX))
+    elif escalation is not None:
         fault = replace(fault, escalation=escalation.code, escalated_at=escalation.at, opens_at=fault.since)
         fault = replace(fault, cause=clipped(escalation.reason, TEXT_MAX))
     return replace(
@@ -305,7 +316,7 @@ def _title(fault: Fault, observed: ObservedService, release: FailedRelease | Non
 def _approvals(situation: Situation) -> list[ActionApproval]:
     """The pending approvals that would repair the service, the most useful first."""
     ref = "" if situation.block is None else situation.block.ref
-    useful = [each for each in situation.approvals if each.request.kind in _REPAIRS or each.id == ref]
+    useful = [each for each in situation.approvals if each.request.kind in REPAIRS or each.id == ref]
     return sorted(useful, key=lambda each: (each.request.kind != Kind.ROLLBACK, each.id != ref))
 
 
@@ -337,7 +348,7 @@ def _plan(situation: Situation, observed: ObservedService, release: FailedReleas
         how = "observes" if situation.service.mode is Mode.OBSERVE else "simulates actions on"
         steps = [remedies.inspect(name, f"The plane only {how} it: repair it by hand")]
     elif not (progress or steps) and observed.status is not ServiceStatus.UP:
-        progress = "The plane will restart it unless it recovers" if failed else "It is starting again"
+        progress = "An automatic repair may follow" if failed else "It is starting again"
     return {
         "steps": tuple(dict.fromkeys(steps or [remedies.inspect(name)])),
         "progress": progress,
@@ -352,7 +363,9 @@ def _recovering(
     now, name, ready = situation.now, fault.service, f"{fault.ready} of {fault.total} ready"
     if fault.opens_at > now:
         return None
+    escalated = situation.escalation is not None and situation.escalation.code != RELAPSE
     if fault.healthy_since is None or situation.escalation is not None:
+        fault = replace(fault, relapsed=fault.relapsed or fault.healthy_since is not None)
         if fault.failed_version is not None:
             other = observed.version if observed.version != fault.failed_version else ""
             runs = (
@@ -362,15 +375,15 @@ def _recovering(
             fault = replace(fault, cause=fault.cause if release is None else clipped(release.reason, TEXT_MAX))
         elif fault.observer:
             title = f"{name} is observed again, {ready}"
-        elif situation.escalation is not None:
+        elif escalated:
             title = f"{name} is up, {ready}, but its last action failed"
         else:
             state = "down" if fault.was_down else "degraded"
             title = f"{name} has recovered after {duration(now - fault.since)} {state}, {ready}"
-        critical = situation.escalation is not None and fault.failed_version is None
+        critical = escalated and fault.failed_version is None
         fault = replace(_healthy(fault, title, now), notify_at=fault.escalated_at, critical=critical)
         fault = replace(fault, observed_at=observed.observed_at)
-        return fault if situation.escalation is None else replace(fault, steps=(remedies.inspect(name),))
+        return replace(fault, steps=(remedies.inspect(name),)) if escalated else fault
     healthy_for = (now if situation.final else observed.observed_at) - fault.healthy_since
     verified = (
         situation.final or bool(fault.observer) or situation.verified_at > max(fault.since, fault.escalated_at or 0)

@@ -27,6 +27,7 @@ REMIND_AFTER: Micros = 4 * 3600 * SECOND
 WIDE = 3  # so many services without a ready replica are notified at once
 SERVICES_MAX = 500
 STEPS_MAX = 4
+_OWN_CHOICE = (Remedy.ROLL_BACK, Remedy.PROPOSE)  # these follow a rejection, of which the person knows
 ENTRIES_FIRST, ENTRIES_LAST = 20, 40
 
 
@@ -195,7 +196,8 @@ def severity_due(incident: Incident, group: Group, now: Micros) -> str:
         return severity
     if now - incident.notified_at >= REMIND_AFTER and (incident.failing or incident.storms):
         return severity
-    if _asks(incident.steps) in ("", incident.notified_of) or now - incident.notified_at < UPDATE_AFTER:
+    news = _asks(incident.steps) not in ("", incident.notified_of) and incident.steps[0].action not in _OWN_CHOICE
+    if not news or now - incident.notified_at < UPDATE_AFTER:
         return ""
     return ERROR if incident.paged_at is not None and now - incident.paged_at < PAGE_AGAIN_AFTER else severity
 

@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 
 from msgspec.structs import replace
 
-from fleetwarden.domain.actions import ACTUATED_KINDS, ActionRequest, Kind
+from fleetwarden.domain.actions import ACTUATED_KINDS, ActionRequest, Kind, Revision
 from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService, Service
 from fleetwarden.domain.rollouts.revisions import DEFINITION, applies_edits
 
@@ -41,12 +41,22 @@ def with_impact(request: ActionRequest, service: Service, observed: ObservedServ
         notes = notes if kind == Kind.START or count < observed.total else []
     else:
         chosen = [each for each in observed.instances if str(params.get("replica", each.id)) == each.id]
+        if kind == Kind.ROLLBACK and service.capabilities.stepped:  # it skips those that run the revision already
+            target = Revision(version=str(params.get("version", "")), definition=str(params.get(DEFINITION, "")))
+            others = [
+                each
+                for each in chosen
+                if not target.matches(Revision(version=each.version, definition=each.definition))
+            ]
+            chosen = others or chosen
         touched, stops_ready = [each.id for each in chosen], any(each.status is InstanceStatus.UP for each in chosen)
         change = f"{_VERBS.get(kind, 'replaces')} {_named(touched, observed.total)}"
         change += f" with version {params['version']}" if "version" in params else ""
         if "replica" in params:
             change = change if chosen else f"there is no replica {params['replica']}"
             fewest = observed.ready - sum(each.status is InstanceStatus.UP for each in chosen)
+        elif kind == Kind.ROLLBACK and len(chosen) < len(observed.instances) and not stops_ready:
+            fewest = observed.ready
         else:
             fewest = 0 if kind == Kind.STOP or not observed.ready else observed.ready_in_rollout
         if not (observed.total or chosen):

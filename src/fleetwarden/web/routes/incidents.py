@@ -37,19 +37,19 @@ def list_incidents(caller: AnyCaller, plane: Plane, request: Request) -> Respons
     return answer(plane.remedies.incidents.views.page(caller, page_from(request, _FILTERS, _STATES)))
 
 
-@router.get("/incidents/{incident}", response_model=incidents.IncidentDetail, dependencies=[Depends(no_query)])
-def show_incident(caller: AnyCaller, plane: Plane, incident: IncidentId) -> Response:
+@router.get("/incidents/{id}", response_model=incidents.IncidentDetail, dependencies=[Depends(no_query)])
+def show_incident(caller: AnyCaller, plane: Plane, id: IncidentId) -> Response:  # noqa: A002 - path parameter
     """An incident with its services, the failing replica's last output, and its timeline.
 
     Role: viewer.
     """
-    return answer(plane.remedies.incidents.views.show(caller, incident))
+    return answer(plane.remedies.incidents.views.show(caller, id))
 
 
-@router.get("/incidents/{incident}/markdown", response_class=Markdown, dependencies=[Depends(no_query)])
-def export_incident(caller: AnyCaller, plane: Plane, incident: IncidentId) -> Response:
+@router.get("/incidents/{id}/markdown", response_class=Markdown, dependencies=[Depends(no_query)])
+def export_incident(caller: AnyCaller, plane: Plane, id: IncidentId) -> Response:  # noqa: A002 - path parameter
     """The same as Markdown, for a post-mortem.
 
     Role: viewer.
     """
-    return Markdown(markdown(plane.remedies.incidents.views.show(caller, incident)))
+    return Markdown(markdown(plane.remedies.incidents.views.show(caller, id)))
