@@ -8,7 +8,6 @@ from fleetwarden.app.auth.identity import local_admin
 from fleetwarden.controllers.incidents import controller
 from fleetwarden.domain.errors import Retryable
 from fleetwarden.domain.incidents.lifecycle import REMIND_AFTER
-from fleetwarden.domain.reconciliation.impact import summary_of
 from fleetwarden.ports.stores import Page
 from fleetwarden.presentation.postmortem import markdown
 from tests.app.site import PASSES, Site
@@ -128,7 +127,6 @@ def test_a_rejected_rollback_sends_no_further_message(fleet):
     fleet.release(rollback="approval_required")
     fleet.run(80, step=10)
     [approval] = fleet.pending()
-    assert "no ready replica is lost" in summary_of(approval.request)
     fleet.plane.approving.answer(ADMIN, approval.job_id, decision="denied", reason="")
     fleet.run(20)
     assert (len(fleet.messages()), fleet.incidents()[0]["next_steps"][0]["label"]) == (1, "Roll back to 1.1")

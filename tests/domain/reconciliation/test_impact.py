@@ -45,3 +45,10 @@ def test_only_a_restart_that_applies_an_edit_says_so(source, applies):
 def test_a_later_observation_keeps_the_impact_that_was_approved():
     approved = request(Kind.STOP, seen(UP))
     assert summary_of(with_evidence(approved, seen(DOWN))) == "stops #0; an outage: no replica stays ready"
+
+
+def test_a_rollback_leaves_the_replicas_that_run_its_version():
+    observed = seen(DOWN, UP, ready_in_rollout=0)
+    instances = tuple(replace(each, version=version) for each, version in zip(observed.instances, "21", strict=True))
+    summary = summary_of(request(Kind.ROLLBACK, replace(observed, instances=instances), version="1"))
+    assert summary == "replaces #0 with version 1; no ready replica is lost"

@@ -12,8 +12,6 @@ from typing import Any
 from fleetwarden.adapters.files.documents import find_yaml, read_document
 from fleetwarden.adapters.files.registry import REGISTRY, load_fleet
 from fleetwarden.adapters.files.reloading import NOTIFY, NotifyFile
-from fleetwarden.adapters.notifications.apprise_channel import AppriseService, library_problem
-from fleetwarden.adapters.notifications.channel import destination, needs_apprise
 from fleetwarden.app.plugins import discovery
 from fleetwarden.app.plugins.substrates import providers
 from fleetwarden.domain.errors import Misconfigured, Problem
@@ -112,6 +110,10 @@ def check_notify(folder: Path) -> dict[str, Any]:
 
 def notify_warnings(document: NotifyDocument, folder: Path) -> list[str]:
     """Warn about valid configuration that cannot deliver or is unused."""
+    # Imported on use: they load the HTTP client, which the other checks do without.
+    from fleetwarden.adapters.notifications.apprise_channel import library_problem
+    from fleetwarden.adapters.notifications.channel import needs_apprise
+
     used = {name for route in document.routes for name in route.to}
     idle = [name for name in document.targets if name not in used]
     found = [f"{NOTIFY}  target {name} is in no route: it receives no notifications" for name in idle]
@@ -133,6 +135,9 @@ def _check_addresses(document: NotifyDocument, folder: Path) -> tuple[list[str],
 
     A missing file or library is only a warning, because the plane's host may have it.
     """
+    from fleetwarden.adapters.notifications.apprise_channel import AppriseService, library_problem
+    from fleetwarden.adapters.notifications.channel import destination, needs_apprise
+
     problems, warnings = [], []
     for name, target in document.targets.items():
         if target.plugin or _absent(target, folder) or (needs_apprise(folder, target) and library_problem()):
