@@ -282,7 +282,7 @@ def _failing(
         fault,
         kind=kind,
         title=_title(fault, observed, release, situation.watched),
-        cause=clipped(release.reason if release is not None else cause, TEXT_MAX),
+        cause=clipped(cause if release is None or failed else release.reason, TEXT_MAX),
         opens_at=fault.opens_at if routine else fault.since,
         notify_at=notify_at,
         critical=not (observed.ready and handled),
@@ -372,7 +372,8 @@ def _recovering(
                 "is kept" if release is not None and release.runs else f"{other or 'its earlier revision'} runs again"
             )
             title = f"{name} {fault.failed_version or 'had a release that'} failed and {runs}, {ready}"
-            fault = replace(fault, cause=fault.cause if release is None else clipped(release.reason, TEXT_MAX))
+            if release is not None and situation.escalation is not None:
+                fault = replace(fault, cause=clipped(release.reason, TEXT_MAX))
         elif fault.observer:
             title = f"{name} is observed again, {ready}"
         elif escalated:

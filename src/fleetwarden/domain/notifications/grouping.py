@@ -64,7 +64,7 @@ class Line(Record):
 
 
 class Fields(Record, omit_defaults=True):
-    """What a message says besides its text. `kind` is a `NoticeKind`, and `link` is a path in the console."""
+    """The structured part of a message. `kind` is a `NoticeKind`, and `link` is a path in the console."""
 
     kind: str = ""
     resolved: bool = False

@@ -80,7 +80,7 @@ def _outcome(action: Item) -> tuple[str, str]:
 
 
 def history(entries: Sequence[Entry], actions: Sequence[Item], incidents: Sequence[Item]) -> list[Event]:
-    """What happened to a service, newest first. Records that only repeat an action or approval are left out."""
+    """The history of a service, newest first. Records that only repeat an action or approval are left out."""
     events, actors = [], {entry["id"]: entry["actor"] for entry in entries}
     for action in actions:
         state, detail = _outcome(action)

@@ -1,4 +1,4 @@
-"""What the buttons of an incident's next steps need: the approvals that they grant, and who may press them."""
+"""The data for the buttons of an incident's next steps: the approvals that they grant, and who may press them."""
 
 from __future__ import annotations
 
