@@ -195,7 +195,33 @@ def test_a_storm_is_one_incident_that_leads_through_the_breaker_and_the_approval
     assert (incident["next_steps"][0]["label"], len(incident["approvals"])) == ("Approve the 12 repairs", 12)
     fleet.approve()
     fleet.run(80)
-    assert fleet.messages()[1:] == [("info", "Resolved: All 12 services have recovered")]
+    assert fleet.messages()[1:] == [("info", "Resolved: 12 services no longer fail")]
+
+
+def test_a_storm_during_an_older_incident_has_a_page_of_its_own(fleet):
+    fleet.policy(restart="approval_required")
+    fleet.start(old={}, **{name: {} for name in DEPENDANTS})
+    fleet.substrate.crash("old", 0)
+    fleet.run(120, step=10)
+    for name in DEPENDANTS:
+        fleet.substrate.crash(name, 0)
+    fleet.run(20)
+    assert [(severity, summary.partition(" (")[0].partition(",")[0]) for severity, summary in fleet.messages()] == [
+        ("critical", "old is down"),
+        ("critical", "Storm: 10 services are failing"),
+    ]
+
+
+def test_a_freeze_that_holds_a_rollback_is_the_first_step(fleet):
+    watch = {**WATCH, "checks": [{"signal": "errors", "max": 0.1}]}
+    fleet.signals.set("shop", "errors", 0)
+    fleet.start(shop={"version": "1.1", "watch": watch})
+    fleet.services(shop={"version": "1.2", "watch": watch})
+    fleet.run(6)
+    fleet.plane.administration.freeze(ADMIN, reason="", for_s=None, scope="service", value="shop")
+    fleet.signals.set("shop", "errors", 0.5)
+    fleet.run(40)
+    assert fleet.messages() == [("critical", "shop 1.2 failed, 1 of 1 ready. Lift the freeze that blocks its repair")]
 
 
 def test_many_failures_below_the_threshold_of_the_breaker_are_one_page(fleet):
@@ -249,7 +275,17 @@ def test_a_spent_budget_offers_to_break_glass(fleet):
     assert fleet.messages() == [
         ("critical", "web is down, 0 of 1 ready. Its restart budget is spent: break glass to restart it")
     ]
-    assert fleet.incidents()[-1]["next_steps"][0]["action"] == "break_glass"
+    incident = fleet.incidents()[-1]
+    assert incident["next_steps"][0]["action"] == "break_glass"
+    fleet.write(
+        "notify.yml",
+        'version: 1\ntargets: {pager: {url: "http://127.0.0.1:9"}}\nroutes: [{severity: critical, to: [pager]}]',
+    )
+    fleet.restart()
+    fleet.plane.proposing.propose(ADMIN, kind="restart_service", target="web", params={}, reason="r", break_glass=True)
+    fleet.plane.remedies.telling.router.run()
+    queued = fleet.plane.store.read(lambda tx: tx.deliveries.open("pager"))
+    assert [each.key for each in queued] == [incident["key"]] * 2
 
 
 def test_a_crash_loop_pages_once(fleet):
@@ -268,7 +304,7 @@ def test_a_frozen_service_pages_late_then_every_four_hours_and_its_removal_resol
     fleet.run(280, step=20)
     assert fleet.messages() == []
     fleet.run(60, step=20)
-    page = ("critical", "web is down, 0 of 1 ready. Lift the freeze that blocks its restart")
+    page = ("critical", "web is down, 0 of 1 ready. Lift the freeze that blocks its repair")
     assert fleet.messages() == [page]
     fleet.run(REMIND_AFTER // 10**6, step=3600)
     fleet.services(other={})
@@ -287,9 +323,7 @@ def test_an_engine_that_stays_away_is_one_incident(fleet, lasts_s):
     del fleet.substrate.observe
     fleet.run(30, step=10)
     page = "2 services cannot be observed, so they are not repaired: mail and web. Check the host, engine or cluster"
-    assert fleet.messages() == [("critical", page), ("info", "Resolved: All 2 services have recovered")] * (
-        lasts_s > 60
-    )
+    assert fleet.messages() == [("critical", page), ("info", "Resolved: 2 services no longer fail")] * (lasts_s > 60)
     assert ["is unavailable" in each["cause"] for each in fleet.incidents()] == [True] * (lasts_s > 60)
 
 

@@ -63,10 +63,17 @@ def test_a_storm_is_cleared_and_only_the_requests_shown_are_approved(fleet):
 def test_an_open_breaker_can_be_cleared_even_if_newer_incidents_hide_its_own(fleet):
     fleet.storm(6)
     for _ in range(5):
-        seed(fleet)
+        seed(fleet, NextStep(action=Remedy.ROLL_BACK, label="Roll it back", command="", service="web"), failing=1)
     user = fleet.user("operator")
     assert "The circuit breaker is cleared" in user.press("Clear the circuit breaker", reason="fixed")
     assert "The circuit breaker is open" not in user.page
+
+
+def test_an_incident_that_needs_a_person_comes_before_newer_ones_that_recover(fleet):
+    fleet.spend_budget()
+    for _ in range(5):
+        seed(fleet)
+    assert "break glass" in fleet.user().open("/")
 
 
 def test_a_spent_budget_is_passed_by_an_administrator_with_a_reason(fleet):

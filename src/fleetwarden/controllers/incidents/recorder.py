@@ -12,6 +12,7 @@ from functools import partial
 import structlog
 from msgspec.structs import replace
 
+from fleetwarden.controllers.admission.context import PolicyInputs
 from fleetwarden.controllers.incidents.situations import situations
 from fleetwarden.controllers.observation.capture import CaptureCollector
 from fleetwarden.controllers.reconciler.controller import ReconcileStatus
@@ -101,7 +102,9 @@ class FaultRecorder:
             blocks: dict[str, Block | None] = dict.fromkeys(declared)
         else:  # a plane that has just taken over has no status yet, and must not report that nothing blocks the repair
             blocks = {name: statuses[name].block for name in declared if name in statuses}
-        for situation in situations(tx, files, blocks, known, escalated, seen, self._acting):
+        for situation in situations(
+            tx, files, PolicyInputs(self._configuration), blocks, known, escalated, seen, self._acting
+        ):
             name = situation.service.name
             after[name] = assess(known.get(name), situation, self._delays)
         return after

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
 
+from fleetwarden.controllers.admission.context import PolicyInputs
+from fleetwarden.controllers.admission.preconditions import postponed
 from fleetwarden.controllers.observation.collector import SOURCE as FROM_ALERTS
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.versions import rollback_after
 from fleetwarden.controllers.state.watch_finish import NO_ACTION, PENDING
-from fleetwarden.domain.actions import ActionApproval, Kind, OutboxRecord, Revision
-from fleetwarden.domain.blocks import Block
+from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, OutboxRecord, Revision, Source
+from fleetwarden.domain.blocks import Block, Cause
 from fleetwarden.domain.fleet import Mode, ObservedService, Service, ServiceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.incidents.faults import REPAIRS, Escalation, FailedRelease, Situation
@@ -33,6 +35,7 @@ WATCHED_MAX = 100  # more faults are a storm, whose title names no release
 def situations(
     tx: Tx,
     files: Configuration,
+    inputs: PolicyInputs,
     blocks: Mapping[str, Block | None],
     known: Mapping[str, Fault],
     escalated: Mapping[str, BlockedRow],
@@ -54,6 +57,16 @@ def situations(
         running = record.request if record is not None and _in_progress(record) else None
         outdated = observed is not None and last is not None and last.ok and last.at > observed.observed_at
         judged = row is not None or (fault is not None and fault.escalated_at is not None)
+        if block is not None and block.cause is Cause.QUARANTINE and not block.kind:  # it holds no repair
+            block = None
+        release = _failed_release(tx, service, observed, pending) if judged and observed is not None else None
+        if release is not None and release.runs and release.undecided and block is None:
+            block = _deferred_rollback(tx, inputs, service)
+        watched = (
+            observed is not None
+            and len(names) <= WATCHED_MAX
+            and (block is None or block.cause is not Cause.DEPENDENCY)
+        )
         yield Situation(
             now=tx.now(),
             service=service,
@@ -65,8 +78,8 @@ def situations(
             changing=(outdated and last is not None and not last.dry_run)
             or (running is not None and (running.is_manual or running.kind != Kind.RESTART)),
             escalation=None if row is None else Escalation(at=row.since, code=row.code, reason=row.reason),
-            release=_failed_release(tx, service, observed, pending) if judged and observed is not None else None,
-            watched=_watched(tx, name) if len(names) <= WATCHED_MAX else None,
+            release=release,
+            watched=_watched(tx, observed) if watched and observed is not None else None,
             verified_at=_verified_at(tx, name) if fault is not None and fault.healthy_since is not None else 0,
             recurs=name in troubled,
             simulated=service.mode is Mode.DRY_RUN or service.substrate not in acting,
@@ -90,9 +103,19 @@ def _needs(service: Service, services: Mapping[str, Service]) -> tuple[str, ...]
     return tuple(found)
 
 
-def _watched(tx: Tx, name: str) -> str | None:
-    watch = tx.watches.running(name)
-    return watch.version if watch is not None and watch.on_fail is OnFail.ROLLBACK else None
+def _watched(tx: Tx, observed: ObservedService) -> str | None:
+    watch = tx.watches.running(observed.name)
+    runs = watch is not None and watch.version in (observed.version, *versions.running(observed))
+    return watch.version if watch is not None and runs and watch.on_fail is OnFail.ROLLBACK else None
+
+
+def _deferred_rollback(tx: Tx, inputs: PolicyInputs, service: Service) -> Block | None:
+    """The freeze that holds a rollback which no repair waits for, as after a failed signal check."""
+    by = Source.DEPLOY_WATCH
+    request = ActionRequest(
+        kind=Kind.ROLLBACK, target=service.name, group=service.group, params={}, source=by, requested_by=by, key=""
+    )
+    return postponed(inputs.open(tx, [service.name]), request)
 
 
 def _verified_at(tx: Tx, name: str) -> Micros:

@@ -10,6 +10,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 
+from msgspec.structs import replace
+
 from fleetwarden.controllers.notifications.needless import why_needless
 from fleetwarden.controllers.notifications.relay import CURSOR as TOLD_TO
 from fleetwarden.controllers.notifications.relay import mark_of
@@ -61,7 +63,7 @@ class NotificationRouter:
         covered = tx.incidents.covering(sorted(paging)) if paging and document.routes else ()
         alerted: dict[str, set[str]] = {}  # by key: the targets with an open alert, this batch included
         for entry in entries:
-            notice = _routed_notice(entry, covered)
+            notice = _under_incident(tx, _routed_notice(entry, covered))
             if notice.key and notice.key not in alerted:
                 alerted[notice.key] = set(tx.deliveries.unresolved(notice.key))
             if notice.fields.resolved:
@@ -96,6 +98,16 @@ def _new(tx: Tx, limit: int) -> Sequence[JournalEntry]:
     if known is None:  # upgraded store: do not resend old notices
         known = tx.facts.get(TOLD_TO)
     return tx.journal.after(mark_of(known), topic="notice", limit=limit)
+
+
+def _under_incident(tx: Tx, notice: RoutedNotice) -> RoutedNotice:
+    """Break-glass during an incident stays critical, but joins its alert and ends with it."""
+    if notice.fields.kind != NoticeKind.BREAK_GLASS or not (
+        seq := tx.faults.assigned([notice.subject]).get(notice.subject)
+    ):
+        return notice
+    incident = tx.incidents.get(seq)
+    return notice if incident.notified_at is None else replace(notice, key=incident.key)
 
 
 def _routed_notice(entry: JournalEntry, covered: Collection[str]) -> RoutedNotice:

@@ -274,7 +274,7 @@ def _failing(
         notify_at = max(notify_at, fault.since + VERDICT_MAX)
     if release is not None:
         notify_at = min(notify_at, release.at + FOLLOW_UP_MAX * release.undecided)
-        handled = release.undecided or (situation.running is not None and not _approvals(situation))
+        handled = (release.undecided and not frozen) or (situation.running is not None and not _approvals(situation))
     else:
         handled = fault.escalated_at is None
         notify_at = notify_at if fault.escalated_at is None else min(notify_at, fault.escalated_at)
@@ -331,19 +331,20 @@ def _plan(situation: Situation, observed: ObservedService, release: FailedReleas
     elif block is not None and block.cause is Cause.BACKOFF:
         progress = "Restarts have not helped and are backing off"
         steps.append(remedies.inspect(name))
-    if block is not None and block.cause not in (*_APPROVALS, Cause.ROLLBACK):
-        step = remedies.for_block(block, failed[0].id if len(failed) == 1 and observed.ready else "")
-        steps.insert(0 if block.info.postpones else len(steps), step)
     if situation.watched is not None and running is None:
         progress = "Its watch has no verdict yet"
         steps.insert(sum(step.action is Remedy.APPROVE for step in steps), remedies.roll_back(name, ""))
     if release is not None and running is None:
-        if not (release.undecided or any(step.kind == Kind.ROLLBACK for step in steps)):
+        refused = block is not None and block.kind == Kind.ROLLBACK and block.cause is not Cause.ROLLBACK
+        if not (release.undecided or refused or any(step.kind == Kind.ROLLBACK for step in steps)):
             blocked_by = release.follow_up or blocked_by
             fix = remedies.inspect(name, "There is no good version to roll back to: deploy a fix")
             steps.insert(0, remedies.roll_back(name, release.back_to) if release.back_to else fix)
-        if release.quarantined:
-            steps.append(remedies.clear_quarantine(name, release.version))
+    if block is not None and block.cause not in (*_APPROVALS, Cause.ROLLBACK):
+        step = remedies.for_block(block, failed[0].id if len(failed) == 1 and observed.ready else "")
+        steps.insert(0 if block.info.postpones else len(steps), step)
+    if release is not None and release.quarantined and running is None:
+        steps.append(remedies.clear_quarantine(name, release.version))
     if situation.simulated or situation.service.mode is Mode.OBSERVE:
         how = "observes" if situation.service.mode is Mode.OBSERVE else "simulates actions on"
         steps = [remedies.inspect(name, f"The plane only {how} it: repair it by hand")]

@@ -7,7 +7,7 @@ from collections.abc import Collection, Hashable, Iterable, Mapping
 
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.incidents.model import Fault, Incident, IncidentKind
-from fleetwarden.domain.policy.circuit_breaker import FLEET, RECENT, Breaker, group_scope
+from fleetwarden.domain.policy.circuit_breaker import FLEET, Breaker, group_scope
 from fleetwarden.domain.records import Record
 
 __all__ = ["Group", "grouped"]
@@ -64,7 +64,7 @@ def grouped(
         if fault.observer:
             sets.join(name, [("observer", fault.observer)])
         for scope in storms.keys() & {FLEET, group_scope(fault.group)}:
-            if new or fault.since >= storms[scope].since - RECENT:
+            if new or _begins_storm(fault, by_number[assigned[name]], storms[scope]):
                 sets.join(name, [(scope,)])
     _join_burst(sets, faults.values(), incidents, now)
 
@@ -78,6 +78,12 @@ def grouped(
     return [
         Group(faults=tuple(found), storms=open_, incidents=tuple(known)) for found, open_, known in members.values()
     ]
+
+
+def _begins_storm(fault: Fault, incident: Incident, breaker: Breaker) -> bool:
+    """An older incident stays apart, so that the storm has a page and a cause of its own."""
+    recent = incident.notified_at is None or incident.opened_at >= breaker.since - BURST
+    return recent and fault.healthy_since is None
 
 
 def _explains(dependency: Fault | None, fault: Fault, *, new: bool) -> bool:

@@ -120,7 +120,10 @@ def _with_cause(incident: Incident, group: Group) -> Incident:
 def _title(incident: Incident, group: Group, failing: Sequence[Fault], leading: Sequence[Fault]) -> str:
     names = listed([fault.service for fault in failing])
     if group.storms:
-        state = f"{_services(len(failing))} failing ({names})" if failing else "every service has recovered"
+        breaker = next(iter(group.storms.values()))
+        state = f"{_services(len(failing))} failing ({names})" if failing else "its services have recovered"
+        if not incident.services:  # they are not recorded yet, or have incidents of their own
+            state = f"{breaker.sick} services have failed ({listed(breaker.names, breaker.sick)})"
         return f"Storm: {state}, and the circuit breaker is open"
     if len(leading) == 1:
         others = len(failing) - 1
@@ -142,7 +145,7 @@ def _recovered(incident: Incident) -> str:
     others = sum(each.name != incident.subject for each in incident.services)
     if incident.subject and incident.kind is not IncidentKind.STORM:
         return f"{incident.subject} and its {f'{others} dependants' if others > 1 else 'dependant'} have recovered"
-    return f"All {incident.affected} services have recovered"
+    return f"{incident.affected} services no longer fail"
 
 
 def _services(count: int) -> str:
@@ -197,6 +200,7 @@ def severity_due(incident: Incident, group: Group, now: Micros) -> str:
     if now - incident.notified_at >= REMIND_AFTER and (incident.failing or incident.storms):
         return severity
     news = _asks(incident.steps) not in ("", incident.notified_of) and incident.steps[0].action not in _OWN_CHOICE
+    news = news and (incident.steps[0].action is not Remedy.CLEAR_BREAKER or bool(group.storms))
     if not news or now - incident.notified_at < UPDATE_AFTER:
         return ""
     return ERROR if incident.paged_at is not None and now - incident.paged_at < PAGE_AGAIN_AFTER else severity

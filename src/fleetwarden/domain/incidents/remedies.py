@@ -11,8 +11,8 @@ __all__ = ["approve", "approve_all", "clear_breaker", "clear_quarantine", "for_b
 
 _VERBS = {Kind.ROLLBACK.value: "roll it back"}
 _BY_CAUSE = {  # the labels are templates for {action}, {verb} and {ref}
-    Cause.FREEZE: (Remedy.LIFT_FREEZE, "Lift the freeze that blocks its {action}"),
-    Cause.FREEZE_FILE: (Remedy.INSPECT, "Remove the FREEZE file, which blocks its {action}"),
+    Cause.FREEZE: (Remedy.LIFT_FREEZE, "Lift the freeze that blocks its repair"),
+    Cause.FREEZE_FILE: (Remedy.INSPECT, "Remove the FREEZE file, which blocks its repair"),
     Cause.BREAKER: (Remedy.CLEAR_BREAKER, "Clear the circuit breaker, which blocks its {action}"),
     Cause.FORBIDDEN: (Remedy.INSPECT, "Policy forbids its {action}: change the rule, or repair it by hand"),
     Cause.RATE: (Remedy.BREAK_GLASS, "Its {action} budget is spent: break glass to {verb}"),

@@ -124,7 +124,10 @@ def _download(text: str, name: str, media_type: str) -> Response:
 def fleet(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> Values:
     offset, filters = _number(query, "offset"), {name: query.get(name, "") for name in ("state", "group", "sort")}
     status = plane.fleet.overview(caller, search=query.get("q", ""), offset=offset, limit=SERVICES_SHOWN, **filters)
-    opened = plane.remedies.incidents.views.page(caller, Page(state="open", limit=INCIDENTS_SHOWN + 1))["items"]
+    opened = plane.remedies.incidents.views.page(caller, Page(state="open"))["items"]
+    opened.sort(
+        key=lambda each: (each["state"] != "open", all(step["action"] == "inspect" for step in each["next_steps"]))
+    )
     steps = Steps(plane, caller, status)
     return {
         "status": status,
