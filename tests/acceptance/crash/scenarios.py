@@ -22,7 +22,20 @@ Steps = list[list[Any]]
 SHOP, QUEUE = Service("shop", 2), Service("queue", stubborn=True)
 ASKING = "version: 1\noptions: {approval_expires_s: 600}\n"  # the built-in policy, with a shorter approval expiry
 # Housekeeping steps occur in many scenarios, and are listed only where a kill is of interest.
-ANYWHERE = frozenset({"fleet_id", "host", "acquire_lease", "report", "release_lease", "notified", "publish"})
+ANYWHERE = frozenset(
+    {
+        "fleet_id",
+        "host",
+        "acquire_lease",
+        "report",
+        "release_lease",
+        "notified",
+        "publish",
+        "charts",
+        "service_faults",
+        "incidents",
+    }
+)
 CALLED = ("admit", "report", "commit_1", "call", "commit_2")
 SPAWNED = ("slot_spawning", "spawn", "slot_running")
 STEPPED = ("admit", "report", "commit_1", "step_fence", "step_settle", "step_start", "step_commit")

@@ -87,7 +87,8 @@ def test_a_role_that_is_limited_to_a_group_changes_nothing_outside_it(two: World
         override = client.put(f"/services/{name}/override", json={"replicas": 3, "reason": "sale"})
         assert override.status_code == status, override.text
     page = two.browser_of(two.token("ann-page", "approver:front", person="ann")).page("approvals")
-    assert 'value="approved"' not in page  # she requested one, and the other is outside her group
+    assert "Approve A-" not in page  # she requested one, and the other is outside her group
+    assert "Select all 0" in page
     assert "allow_self_approval" in page
 
 

@@ -31,7 +31,8 @@ def test_it_scales_heals_and_notifies_and_leaves_a_delegated_count_alone(tmp_pat
         world.write("desired-state.yml", OVERLAY)
         plane = world.start([sys.executable, str(Path(__file__).with_name("custom_plane.py")), "up"], until="Console ")
         expected = ["restart_service delegated", "scale_service web"]
-        eventually(lambda: all(call in (tmp_path / "notifications").read_text() for call in expected), plane.text)
+        notices = ("delegated: the restart", "web: scaling to 5")
+        eventually(lambda: all(text in (tmp_path / "notifications").read_text() for text in notices), plane.text)
         eventually(lambda: [intent["state"] for intent in world.ask("/intents")["items"]] == ["verified"])
         eventually(lambda: world.ask("/services/delegated")["status"] == "up")
         assert "dry run" not in plane.text

@@ -265,4 +265,5 @@ def test_deciding_on_paused_drift_resolves_its_page(bench, wishes, decision):
         bench.substrate.scaled("web", count, by="joe")
         bench.settle_down(3)
     getattr(wishes, decision)(local_admin(), "web", reason="reviewed")
-    assert alerts(bench.store, "drift") == [("drift:C-2", False), ("drift:C-2", True)]
+    key = f"drift:C-{max(change.seq for change in changes(bench))}"
+    assert alerts(bench.store, "drift") == [(key, False), (key, True)]

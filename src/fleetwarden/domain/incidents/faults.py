@@ -135,7 +135,8 @@ def is_failing(observed: ObservedService) -> bool:
 def assess(known: Fault | None, situation: Situation, delays: Delays) -> Fault | None:
     """The service's fault after this observation, or None if it has none."""
     service, observed, now = situation.service, situation.observed, situation.now
-    if (reason := _excused(service, observed)) and not (situation.escalation and service.wanted):
+    drifted = situation.block is not None and situation.block.cause is Cause.DRIFT  # a stop that nobody has adopted
+    if (reason := _excused(service, observed)) and not drifted and not (situation.escalation and service.wanted):
         return None if known is None else ended(known, f"{service.name} {reason}", now)
     idle = known is None or known.observer or known.healthy_since is not None
     if idle and situation.escalation is None and _is_unobserved(situation):
@@ -335,6 +336,12 @@ def _plan(situation: Situation, observed: ObservedService, release: FailedReleas
         progress = "Its watch has no verdict yet"
         steps.insert(sum(step.action is Remedy.APPROVE for step in steps), remedies.roll_back(name, ""))
     if release is not None and running is None:
+        if (
+            release.undecided
+            and situation.now - release.at > SHOWN_MIN
+            and (block is None or block.cause is Cause.ROLLBACK)
+        ):
+            steps.append(remedies.roll_back(name, ""))
         refused = block is not None and block.kind == Kind.ROLLBACK and block.cause is not Cause.ROLLBACK
         if not (release.undecided or refused or any(step.kind == Kind.ROLLBACK for step in steps)):
             blocked_by = release.follow_up or blocked_by
