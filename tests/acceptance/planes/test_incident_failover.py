@@ -73,7 +73,7 @@ def test_a_hung_database_is_one_incident_across_a_failover(make_hosts, pager, re
     eventually(lambda: len(pager.messages) > 1 and not host.ask("/incidents?state=open")["items"], records)
 
     page, resolve = (message["title"] for message in pager.messages)
-    assert ("db is down" in page, "Resolved: db and its 10 dependants" in resolve) == (True, True), pager.messages
+    assert ("db is down" in page, "[resolved] db and its 10 dependants" in resolve) == (True, True), pager.messages
     assert [each["service"] for each in host.ask("/incidents")["items"] if not each["merged_into"]] == ["db"]
     assert hosts.as_declared(host)
     assert {target for kind, target, _ in hosts.done() if kind == "restart_service"} == {"db"}
