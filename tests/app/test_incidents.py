@@ -88,7 +88,7 @@ def test_a_crash_that_needs_approval_is_one_page_and_one_resolve_under_one_key(f
     fleet.run(40)
     [incident], (page, resolve) = fleet.incidents(), fleet.notices()
     assert (incident["state"], incident["next_steps"]) == ("resolved", [])
-    assert resolve.summary.startswith("Resolved: web has recovered after ")
+    assert resolve.summary == "Resolved: web has recovered, 1 of 1 ready"
     assert [(each.detail["key"], each.detail["closed"]) for each in (page, resolve)] == [
         (incident["key"], False),
         (incident["key"], True),
@@ -165,7 +165,7 @@ def test_a_hung_database_with_ten_dependants_is_one_incident_also_across_restart
         fleet.substrate.heal(name, 0)
     fleet.restart()
     fleet.run(60)
-    assert fleet.messages()[1:] == [("info", "Resolved: db and its 10 dependants have recovered")]
+    assert fleet.messages()[1:] == [("info", "Resolved: db and its 10 dependants no longer fail")]
     assert [(each["service"], each["state"]) for each in fleet.incidents()] == [("db", "resolved")]
 
 
@@ -198,11 +198,12 @@ def test_a_storm_is_one_incident_that_leads_through_the_breaker_and_the_approval
     assert fleet.messages()[1:] == [("info", "Resolved: 12 services no longer fail")]
 
 
-def test_a_storm_during_an_older_incident_has_a_page_of_its_own(fleet):
+@pytest.mark.parametrize("age_s", [10, 120])
+def test_a_storm_during_another_incident_has_a_page_of_its_own(fleet, age_s):
     fleet.policy(restart="approval_required")
     fleet.start(old={}, **{name: {} for name in DEPENDANTS})
     fleet.substrate.crash("old", 0)
-    fleet.run(120, step=10)
+    fleet.run(age_s, step=5)
     for name in DEPENDANTS:
         fleet.substrate.crash(name, 0)
     fleet.run(20)
@@ -210,6 +211,62 @@ def test_a_storm_during_an_older_incident_has_a_page_of_its_own(fleet):
         ("critical", "old is down"),
         ("critical", "Storm: 10 services are failing"),
     ]
+
+
+def test_a_storm_does_not_take_the_cause_of_an_older_failure_that_sent_no_page(fleet):
+    fleet.policy(restart="forbidden")
+    fleet.start(old={"replicas": 2}, **{name: {} for name in DEPENDANTS})
+    fleet.substrate.crash("old", 0)
+    fleet.run(120, step=20)
+    for name in DEPENDANTS:
+        fleet.substrate.crash(name, 0)
+    fleet.run(10)
+    assert [summary[:36] for _, summary in fleet.messages()] == ["Storm: 10 services are failing (app0"]
+
+
+def test_a_storm_that_ends_in_a_lost_engine_names_it_as_the_cause(fleet):
+    def fail(*_):
+        raise Retryable("cannot reach Docker")
+
+    fleet.start(**{name: {} for name in DEPENDANTS})
+    for name in DEPENDANTS[:4]:
+        fleet.substrate.crash(name, 0)
+    fleet.run(2, passes=["fleet_reconciler"])
+    fleet.substrate.observe = fail
+    fleet.run(10)
+    [page] = fleet.notices()
+    assert (page.detail["type"], "gives no observation" in page.detail["cause"]) == ("storm", True)
+
+
+def test_failures_one_after_another_stop_paging_after_the_fourth(fleet):
+    fleet.environment["FLEET_STORM_MIN"] = "50"
+    fleet.policy(restart="approval_required")
+    fleet.start(**{name: {} for name in DEPENDANTS})
+    for name in DEPENDANTS[:7]:
+        fleet.substrate.crash(name, 0)
+        fleet.run(6)
+    assert ([each["failing"] for each in fleet.incidents()], len(fleet.messages())) == ([1, 1, 1, 4], 4)
+
+
+@pytest.mark.parametrize("failure", ["engine", "release"])
+def test_another_failure_during_a_recovery_has_a_page_of_its_own(fleet, failure):
+    def fail(*_):
+        raise Retryable("cannot reach Docker")
+
+    fleet.policy(restart="approval_required", rollback="approval_required")
+    fleet.start(db={}, web={"depends_on": ["db"], "version": "1"})
+    fleet.substrate.crash("db", 0)
+    fleet.run(10)
+    fleet.approve()
+    fleet.run(6)
+    assert fleet.incidents()[0]["state"] == "recovering"
+    if failure == "engine":
+        fleet.substrate.observe = fail
+    else:
+        fleet.substrate.broken.add("2")
+        fleet.services(db={}, web={"depends_on": ["db"], "version": "2"})
+    fleet.run(80, step=4)
+    assert len({entry.detail["key"] for entry in fleet.notices() if entry.severity == "critical"}) == 2
 
 
 def test_a_freeze_that_holds_a_rollback_is_the_first_step(fleet):
@@ -383,3 +440,11 @@ routes: [{kind: [incident, approval], to: [oncall]}, {kind: approval, to: [chat]
     fleet.approve()
     fleet.run(60, passes=passes)
     assert sent == [("oncall", "critical"), ("chat", "warning"), ("oncall", "info")]
+
+    fleet.substrate.crash("web", 0)
+    fleet.run(10, passes=passes)
+    sent.clear()
+    fleet.clock.advance((fleet.pending()[0].expires_at - fleet.clock.now()) / 10**6)
+    fleet.run(80, step=10, passes=passes)
+    assert ("chat", "warning") in sent
+    assert ("oncall", "warning") not in sent

@@ -168,3 +168,12 @@ def test_the_fleet_is_sorted_and_filtered_by_group(fleet):
         user.open(f"/?{query}")
         assert "".join(re.findall(r'id="service-(\w+)"', user.page)) == names
     assert "invalid sort" in user.open("/?sort=age")
+
+
+def test_a_confirmed_rollback_names_the_revision_of_its_preview(fleet):
+    fleet.policy(rollback="approval_required")
+    fleet.start(web={"version": "latest"})
+    user = fleet.user()
+    user.open("/propose?kind=rollback_service&target=web&version=latest&definition=sha256:02e2ba3c")
+    user.press("Request approval", reason="the tag has moved")
+    assert [each.request.params for each in fleet.pending()] == [{"version": "latest", "definition": "sha256:02e2ba3c"}]

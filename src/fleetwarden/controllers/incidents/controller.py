@@ -41,7 +41,9 @@ class IncidentController:
 def _changes(tx: Tx) -> list[tuple[Group, Mapping[str, int]]]:
     """The groups whose incident is out of date."""
     now, incidents, storms = tx.now(), tx.incidents.open(), known_storms(tx).open
-    faults = {name: fault for name, fault in tx.faults.all().items() if fault.opens_at <= now}
+    faults = {
+        name: fault for name, fault in tx.faults.all().items() if fault.opens_at <= now or (storms and fault.observer)
+    }
     assigned = tx.faults.assigned() if faults else {}
 
     def current(group: Group) -> bool:

@@ -1,10 +1,10 @@
-"""A request for approval waits to be grouped, and by then may be answered or be part of an incident's page."""
+"""A message about an approval waits to be grouped, and by then it may be answered or be part of an incident."""
 
 from __future__ import annotations
 
-from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.identifiers import parse_id
+from fleetwarden.domain.incidents.faults import is_repair
 from fleetwarden.domain.lifecycles import ApprovalState
 from fleetwarden.domain.notifications.grouping import Fields
 from fleetwarden.domain.notifications.kinds import NoticeKind
@@ -15,16 +15,16 @@ __all__ = ["why_needless"]
 
 def why_needless(tx: Tx, target: str, fields: Fields) -> str:
     """Why the target need not get this message, or ""."""
-    if fields.kind != NoticeKind.APPROVAL or not fields.command.endswith(f" grant {fields.approval}"):
+    if fields.kind != NoticeKind.APPROVAL or not fields.approval:
         return ""
     try:
         approval = tx.approvals.get(parse_id("A", fields.approval))
     except NotFound:
         return ""
-    if approval.status is not ApprovalState.PENDING:
+    if fields.command.endswith(f" grant {approval.id}") and approval.status is not ApprovalState.PENDING:
         return f"{approval.id} is no longer pending"
     request = approval.request
-    repair = request.kind in (Kind.RESTART, Kind.ROLLBACK, Kind.START) and not request.is_manual
+    repair = is_repair(request)
     seq = tx.faults.assigned([request.target]).get(request.target) if repair else None
     if seq and target in tx.deliveries.unresolved((incident := tx.incidents.get(seq)).key):
         return f"{incident.id} has notified this target"

@@ -22,7 +22,7 @@ from fleetwarden.domain.fleet import (
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.incidents import remedies
 from fleetwarden.domain.incidents.model import Fault, IncidentKind, NextStep, Remedy
-from fleetwarden.domain.incidents.wording import action_phrase, clipped, duration
+from fleetwarden.domain.incidents.wording import action_phrase, clipped
 from fleetwarden.domain.records import Record
 
 __all__ = [
@@ -140,7 +140,8 @@ def assess(known: Fault | None, situation: Situation, delays: Delays) -> Fault |
         return None if known is None else ended(known, f"{service.name} {reason}", now)
     idle = known is None or known.observer or known.healthy_since is not None
     if idle and situation.escalation is None and _is_unobserved(situation):
-        return _unobserved(known, situation, delays)
+        recovered = known is not None and known.healthy_since is not None  # this is another failure, with its own page
+        return None if recovered else _unobserved(known, situation, delays)
     if observed is None or observed.status is ServiceStatus.UNKNOWN:
         if situation.escalation is None:
             return known
@@ -196,12 +197,16 @@ def _is_unobserved(situation: Situation) -> bool:
 def _unobserved(known: Fault | None, situation: Situation, delays: Delays) -> Fault:
     service, observed, block = situation.service, situation.observed, situation.block
     assert block is not None
-    if known is None or not known.observer or known.healthy_since is not None:
+    if known is None:
         due = situation.now + max(delays.outage, UNOBSERVED_MIN)
-        opens_at = due if known is None else known.opens_at
-        since = situation.now if known is None else known.since
-        known = Fault(service=service.name, since=since, kind=IncidentKind.UNOBSERVED, title="")
-        known = replace(known, opens_at=opens_at, notify_at=due)
+        known = Fault(
+            service=service.name,
+            since=situation.now,
+            kind=IncidentKind.UNOBSERVED,
+            title="",
+            opens_at=due,
+            notify_at=due,
+        )
     return replace(
         known,
         title=f"{service.name} cannot be observed, so it is not repaired",
@@ -209,7 +214,7 @@ def _unobserved(known: Fault | None, situation: Situation, delays: Delays) -> Fa
         managed=service.mode is not Mode.OBSERVE,
         total=service.replicas,
         observer=f"{service.substrate}@{service.host or ''}",
-        cause=clipped(block.reason, TEXT_MAX),
+        cause=clipped(f"{service.substrate or 'its observer'} gives no observation: {block.reason}", TEXT_MAX),
         critical=observed is None or observed.status is not ServiceStatus.UNKNOWN,
         steps=(remedies.for_block(replace(block, cause=Cause.UNOBSERVED), ""),),
     )
@@ -288,6 +293,7 @@ def _failing(
         notify_at=notify_at,
         critical=not (observed.ready and handled),
         frozen=frozen,
+        in_release=release is not None or situation.watched is not None,
         observer="",
         was_down=fault.was_down or not observed.ready,
         relapsed=fault.relapsed or fault.healthy_since is not None,
@@ -307,6 +313,8 @@ def _title(fault: Fault, observed: ObservedService, release: FailedRelease | Non
         state = f"{watched} is failing" if watched else "has a failing release"
     elif fault.escalation == REPEATED_FAILURE or (fault.escalation and fault.relapsed):
         state = "keeps failing"
+    elif fault.relapsed or fault.healthy_since is not None:
+        state = "has failed again"
     elif 0 < fault.total <= fault.ready:
         state = "has a failing replica"
     else:
@@ -325,7 +333,8 @@ def _plan(situation: Situation, observed: ObservedService, release: FailedReleas
     """The fields that say what blocks the repair, what the plane is doing, and what a person can do."""
     name, block, running = situation.service.name, _block(situation), situation.running
     failed = failed_replicas(observed)
-    steps: list[NextStep] = [remedies.approve(each) for each in _approvals(situation)[:1]]
+    current = observed.version if release is None else release.version
+    steps: list[NextStep] = [remedies.approve(each, current) for each in _approvals(situation)[:1]]
     progress, blocked_by = "", "" if block is None else block.reason
     if running is not None:
         progress = f"The {action_phrase(running.kind, running.params)} is in progress"
@@ -346,7 +355,7 @@ def _plan(situation: Situation, observed: ObservedService, release: FailedReleas
         if not (release.undecided or refused or any(step.kind == Kind.ROLLBACK for step in steps)):
             blocked_by = release.follow_up or blocked_by
             fix = remedies.inspect(name, "There is no good version to roll back to: deploy a fix")
-            steps.insert(0, remedies.roll_back(name, release.back_to) if release.back_to else fix)
+            steps.insert(0, remedies.roll_back(name, release.back_to, current) if release.back_to else fix)
     if block is not None and block.cause not in (*_APPROVALS, Cause.ROLLBACK):
         step = remedies.for_block(block, failed[0].id if len(failed) == 1 and observed.ready else "")
         steps.insert(0 if block.info.postpones else len(steps), step)
@@ -387,8 +396,7 @@ def _recovering(
         elif escalated:
             title = f"{name} is up, {ready}, but its last action failed"
         else:
-            state = "down" if fault.was_down else "degraded"
-            title = f"{name} has recovered after {duration(now - fault.since)} {state}, {ready}"
+            title = f"{name} has recovered, {ready}"
         critical = escalated and fault.failed_version is None
         fault = replace(_healthy(fault, title, now), notify_at=fault.escalated_at, critical=critical)
         fault = replace(fault, observed_at=observed.observed_at)

@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Collection, Hashable, Iterable, Mapping
 
 from fleetwarden.domain.identifiers import SECOND, Micros
-from fleetwarden.domain.incidents.model import Fault, Incident, IncidentKind
+from fleetwarden.domain.incidents.model import Fault, Incident
 from fleetwarden.domain.policy.circuit_breaker import FLEET, Breaker, group_scope
 from fleetwarden.domain.records import Record
 
@@ -81,9 +81,9 @@ def grouped(
 
 
 def _begins_storm(fault: Fault, incident: Incident, breaker: Breaker) -> bool:
-    """An older incident stays apart, so that the storm has a page and a cause of its own."""
-    recent = incident.notified_at is None or incident.opened_at >= breaker.since - BURST
-    return recent and fault.healthy_since is None
+    """A failure that is older or has notified by itself stays apart, so that the storm has a page of its own."""
+    unannounced = incident.notified_at is None or incident.is_mass_failure
+    return unannounced and fault.healthy_since is None and fault.since >= breaker.since - BURST
 
 
 def _explains(dependency: Fault | None, fault: Fault, *, new: bool) -> bool:
@@ -92,19 +92,18 @@ def _explains(dependency: Fault | None, fault: Fault, *, new: bool) -> bool:
         return False
     if dependency.healthy_since is None:
         return new or fault.healthy_since is None
-    return new and fault.since < dependency.healthy_since + BURST
+    return new and not fault.in_release and fault.since < dependency.healthy_since + BURST
 
 
 def _join_burst(sets: _Sets, faults: Iterable[Fault], incidents: Collection[Incident], now: Micros) -> None:
-    """Failures that nobody has been notified of join each other and the latest that somebody has."""
-    recent = {
-        sets.find(fault.service)
-        for fault in faults
-        if now - fault.since < BURST and fault.kind is not IncidentKind.FAILED_RELEASE
-    }
-    growing = [each for each in incidents if sets.find(each.seq) in recent]
-    if len(recent) <= SEPARATE_MAX and not any(each.affected > SEPARATE_MAX and not each.subject for each in growing):
+    """Failures that nobody has been notified of join each other, and a mass failure that somebody has."""
+    recent = {sets.find(fault.service) for fault in faults if now - fault.since < BURST and not fault.in_release}
+    notified = [each for each in incidents if each.notified_at is not None and sets.find(each.seq) in recent]
+    collectors = notified[SEPARATE_MAX:] or [
+        each for each in notified if each.is_mass_failure and each.affected > SEPARATE_MAX
+    ]
+    if len(recent) <= SEPARATE_MAX and not collectors:
         return
-    notified = sorted((each for each in growing if each.notified_at is not None), key=lambda each: each.grew_at)
-    joining = [*(each.seq for each in notified[-1:]), *recent - {sets.find(each.seq) for each in notified}]
-    sets.join(joining[0], joining[1:])
+    joining = [*(each.seq for each in collectors[-1:]), *recent - {sets.find(each.seq) for each in notified}]
+    for other in joining[1:]:
+        sets.join(joining[0], [other])

@@ -108,6 +108,7 @@ def _with_cause(incident: Incident, group: Group) -> Incident:
         return replace(incident, subject=root.service, kind=kind, cause=root.cause, output=output, release=root.release)
     awaited = {fault.waits_for for fault in roots}
     cause = incident.cause if incident.seq and not incident.subject else ""
+    cause = next((fault.cause for fault in roots if fault.observer), cause)  # a lost engine explains the rest
     return replace(
         incident,
         subject=awaited.pop() if len(awaited) == 1 and not stormy else "",
@@ -144,7 +145,7 @@ def _recovered(incident: Incident) -> str:
         return f"{incident.subject} no longer fails" if incident.subject else "The storm is over"
     others = sum(each.name != incident.subject for each in incident.services)
     if incident.subject and incident.kind is not IncidentKind.STORM:
-        return f"{incident.subject} and its {f'{others} dependants' if others > 1 else 'dependant'} have recovered"
+        return f"{incident.subject} and its {f'{others} dependants' if others > 1 else 'dependant'} no longer fail"
     return f"{incident.affected} services no longer fail"
 
 

@@ -102,6 +102,7 @@ class Fault(Record):
     critical: bool = False
     frozen: bool = False
     was_down: bool = False
+    in_release: bool = False  # a release of its own has failed, or is being judged
     failed_version: str | None = None  # of a failed release, "" if it has none
     release: int | None = None  # the action that rolled it out
     escalation: str = ""
@@ -169,6 +170,11 @@ class Incident(Record):
     @property
     def id(self) -> str:
         return show_id(PREFIX, self.seq)
+
+    @property
+    def is_mass_failure(self) -> bool:
+        """Whether it has several services and no root cause among them."""
+        return self.affected > 1 and not self.subject
 
     @property
     def key(self) -> str:

@@ -9,6 +9,7 @@ from fleetwarden.domain.incidents.wording import action_phrase
 
 __all__ = ["approve", "approve_all", "clear_breaker", "clear_quarantine", "for_block", "inspect", "roll_back"]
 
+_PREVIOUS = "its previous revision"
 _VERBS = {Kind.ROLLBACK.value: "roll it back"}
 _BY_CAUSE = {  # the labels are templates for {action}, {verb} and {ref}
     Cause.FREEZE: (Remedy.LIFT_FREEZE, "Lift the freeze that blocks its repair"),
@@ -47,11 +48,14 @@ def for_block(block: Block, replica: str) -> NextStep:
     )
 
 
-def approve(approval: ActionApproval) -> NextStep:
-    request = approval.request
+def approve(approval: ActionApproval, current: str) -> NextStep:
+    """`current` is the version that runs, which a rollback keeps if only its image or configuration changed."""
+    request, params = approval.request, approval.request.params
+    if request.kind == Kind.ROLLBACK and params.get("version") == current:
+        params = {"version": _PREVIOUS}
     return NextStep(
         action=Remedy.APPROVE,
-        label=f"Approve the {action_phrase(request.kind, request.params)}" + " (dry run)" * request.dry_run,
+        label=f"Approve the {action_phrase(request.kind, params)}" + " (dry run)" * request.dry_run,
         command=f"fleetwarden approvals grant {approval.id}",
         service=request.target,
         kind=request.kind,
@@ -63,7 +67,8 @@ def approve_all(count: int) -> NextStep:
     return NextStep(action=Remedy.APPROVE, label=f"Approve the {count} repairs", command="fleetwarden approvals list")
 
 
-def roll_back(service: str, version: str) -> NextStep:
+def roll_back(service: str, version: str, current: str = "") -> NextStep:
+    version = _PREVIOUS if version and version == current else version
     command = f"fleetwarden rollback {service} --reason …"
     return NextStep(
         action=Remedy.ROLL_BACK,

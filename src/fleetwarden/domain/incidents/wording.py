@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from fleetwarden.domain.actions import Kind
-from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros
+from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.incidents.model import Incident
 
-__all__ = ["action_phrase", "clipped", "duration", "impact", "listed", "sentence"]
+__all__ = ["action_phrase", "clipped", "impact", "listed", "sentence"]
 
 _NAMED_MAX = 5
 
@@ -23,13 +23,6 @@ def clipped(text: str, characters_max: int) -> str:
     """One line, cut between words."""
     line = " ".join(text.replace("\0", "").split())
     return line if len(line) <= characters_max else f"{line[:characters_max].rsplit(' ', 1)[0]} …"
-
-
-def duration(span: Micros) -> str:
-    seconds = max(0, span // SECOND)
-    if seconds < 120:
-        return f"{seconds} s"
-    return f"{seconds // 60} min" if seconds < 7200 else f"{seconds // 3600} h {seconds % 3600 // 60} min"
 
 
 def listed(names: Sequence[str], count: int = 0) -> str:
