@@ -26,6 +26,7 @@ def test_a_crash(scenario):
     expect(scenario, scenario.repairs("web"))
 
 
+@pytest.mark.deep
 def test_a_five_second_fault(scenario):
     scenario.start()
     scenario.stage.set_fault("web", active=True)
@@ -46,6 +47,7 @@ def test_a_crash_loop(scenario):
     expect(scenario, scenario.repairs("web", "web"), pages=1)
 
 
+@pytest.mark.deep
 def test_a_rolling_restart(scenario):
     scenario.start()
     scenario.post("/actions", {"kind": "restart_service", "target": "web", "reason": "maintenance"})

@@ -1,5 +1,7 @@
 """A watch of a real process whose start takes longer than the watch's window."""
 
+import pytest
+
 from tests.acceptance.cli.world import eventually, world_in
 
 REGISTRY = """\
@@ -11,6 +13,7 @@ services:
 """
 
 
+@pytest.mark.deep
 def test_a_watch_waits_for_a_replica_that_is_within_its_start_grace(tmp_path):
     def watches():
         return world.ask("/watches")["items"]

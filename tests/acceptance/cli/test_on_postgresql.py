@@ -12,6 +12,7 @@ from tests.postgresql import Cluster
 
 @pytest.mark.needs("postgresql")
 @pytest.mark.smoke
+@pytest.mark.deep
 def test_commands_find_the_plane_and_the_store_of_a_data_folder(world: World, postgresql: Cluster) -> None:
     url = postgresql.url(postgresql.empty_database())
     world.write(".env", f"{SETTINGS}FLEET_STORE_URL={url}\n")

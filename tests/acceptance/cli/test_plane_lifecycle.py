@@ -85,6 +85,7 @@ def test_a_killed_replica_comes_back_by_one_governed_action_that_explain_account
     assert [one["ok"] for one in restarts[: len(restarts) - len(done)]] == [True]
 
 
+@pytest.mark.deep
 def test_every_id_that_is_printed_can_be_given_back(shared: World) -> None:
     world = shared
     for topic in ("decisions", "executions", "actions", "reports", "journal"):

@@ -101,6 +101,7 @@ def test_two_teams_each_answer_for_their_own(world: World) -> None:
     assert as_(world, people["wendy"], "freeze", "off", "--group", "front").code == 0
 
 
+@pytest.mark.deep
 def test_the_page_about_two_teams_configures_them(world: World) -> None:
     configure(world, "two-teams.md")
     assert world.run("policy", "check").code == 0

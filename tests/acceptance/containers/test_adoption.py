@@ -79,6 +79,7 @@ def test_the_compose_example_follows_labelled_containers_and_heals_them(world, r
 
 
 @pytest.mark.needs("prometheus")
+@pytest.mark.deep
 def test_the_swarm_example_scales_on_load_and_reports_a_stack_deploy_as_drift(world, rig):
     (deploy, prometheus, up), (load, explain) = example(world, "05-swarm-autoscaling")
 

@@ -55,6 +55,7 @@ def test_only_the_unhealthy_replica_is_restarted_once_and_explain_says_why(world
     assert rig.inspect(".State.Status", *names) == ["exited"] * 3
 
 
+@pytest.mark.deep
 def test_under_the_built_in_policy_the_restart_waits_for_approval(world, rig):
     project, names = rig.compose()
     before = rig.started(*names)

@@ -91,6 +91,7 @@ def test_up_recovers_from_being_killed_by_a_replica_that_it_just_started(
 
 @pytest.mark.slow
 @pytest.mark.needs("postgresql")
+@pytest.mark.deep
 def test_of_two_planes_one_dies_and_the_other_takes_over(make_world: Callable[..., World]) -> None:
     """Both share one database and host. The killed plane holds the leases and has just started a replica."""
     world = make_world("postgresql", **SHORT)

@@ -83,6 +83,7 @@ def posted(url: str) -> None:
         assert answer.status == 200
 
 
+@pytest.mark.deep
 def test_a_broken_health_endpoint_is_reported_restarted_watched_and_its_end_closes_the_alert(world: World) -> None:
     firsts = bring(world, "01-quickstart")
     registry = (world.config / "fleet.yml").read_text()

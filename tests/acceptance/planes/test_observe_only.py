@@ -21,6 +21,7 @@ def grant_a_start(host: Host, service: str) -> None:
     host.ask("/approvals/grant", body={"job_id": asked["approval_id"], "decision": "approved", "reason": "looked"})
 
 
+@pytest.mark.deep
 def test_an_approved_action_is_executed_once_without_a_reconciler(make_hosts: Callable[..., Hosts]) -> None:
     hosts = make_hosts()
     hosts.write("policy.yml", "version: 1\n")

@@ -24,7 +24,8 @@ KINDS = {
 }
 MARKS = {
     "docker": pytest.mark.needs("docker"),
-    "swarm": pytest.mark.needs("docker"),
+    "process": pytest.mark.deep,  # the bounded one runs the same actuator
+    "swarm": [pytest.mark.needs("docker"), pytest.mark.deep],
     "kubernetes": pytest.mark.needs("kubernetes"),
 }
 

@@ -197,14 +197,26 @@ class _Steps:
         for container in pair:
             if container.labels.get(labels.ACTION) == self._key and labels.REPLACES in container.labels:
                 return next((each for each in pair if each is not container), None), container
-        history = self._endpoint.state.history(replica.container.id)
-        restarted = history.own_key == self._key and 0 <= history.own_run < replica.container.started_at
         in_place = self._kind == Kind.RESTART and not (
             replica.name == self._rollout.replica and self._rollout.start_first
         )
-        if restarted and in_place and not self._background.running(self._key, replica.container.id):
+        if (
+            self._restarted(replica.container)
+            and in_place
+            and not self._background.running(self._key, replica.container.id)
+        ):
             return None, replica.container
         return replica.container, None
+
+    def _restarted(self, container: Container) -> bool:
+        """Whether this action has started it again."""
+        history = self._endpoint.state.history(container.id)
+        return history.own_key == self._key and 0 <= history.own_run < container.started_at
+
+    def _is_own_run(self, container: Container) -> bool:
+        if self._kind in ROLLOUTS:
+            return container.labels.get(labels.ACTION) == self._key
+        return self._restarted(container)
 
     def _replica(self, found: Found, image_id: str) -> Replica:
         old, new = self._copies(found)
@@ -226,7 +238,7 @@ class _Steps:
 
     def _copy(self, container: Container, *, drains: bool = False) -> Copy:
         replica = self._endpoint.replica(container)
-        if self._kind in ROLLOUTS and replica.detail == COMPLETED and container.labels.get(labels.ACTION) == self._key:
+        if replica.detail == COMPLETED and self._is_own_run(container):
             return Copy(life=Life.READY, identity=container.identity, checked=True)  # a job is up once it has completed
         lives = {"healthy": Life.READY, "": Life.READY, "starting": Life.STARTING}
         life = lives.get(container.health, Life.UNHEALTHY) if container.state == "running" else Life.UNHEALTHY
