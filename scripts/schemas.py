@@ -12,6 +12,7 @@ from fleetwarden.domain.autoscaling.parser import FIELDS
 from fleetwarden.domain.fleet import Mode
 from fleetwarden.domain.parsing.durations import DURATION
 from fleetwarden.domain.policy.document import Options
+from fleetwarden.domain.specs.follow import Track
 from fleetwarden.domain.specs.rollout import START_FIRST, STOP_FIRST
 
 Schema = dict[str, Any]
@@ -60,6 +61,7 @@ def fleet() -> Schema:
             share_volumes=FLAG,
             roll_back_external=FLAG,
         ),
+        follow={"anyOf": [choice(Track), block("track", track=choice(Track), interval_s=SECONDS, min_age_s=SECONDS)]},
         mode=choice(Mode),
         desired=choice(("running", "stopped")),
         replicas=COUNT,
@@ -103,6 +105,7 @@ def policy() -> Schema:
         source=several(choice(Source)),
         direction=several(choice(("up", "down"))),
         approvers=OBJECT,
+        verified_on=block(target=TEXT, group=TEXT),
         final=FLAG,
         **limits,
     )

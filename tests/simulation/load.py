@@ -18,7 +18,7 @@ from fleetwarden.domain.fleet import DesiredState, Fleet, Mode, Presence, Servic
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.lifecycles import IntentState
 from fleetwarden.domain.parsing.nodes import Findings, located
-from fleetwarden.domain.registry.parser import contract_of
+from fleetwarden.domain.registry.contract import contract_of
 from fleetwarden.domain.signals.model import (
     Aggregation,
     Definition,
@@ -93,7 +93,7 @@ def contracted(fleet: Fleet) -> Fleet:
     """Add the scaling contract that parsing these services would produce."""
     if fleet.error or not any(service.scaling for service in fleet.services.values()):
         return fleet
-    catalogue, problems = contract_of(Findings(), {}, fleet.services)
+    catalogue, problems = contract_of(Findings(), {}, fleet.services, fleet.contract)
     return msgspec.structs.replace(fleet, catalogue=catalogue, unit_problems=problems)
 
 

@@ -402,6 +402,7 @@ class Plane:
             push=trigger,
             captures=self._capturing,
             reconciler_lease=self._reconciler_lease,
+            tidy_images=self._substrates.tidy_images,
         )
 
     def _reconciler_lease(self) -> LeaseFence | None:
@@ -617,6 +618,7 @@ class Plane:
             self.sightings,
             self.gate,
             self.refusal,
+            self.remedies.updates.registry,
             acting=self.acting,
         )
         self.wishes = OverrideOperations(self.store, self.configuration, self.wakes)

@@ -52,6 +52,7 @@ class ComponentContext:
     by_hand: bool  # the caller runs the passes, on its own thread
     reconciler_lease: Callable[[], LeaseFence | None]  # for use within a pass
     refusal: Callable[[ActionRequest, Service], str | None]  # why no actuator here can execute a request
+    tidy_images: Callable[[Sequence[Service]], bool]  # see `ImageKeeper`
 
 
 class Component:

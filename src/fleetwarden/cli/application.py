@@ -38,6 +38,7 @@ from fleetwarden.cli.commands.signals import signals
 from fleetwarden.cli.commands.storm import storm
 from fleetwarden.cli.commands.token import tokens
 from fleetwarden.cli.commands.tune import tune
+from fleetwarden.cli.commands.updates import updates
 from fleetwarden.cli.commands.versions import logs, versions
 from fleetwarden.cli.context import Common, ConfigOption, TokenOption, UrlOption
 
@@ -46,7 +47,7 @@ __all__ = ["app"]
 SUMMARY_MAX = 300  # characters
 SECTIONS = {
     "Get started": "demo init discover import validate up down docs",
-    "Inspect": "status incidents explain logs history versions plan doctor",
+    "Inspect": "status incidents explain logs history versions updates plan doctor",
     "Change a service": "restart start stop scale deploy rollback rollout override adopt reassert action",
     "Policy and safety": "approvals policy freeze storm quarantine recover",
     "Autoscaling": "signals intents shadow handover backtest tune lab campaign",
@@ -134,6 +135,7 @@ app.command("handover")(handover)
 app.command("doctor")(doctor)
 for _group in (
     incidents,
+    updates,
     approvals,
     override,
     rollout,

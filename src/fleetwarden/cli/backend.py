@@ -132,7 +132,7 @@ class LocalBackend:
         from fleetwarden.app.auth.identity import local_admin
 
         self._lists, self._administration = offline.lists, offline.administration
-        self._incidents = offline.incidents
+        self._incidents, self._updates = offline.incidents, offline.updates
         self._store = offline.store
         self._ledger = offline.ledger
         self._caller = local_admin()
@@ -158,6 +158,8 @@ class LocalBackend:
             given["since"] = instant(datetime.fromisoformat(str(given["since"])))
         if "cursor" in given:
             given["before"] = int(given.pop("cursor"))
+        if topic == "updates":
+            return dict(self._updates.list(self._caller))
         if topic == "incidents":
             return dict(self._incidents.page(self._caller, Page(**given)))
         return dict(self._lists.page(self._caller, topic, Page(**given)))

@@ -20,6 +20,7 @@ _FIELDS: dict[str, dict[str, Any]] = {  # by method and path; the first match wi
     r"GET /health": {"status": str},
     r"GET /doctor": {"findings": list, "errors": int},
     r"GET /incidents/.+": {"id": str, "timeline": list},
+    r"\w+ /updates(/check)?": {"items": list, "checking": bool},
     r"GET /plan": {"steps": list, "at_rest": dict},
     r"GET /policy": {"rules": list, "digest": str},
     r"GET /playbooks": {"items": list, "problems": list},

@@ -65,12 +65,13 @@ PROPOSALS = frozenset({Kind.INVESTIGATE, Kind.FAILURE_GAP})  # manual tasks: a g
 
 
 class Source(StrEnum):
-    """Request sources. The first four are built-in controllers; the structural check limits each to certain kinds."""
+    """Request sources. Most are built-in controllers; the structural check limits each to certain kinds."""
 
     RECONCILER = "reconciler"
     AUTOSCALER = "autoscaler"
     PLAYBOOK = "playbook"
     DEPLOY_WATCH = "deploy_watch"
+    FOLLOW = "follow"
     OPERATOR = "operator"
     API = "api"
 

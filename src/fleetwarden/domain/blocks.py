@@ -34,6 +34,7 @@ class Cause(StrEnum):
     MALFORMED = auto()
     OTHER_WRITER = auto()
     QUARANTINE = auto()
+    UNVERIFIED = auto()
     CONTRACT = auto()
     BOUNDS = auto()
     BACKOFF = auto()
@@ -126,6 +127,9 @@ CAUSES: Mapping[Cause, CauseInfo] = {
         condition="another version is declared, or the quarantine is cleared",
         command="fleetwarden quarantine clear {service} --reason …",
         disposition=_REJECT,
+    ),
+    Cause.UNVERIFIED: CauseInfo(
+        condition="the version has passed its watch where the rule requires it", command=_RULES, postpones=True
     ),
     Cause.CONTRACT: CauseInfo(condition="the scaling contract of {service} has room for the count"),
     Cause.BOUNDS: CauseInfo(condition="the bounds or quota of {service} allow the count", disposition=_REJECT),

@@ -16,10 +16,12 @@ import msgspec
 
 from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.contract.authority import Catalogue
-from fleetwarden.domain.contract.parser import UnitSpec
+from fleetwarden.domain.contract.parser import Declared, UnitSpec
 from fleetwarden.domain.errors import Problem
 from fleetwarden.domain.identifiers import JsonValue, Micros, digest
+from fleetwarden.domain.images import RunningImage
 from fleetwarden.domain.records import Record
+from fleetwarden.domain.specs.follow import FollowBlock
 from fleetwarden.domain.specs.rollout import RolloutBlock
 from fleetwarden.domain.specs.scaling import ScalingBlock
 from fleetwarden.domain.specs.watch import WatchBlock
@@ -112,6 +114,8 @@ class Capabilities(Record):
     external_scaling: bool = False  # another autoscaler, such as HPA or KEDA, can own the count
     replicas_max: int = 100_000
     stepped: bool = False  # the plane replaces its replicas one by one, so a `rollout` block can set order and pace
+    runs_images: bool = False  # its versions are image references, so a service can follow a registry
+    resolves_tags: bool = False  # a deploy of a tag asks the registry itself
 
 
 INJECTED = Capabilities(external_scaling=True)  # of services without a substrate block
@@ -254,6 +258,7 @@ class Service(Record):
     match: tuple[tuple[tuple[str, str], ...], ...] = ()  # labels of events about it, see `domain.events.matching`
     watch: WatchBlock | None = None  # overrides the default watch settings
     rollout: RolloutBlock = RolloutBlock()
+    follow: FollowBlock | None = None
     unit: UnitSpec | None = None  # its `unit:` block; derived records are in the fleet's catalogue
     # What follows is layered on at run time, never declared: see `domain.reconciliation.overrides`.
     override: str = ""  # id of the active override
@@ -333,12 +338,16 @@ class Service(Record):
 
 
 class Selector(Record):
-    """An entry of `discover:`.  `template` has the name prefix, group, mode and owner of the services that it adds."""
+    """An entry of `discover:`.  `template` has the name prefix, group, mode and owner of the services that it adds.
+
+    `settings` are further keys of their entries, which win over a workload's labels.
+    """
 
     query: tuple[str, tuple[tuple[str, str], ...]]  # the source and its options
     template: Service
     file: str
     line: int
+    settings: Mapping[str, JsonValue] = {}
 
 
 class FleetIndex:
@@ -348,6 +357,7 @@ class FleetIndex:
         self.dependants: dict[str, list[str]] = {}  # by dependency
         self.members: dict[str, list[str]] = {}  # by group
         self.watched = [name for name, service in services.items() if service.watch is not None]
+        self.followers = [name for name, service in services.items() if service.follow is not None]
         for name, service in services.items():
             for dependency in service.depends_on:
                 self.dependants.setdefault(dependency, []).append(name)
@@ -376,6 +386,7 @@ class Fleet(Record, dict=True):
     handovers: Mapping[str, str] = {}  # by service: the controller mode that replaces the declared one
     catalogue: Catalogue = Catalogue()  # the scaling contract of all elastic services
     unit_problems: Mapping[str, str] = {}  # contract violations by service
+    contract: Declared = Declared()  # the part of the catalogue that the file declares
 
     @cached_property
     def index(self) -> FleetIndex:
@@ -383,7 +394,7 @@ class Fleet(Record, dict=True):
         return FleetIndex(self.services)
 
     def overlaid(self, changed: Mapping[str, Service]) -> Fleet:
-        """Replace some services by others with the same group, dependencies and watch. The copy shares the index."""
+        """Replace some services by others with the same group, dependencies, watch and follow. It shares the index."""
         fleet = msgspec.structs.replace(self, services={**self.services, **changed})
         vars(fleet)["index"] = self.index
         return fleet
@@ -473,6 +484,7 @@ class ObservedService(Record, gc=False):
     missing: bool = False  # the substrate has answered, and has no such workload
     stepping: bool = False  # the plane is rolling it out, so its replicas are repaired one by one
     warning: str = ""  # a problem that its status does not show
+    image: RunningImage | None = None  # always reported for a service that follows a registry
 
     @property
     def follows_dependency(self) -> bool:

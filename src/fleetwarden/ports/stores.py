@@ -48,6 +48,7 @@ from fleetwarden.ports.pushed import PushedSamples
 from fleetwarden.ports.releases import ReleaseHistory
 from fleetwarden.ports.retention import Retention
 from fleetwarden.ports.shadows import Shadows
+from fleetwarden.ports.updates import UpdateRecords
 from fleetwarden.ports.versions import VersionHistory
 from fleetwarden.ports.watches import Quarantines, Watches
 
@@ -658,6 +659,7 @@ class Tx(Protocol):
     watches: Watches
     quarantines: Quarantines
     releases: ReleaseHistory
+    updates: UpdateRecords
 
     def now(self) -> Micros:
         """Return the store's time, which is constant within a transaction.

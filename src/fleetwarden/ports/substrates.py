@@ -25,6 +25,7 @@ __all__ = [
     "Advice",
     "Discoverer",
     "Discovery",
+    "ImageKeeper",
     "ReplicaUsage",
     "ReplicaUsageSource",
     "Substrate",
@@ -133,12 +134,21 @@ class ReplicaUsageSource(Protocol):
         """Measure a service for the console, without shortening the interval that `usage` averages over."""
 
 
+@runtime_checkable
+class ImageKeeper(Protocol):
+    """Optional part of a `Substrate` that pulls the updates of services which follow a registry."""
+
+    def tidy_images(self, verified: Sequence[Service], /) -> bool:
+        """Move the tags of these services to the images that they run, and remove old updates. False to be retried."""
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Discovery:
     """Existing workloads as entries for `services:` in fleet.yml.
 
     A selector names each workload once, and recognises it afterwards by its id in `ids`, or else by its block.
-    `origin` identifies the source if it differs between hosts, as a local engine does.
+    `origin` identifies the source if it differs between hosts, as a local engine does. `labels` has, by entry name,
+    the labels or annotations that begin with `fleetwarden.` and are settings, without that prefix.
     """
 
     services: tuple[Mapping[str, object], ...] = ()
@@ -146,6 +156,7 @@ class Discovery:
     ids: Mapping[str, str] = field(default_factory=dict)  # by entry name; unique within the origin
     origin: str = ""
     variables: Mapping[str, str] = field(default_factory=dict)  # for `.env`, so that a plane reaches the same source
+    labels: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
 
 
 @runtime_checkable

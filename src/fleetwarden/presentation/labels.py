@@ -8,6 +8,7 @@ from typing import Any
 
 __all__ = [
     "TONES",
+    "UPDATE_TONES",
     "act",
     "acting_on",
     "amount",
@@ -53,6 +54,7 @@ _STATUS = {
     "leased": "in progress",
 }
 _WORK = {"approved_action": "execute an approved action", "deploy_watch": "watch a service after a change"}
+UPDATE_TONES = {"failed": "bad", "error": "bad", "held": "warn", "available": "warn", "current": "good"}
 TONES = {
     "up": "good",
     "degraded": "warn",

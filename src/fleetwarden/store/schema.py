@@ -37,6 +37,7 @@ __all__ = [
     "freezes",
     "host_sightings",
     "hosts",
+    "image_repositories",
     "incidents",
     "intents",
     "journal",
@@ -56,6 +57,7 @@ __all__ = [
     "seals",
     "service_faults",
     "service_overrides",
+    "service_updates",
     "shadow_runs",
     "signal_marks",
     "texts",
@@ -94,7 +96,7 @@ def table(name: str, *parts: sa.Column[int] | sa.Column[str] | sa.Index, keep_id
 
 REVISIONS = (
     *("0001", "0002", "0003", "0004", "0005", "0006", "0007", "0008", "0009", "0010", "0011", "0012"),
-    *("0013", "0014", "0015", "0016", "0017", "0018", "0019"),
+    *("0013", "0014", "0015", "0016", "0017", "0018", "0019", "0020"),
 )
 VERSION_TABLE = "fleetwarden_schema"
 
@@ -402,6 +404,16 @@ foreign_changes = table(
 
 releases = table(
     "releases",
+    sa.Column("service", sa.Text(), primary_key=True),
+    text("document"),
+)
+image_repositories = table(
+    "image_repositories",
+    sa.Column("name", sa.Text(), primary_key=True),
+    text("document"),
+)
+service_updates = table(
+    "service_updates",
     sa.Column("service", sa.Text(), primary_key=True),
     text("document"),
 )

@@ -36,6 +36,7 @@ from fleetwarden.ports.console import ChartSegments, ConsoleSessions
 from fleetwarden.ports.incidents import Faults, Incidents
 from fleetwarden.ports.releases import ReleaseHistory
 from fleetwarden.ports.retention import Retention
+from fleetwarden.ports.updates import UpdateRecords
 from fleetwarden.store.repositories.actions.approvals import StoredApprovals
 from fleetwarden.store.repositories.actions.captures import StoredCaptures
 from fleetwarden.store.repositories.actions.decisions import StoredDecisions
@@ -62,6 +63,7 @@ from fleetwarden.store.repositories.fleet.notifications import StoredBlockedServ
 from fleetwarden.store.repositories.fleet.overrides import StoredBaselines, StoredForeignChanges, StoredServiceOverrides
 from fleetwarden.store.repositories.fleet.quarantines import StoredQuarantines
 from fleetwarden.store.repositories.fleet.releases import StoredReleases
+from fleetwarden.store.repositories.fleet.updates import StoredUpdates
 from fleetwarden.store.repositories.fleet.versions import StoredVersions
 from fleetwarden.store.repositories.fleet.watches import StoredWatches
 from fleetwarden.store.repositories.runtime.epochs import StoredEpochs
@@ -134,6 +136,7 @@ class Transaction:
     events = _Concern[events.Events](StoredEvents)
     quarantines = _Concern[watches.Quarantines](StoredQuarantines)
     releases = _Concern[ReleaseHistory](StoredReleases)
+    updates = _Concern[UpdateRecords](StoredUpdates)
     watches = _Concern[watches.Watches](StoredWatches)
 
     def __init__(self, session: Session) -> None:

@@ -42,6 +42,7 @@ from fleetwarden.web.routes import (
     signals,
     storms,
     tokens,
+    updates,
     versions,
 )
 from fleetwarden.web.routes import ledger as routes_ledger
@@ -55,6 +56,7 @@ OPENAPI_URL = "/api/openapi.json"
 API = (
     services.router,
     incidents.router,
+    updates.router,
     approvals.router,
     routes_ledger.router,
     records.router,

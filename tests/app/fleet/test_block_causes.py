@@ -393,6 +393,14 @@ def substrate_cannot_restart(fleet):
 
 
 # --------------------------------------------------------------------------------- causes that are shown, not notified
+@scenario(Cause.UNVERIFIED, "deploy", SHOWN)
+def version_has_not_run_on_staging(fleet):
+    fleet.policy("deploy", target="web", verified_on={"target": "staging"})
+    fleet.start({"name": "staging", "version": "1"}, version="1")
+    fleet.services({"name": "staging", "version": "1"}, version="2")
+    return lambda: fleet.services({"name": "staging", "version": "2", "watch": WATCH | {"window_s": 2}}, version="2")
+
+
 @scenario(Cause.BUSY, reach=SHOWN)
 def restart_is_about_to_begin(fleet):
     fleet.start()

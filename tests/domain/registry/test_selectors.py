@@ -16,7 +16,7 @@ def fleet_with(rest="", selector="[{from: docker, selector: a=b}]", known=()):
         [Selected(name=selector.template.name + entry["name"], entry=entry) for entry in FOUND]
         for selector in fleet.selectors
     ]
-    return with_selected(fleet, results, BUILT_IN, known)
+    return with_selected(fleet, results, BUILT_IN, known, parse)
 
 
 def test_selected_services_inherit_from_their_selector_and_need_no_services_list():
@@ -72,7 +72,9 @@ def test_an_entry_that_adds_settings_to_a_selected_workload_causes_no_warning():
     entry = {"name": "db", "replicas": 3, "kubernetes": block | {"quorum": 2}}
     text = f"version: 1\ndiscover: [{{from: kubernetes, selector: a}}]\nservices: [{entry}]"
     declared = read_fleet(parse(text, "fleet.yml"), None, "/", "", parsers=BUILT_IN)
-    fleet = with_selected(declared, [[Selected(name="db", entry={"name": "db", "kubernetes": block})]], BUILT_IN, ())
+    fleet = with_selected(
+        declared, [[Selected(name="db", entry={"name": "db", "kubernetes": block})]], BUILT_IN, (), parse
+    )
     assert (fleet.services["db"].spec.quorum, fleet.warnings) == (2, ())
 
 
@@ -81,4 +83,4 @@ def test_a_declaration_for_one_host_leaves_the_namesake_of_another_selected():
     text = f"version: 1\ndiscover: [{{from: docker, selector: a}}]\nservices: [{entry}]"
     declared = read_fleet(parse(text, "fleet.yml"), None, "/", "", parsers=BUILT_IN)
     found = [Selected(name=f"app.{host}", entry=FOUND[0], host=host) for host in ("h1", "h2")]
-    assert list(with_selected(declared, [found], BUILT_IN, ()).services) == ["x", "app.h2"]
+    assert list(with_selected(declared, [found], BUILT_IN, (), parse).services) == ["x", "app.h2"]

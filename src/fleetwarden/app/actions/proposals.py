@@ -13,6 +13,7 @@ import msgspec
 
 from fleetwarden.app import serializers
 from fleetwarden.app.actions.idempotency import check_request_fields, key_of, other_body
+from fleetwarden.app.actions.moving_tags import resolved
 from fleetwarden.app.auth.identity import Caller, Role, require, require_somewhere
 from fleetwarden.app.plugins.substrates import check_count
 from fleetwarden.controllers.admission.context import PolicyInputs
@@ -21,11 +22,12 @@ from fleetwarden.controllers.observation.collector import ObservationCollector
 from fleetwarden.controllers.reconciler.controller import request_for
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.overrides import describe_pin
-from fleetwarden.controllers.state.versions import known_versions
+from fleetwarden.controllers.state.versions import as_it_ran, known_versions
 from fleetwarden.domain.actions import ACTUATED_KINDS, ActionDecision, ActionRequest, Kind, Source
 from fleetwarden.domain.errors import Conflict, Misconfigured, NotFound, Refused, Retryable
 from fleetwarden.domain.fleet import DesiredState, Mode, ObservedService, Service
 from fleetwarden.domain.identifiers import JsonValue
+from fleetwarden.domain.images import unpinned
 from fleetwarden.domain.policy.difference import IMPLIED_KIND
 from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.reconciliation.impact import summary_of
@@ -36,6 +38,7 @@ from fleetwarden.domain.rollouts.rollback import way_back
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.ports.system import IdSource
+from fleetwarden.ports.updates import ImageRegistry
 
 __all__ = ["ProposalOperations"]
 
@@ -66,6 +69,7 @@ class ProposalOperations:
         observations: ObservationCollector,
         gate: Gate,
         refusal: Callable[[ActionRequest, Service], str | None],
+        registry: ImageRegistry,
         *,
         acting: frozenset[str],
     ) -> None:
@@ -75,6 +79,7 @@ class ProposalOperations:
         self._observations = observations
         self._gate = gate
         self._refusal = refusal
+        self._registry = registry
         self._acting = acting
 
     def propose(
@@ -102,6 +107,8 @@ class ProposalOperations:
         inner = key_of(caller.person, key) if key else self._ids.new()
         if (before := self._store.read(lambda tx: tx.decisions.by_key(inner))) is not None:
             repeated = {**_left_out(kind, params, before.request), **params}
+            if params.get("version") == unpinned(named := str(before.request.params.get("version"))):
+                repeated["version"] = named  # its tag was resolved
             _refuse_other_body(before.request, kind, target, repeated, reason, break_glass)
             return self._answer(before)
         full_params = self._completed(kind, params, service)
@@ -147,7 +154,13 @@ class ProposalOperations:
             count = service.replicas if seen is None else start_count(service, seen)
             return {**params, "replicas": (seen.stopped_from or seen.total or count) if seen and as_before else count}
         if kind == Kind.ROLLBACK and not params.keys() & {"version", revisions.DEFINITION}:
-            return {**params, **self._stable(service)}
+            params = {**params, **self._stable(service)}
+        if not isinstance(version := params.get("version"), str) or params.keys() & {revisions.DEFINITION, "image"}:
+            return dict(params)
+        if kind == Kind.ROLLBACK:
+            return {**params, "version": self._store.read(lambda tx: as_it_ran(tx, service.name, str(version)))}
+        if kind == Kind.DEPLOY:
+            return {**params, "version": resolved(version, service, lambda: self._seen(service), self._registry)}
         return dict(params)
 
     def _stable(self, service: Service) -> Mapping[str, JsonValue]:

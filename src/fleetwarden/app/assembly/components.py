@@ -18,6 +18,7 @@ from fleetwarden.app.rollouts.control import RolloutControl
 from fleetwarden.app.rollouts.operations import QuarantineOperations
 from fleetwarden.app.rollouts.progress import RolloutProgress
 from fleetwarden.app.rollouts.setup import Rollouts
+from fleetwarden.app.updates.setup import Updates
 from fleetwarden.domain.fleet import Fleet
 
 __all__ = ["Components"]
@@ -43,10 +44,12 @@ class Components:
         self.outside = ExternalOperations(parts)
         self.gates = RolloutGates(parts, self.outside.desk)
         self.incidents = Incidents(parts)
+        self.updates = Updates(parts)
         self.telling = Notifications(parts)
         self.all: Sequence[Component] = (
             self.watching,
             self.incidents,
+            self.updates,
             self.telling,
             self.events,
             self.outside,

@@ -7,7 +7,7 @@ as the plane runs.
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 
 import structlog
 
@@ -16,9 +16,10 @@ from fleetwarden.app.plugins.injection import injected
 from fleetwarden.app.plugins.substrates import providers
 from fleetwarden.app.settings import Settings
 from fleetwarden.domain.errors import Misconfigured
+from fleetwarden.domain.fleet import Service
 from fleetwarden.ports.actuation import FleetActuator, Stepper
 from fleetwarden.ports.evidence import EvidenceSource
-from fleetwarden.ports.substrates import Substrate, SubstrateContext, UsageSource
+from fleetwarden.ports.substrates import ImageKeeper, Substrate, SubstrateContext, UsageSource
 from fleetwarden.ports.system import Clock
 
 __all__ = ["Substrates", "evidence_of"]
@@ -70,6 +71,12 @@ class Substrates:
     def unmanaged(self, known: Collection[str]) -> Mapping[str, int]:
         """Count the live replicas of services that are no longer in the registry."""
         return {name: count for substrate in self._open.values() for name, count in substrate.unmanaged(known).items()}
+
+    def tidy_images(self, verified: Sequence[Service]) -> bool:
+        """See `ImageKeeper`. Only substrates that may act are asked."""
+        keepers = ((name, each) for name in self.actuators if isinstance(each := self._open[name], ImageKeeper))
+        results = [each.tidy_images([one for one in verified if one.substrate == name]) for name, each in keepers]
+        return all(results)
 
     def close(self) -> None:
         for substrate in self._open.values():

@@ -39,7 +39,9 @@ class Discovered:
         """fleet.yml, with the notes as comments."""
         group = {"group": "default"} if dry_run else {}
         entries = [{"name": entry["name"], **group, **entry} for entry in self.found.services]
-        notes = "".join(f"# {' '.join(note.split())}\n" for note in self.found.notes)
+        labelled = ", ".join(name for name, labels in self.found.labels.items() if labels)
+        unused = [f"The fleetwarden labels of {labelled} apply only under a discover selector."] if labelled else []
+        notes = "".join(f"# {' '.join(note.split())}\n" for note in (*self.found.notes, *unused))
         services = yaml.dump({"services": entries}, Dumper=_Dumper, sort_keys=False, default_flow_style=None, width=120)
         return f"{notes}version: 1\n\n{DRY_RUN_GROUP if dry_run else ''}{services}"
 

@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 import msgspec
 
+from fleetwarden.adapters.files import yaml_tree
 from fleetwarden.app.config.discover import discover
 from fleetwarden.app.plugins.substrates import providers
 from fleetwarden.controllers.cluster.catalog import StoredCatalog
@@ -16,7 +17,7 @@ from fleetwarden.domain.errors import FleetError, Problem
 from fleetwarden.domain.fleet import Selector
 from fleetwarden.domain.identifiers import digest
 from fleetwarden.domain.registry.catalog import Catalog, Listing, key_of, selected_by, updated
-from fleetwarden.domain.registry.selectors import with_selected
+from fleetwarden.domain.registry.selectors import LABELS, with_selected
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
 from fleetwarden.ports.stores import Store
 from fleetwarden.ports.system import Clock
@@ -121,13 +122,14 @@ class SelectedConfiguration:
             workload = digest((substrate, found.origin, found.ids.get(name, block)))[-24:]
             needs = {"depends_on": entry["depends_on"]} if "depends_on" in entry else {}
             entries[workload] = {"name": name, substrate: block, **needs}
+            entries[workload] |= {LABELS: dict(found.labels[name])} if found.labels.get(name) else {}
         return Listing(selector=key_of(selector), origin=found.origin, host=self._host, entries=entries)
 
     def _merge(self, declared: Configuration) -> Configuration:
         selectors = declared.fleet.selectors
         catalog, origins, errors = self._results
         results = [selected_by(selector, catalog, origins.get(key_of(selector))) for selector in selectors]
-        fleet = with_selected(declared.fleet, results, providers(), self._selected)
+        fleet = with_selected(declared.fleet, results, providers(), self._selected, yaml_tree.parse)
         self._selected = fleet.services.keys() - declared.fleet.services.keys()
         failures = [
             Problem(selector.file, selector.line, f"discover: {error}")

@@ -294,6 +294,13 @@ class Settings(
         description="Probe interval of a watch. Must be below `DEPLOY_WATCH_WINDOW`.",
     )
 
+    fleet_insecure_registries: str = Field(
+        default="",
+        alias="FLEET_INSECURE_REGISTRIES",
+        description="Image registries, as `HOST[:PORT]` with commas, that `follow` may ask without TLS or without"
+        " verifying it. Loopback registries need no entry.",
+    )
+
     # --- Kubernetes
     fleet_actuator_k8s_namespace: str = Field(
         default="platform",

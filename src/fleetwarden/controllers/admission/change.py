@@ -7,15 +7,18 @@ from itertools import takewhile
 
 import msgspec
 
+from fleetwarden.controllers.state.image_verdicts import shared_quarantine
 from fleetwarden.controllers.state.versions import (
     HISTORY_MAX,
     SEPARATOR,
+    as_it_ran,
     is_irreversible,
     known_versions,
     stable_template,
 )
 from fleetwarden.domain.actions import ActionRequest, Kind, Revision
 from fleetwarden.domain.fleet import Presence, Service
+from fleetwarden.domain.images import unpinned
 from fleetwarden.domain.policy.difference import Effect, effects
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts import revisions
@@ -55,6 +58,8 @@ def change_of(tx: Tx, request: ActionRequest, service: Service) -> Change:
             revision = Revision(
                 version=revision.version, definition=stable_template(tx, service.name, revision.version)
             )
+    elif kind == Kind.DEPLOY and revision is not None and service.follow is not None:
+        quarantine = quarantine or shared_quarantine(tx, revision.version)
     elif kind == Kind.START:  # dead replicas of another revision would get one that runs beside them
         returns = any(known.replicas and known.revision == revision for known in revisions.known_from(facts))
     recorded = kind in (Kind.START, *ROLLOUTS)  # in the version history
@@ -91,7 +96,10 @@ def _has_run(tx: Tx, request: ActionRequest, revision: Revision) -> bool:
         return watched[0].definition == revision.definition
     history = tx.versions.of_service(request.target, HISTORY_MAX)
     ran = {version for row in history for version in (row.version, *row.before.split(SEPARATOR))}
-    return revision.version in {facts.get("version"), *ran}
+    tag = unpinned(revision.version)
+    return revision.version in {facts.get("version"), *ran} or (
+        tag in ran and as_it_ran(tx, request.target, tag) == revision.version
+    )
 
 
 def _irreversible(

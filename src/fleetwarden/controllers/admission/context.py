@@ -20,6 +20,7 @@ from fleetwarden.controllers.observation.circuit_breaker import read_storms
 from fleetwarden.controllers.observation.group_health import shortfall
 from fleetwarden.controllers.state.capacity import CapacityCache, unit_refusal
 from fleetwarden.controllers.state.desired import effective_configuration
+from fleetwarden.controllers.state.image_verdicts import unverified
 from fleetwarden.controllers.state.versions import failed_revisions
 from fleetwarden.domain.actions import (
     ACTUATED_KINDS,
@@ -33,6 +34,7 @@ from fleetwarden.domain.actions import (
 )
 from fleetwarden.domain.blocks import Block, Cause
 from fleetwarden.domain.errors import Misconfigured
+from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import SECOND, rfc3339
 from fleetwarden.domain.lifecycles import ApprovalState
 from fleetwarden.domain.policy import engine as policies
@@ -311,7 +313,24 @@ class PolicyContext:
         descriptions = tuple(_frozen_by(freeze) for freeze in active[:FREEZES_NAMED])
         if len(active) > FREEZES_NAMED:
             descriptions = (*descriptions, f"and {len(active) - FREEZES_NAMED} more freezes")
-        return policies.Situation(freezes=descriptions, freeze_file=self._freeze_file, storm=self._storm(request))
+        return policies.Situation(
+            freezes=descriptions,
+            freeze_file=self._freeze_file,
+            storm=self._storm(request),
+            unverified=self._unverified(request) if request.kind == Kind.DEPLOY else "",
+        )
+
+    def _unverified(self, request: ActionRequest) -> str:
+        """The first `verified_on` of the deciding rule and the final ones that a deploy does not meet, or ""."""
+        policy, services = self.configuration.policy, self.configuration.last_good_fleet.services
+        finals = (*policy.finals.matching(request), *(each for each in self._rules if each.final))
+        version = str(request.params.get("version") or request.params.get("image") or "")
+        service = services.get(request.target) or Service(name=request.target)
+        for rule in (policies.deciding_rule(policy, self._rules, request), *finals):
+            required = rule.verified_on if rule is not None and rule.matches(request) else None
+            if rule and required and (reason := unverified(self.tx, required, service, version, services.values())):
+                return f"{reason} ({rule.where})"
+        return ""
 
     @cached_property
     def _storms(self) -> Storms | None:

@@ -32,7 +32,7 @@ from fleetwarden.domain.fleet import InstanceStatus, Mode, ObservedService, Pres
 from fleetwarden.domain.identifiers import SECOND, Micros, digest, seconds
 from fleetwarden.domain.reconciliation.planner import PlannedAction
 from fleetwarden.domain.rollouts import versions
-from fleetwarden.domain.rollouts.releases import APPROVAL, EXTERNAL, LEAVES
+from fleetwarden.domain.rollouts.releases import APPROVAL, EXTERNAL, LEAVES, REPLACES
 from fleetwarden.domain.rollouts.rollback import Target
 from fleetwarden.domain.rollouts.watch import DeployWatch, OnFail
 from fleetwarden.ports.configuration import ConfigurationSource
@@ -132,6 +132,9 @@ class WatchFollowUp:
         )
         if watch.source == EXTERNAL:
             request = self._of_external(request, watch, service)
+        elif service.capabilities.adopts:  # elsewhere a new version changes the request's identity
+            facts = {**request.evidence.facts, REPLACES: watch.version}
+            request = replace(request, evidence=replace(request.evidence, facts=facts))
         if (refusal := self._refusal(request, service)) is not None:
             return self._escalated(watch, refusal)
         if (blocker := self._postponed(request)) is not None:

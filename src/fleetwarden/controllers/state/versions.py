@@ -11,6 +11,7 @@ from collections.abc import Mapping, Sequence
 from fleetwarden.domain.actions import Kind, OutboxRecord, Outcome, Revision
 from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.domain.identifiers import JsonValue, Micros, show_id
+from fleetwarden.domain.images import unpinned
 from fleetwarden.domain.lifecycles import OutboxState, WorkState
 from fleetwarden.domain.reconciliation.planner import facts as facts_of
 from fleetwarden.domain.rollouts import revisions
@@ -24,6 +25,7 @@ from fleetwarden.ports.versions import RanVersion
 __all__ = [
     "HISTORY_MAX",
     "SEPARATOR",
+    "as_it_ran",
     "failed_revisions",
     "is_irreversible",
     "known_versions",
@@ -161,7 +163,18 @@ def rollback_after(
         target = Target(version=stable.version or "its last definition", reason="it was healthy before the edit")
         return target, revisions.rollback_params(stable)
     target = rollback_target(watch, service, running=running(seen), **known_versions(tx, service, evidence))
-    return target, {"version": target.version}
+    return target, {"version": as_it_ran(tx, service.name, target.version)}
+
+
+def as_it_ran(tx: Tx, service: str, version: str) -> str:
+    """A tag with the digest that it named when a deploy replaced it, where the platform would resolve it anew."""
+    for ran in tx.versions.of_service(service, HISTORY_MAX) if version and "@" not in version else ():
+        if (ran.kind, ran.before) == (Kind.DEPLOY, version):
+            digest = tx.outbox.get(ran.action_seq).request.evidence.facts.get(revisions.DIGEST)
+            return (
+                f"{version}@{digest}" if digest and unpinned(ran.version) in (version, f"{version}:latest") else version
+            )
+    return version
 
 
 def failed_revisions(tx: Tx, service: str) -> set[Revision]:

@@ -25,6 +25,7 @@ class NoticeKind(StrEnum):
     REPEATED_FAILURE = "repeated_failure"
     BREAK_GLASS = "break_glass"
     ROLLOUT = "rollout"
+    UPDATE = "update"
     WATCH = "watch"
     ALERT = "alert"
     STORM = "storm"

@@ -1,9 +1,9 @@
 """The policy engine, which gives the verdict on every action.
 
 `decide` is a pure function of the policy, overrides, request, budgets, freezes and time. Its checks run in a fixed
-order: structure, freeze, tier, rate, storm, min_healthy, blast, window. The first denial ends evaluation. Otherwise the
-request is queued if any check requires approval, and all such checks are recorded so that a grant waives exactly those.
-It fails closed: an internal error is a denial, never an exception. It never guesses a limit.
+order: structure, freeze, tier, verified, rate, storm, min_healthy, blast, window. The first denial ends evaluation.
+Otherwise the request is queued if any check requires approval, and all such checks are recorded so that a grant waives
+exactly those. It fails closed: an internal error is a denial, never an exception. It never guesses a limit.
 """
 
 from __future__ import annotations
@@ -46,8 +46,8 @@ DEFAULTS = "defaults"  # rule name recorded when no rule matched
 class Situation(Record, gc=False):
     """Runtime conditions outside the policy and ledger, as messages. Empty means that the condition is absent.
 
-    `freeze_file` is the path of an existing FREEZE file. `storm` denies, while `min_healthy`, `irreversible`,
-    `renamed` and `unconfirmed` require approval.
+    `freeze_file` is the path of an existing FREEZE file. `storm` and `unverified` deny, while `min_healthy`,
+    `irreversible`, `renamed` and `unconfirmed` require approval.
     """
 
     freezes: tuple[str, ...] = ()
@@ -57,6 +57,7 @@ class Situation(Record, gc=False):
     irreversible: str = ""
     renamed: str = ""
     unconfirmed: str = ""
+    unverified: str = ""  # the version does not meet the `verified_on` of a rule that applies
 
 
 class Ruling(Record, gc=False):
@@ -280,6 +281,12 @@ class _Walk:
                 self.numbers["final"] = [f"{final.where}: {final.words}" for final in finals]
         self.tier = self.decider.tier
 
+    def check_verified(self) -> _Answer | None:
+        if not self.situation.unverified:
+            return None
+        decider = self.decider
+        return _Answer(True, f"denied, {self.situation.unverified}", decider.words, decider.where, Cause.UNVERIFIED)
+
     def check_rate(self) -> _Answer | None:
         use: RateUse | None = None
         bound = self.decider
@@ -397,6 +404,7 @@ _CHECKS: tuple[tuple[str, Callable[[_Walk], _Answer | None]], ...] = (
     ("structure", _Walk.check_structure),
     ("freeze", _Walk.check_freeze),
     ("tier", _Walk.check_tier),
+    ("verified", _Walk.check_verified),
     ("rate", _Walk.check_rate),
     ("storm", _Walk.check_storm),
     ("min_healthy", _Walk.check_min_healthy),

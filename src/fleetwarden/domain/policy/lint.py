@@ -110,6 +110,7 @@ def _warn_idle_blocks(node: Node, rule: Rule, findings: Findings) -> None:
             "blast_radius": rule.blast_radius,
             "maintenance_window": rule.window,
             "approvers": rule.approvers,
+            "verified_on": rule.verified_on,
         }
         idle = [name for name, block in given.items() if block is not None]
         if idle:

@@ -12,7 +12,7 @@ from collections.abc import Iterator, Mapping
 
 import msgspec
 
-from fleetwarden.domain.actions import Source, Tier
+from fleetwarden.domain.actions import Kind, Source, Tier
 from fleetwarden.domain.errors import Misconfigured, Problem
 from fleetwarden.domain.globs import Glob
 from fleetwarden.domain.identifiers import JsonValue, name_problem
@@ -22,7 +22,7 @@ from fleetwarden.domain.policy import lint
 from fleetwarden.domain.policy.approvers import read_approvers
 from fleetwarden.domain.policy.budgets import MAX_USES, MAX_WINDOW_S, BlastRadius, RateLimit
 from fleetwarden.domain.policy.document import Options, Policy
-from fleetwarden.domain.policy.rules import Defaults, Rule
+from fleetwarden.domain.policy.rules import Defaults, Rule, VerifiedOn
 from fleetwarden.domain.specs.windows import MaintenanceWindow, read_window
 
 __all__ = ["MAX_RULES", "check", "read_override", "read_policy"]
@@ -33,7 +33,7 @@ MAX_EXPIRY_S = 31_536_000
 _FILE_KEYS = ("version", "defaults", "rules", "options")
 _BLOCKS = ("rate_limit", "blast_radius", "maintenance_window")
 _SELECTORS = ("kind", "target", "group", "source", "substrate", "direction")
-_RULE_KEYS = (*_SELECTORS, "tier", *_BLOCKS, "approvers", "final")
+_RULE_KEYS = (*_SELECTORS, "tier", *_BLOCKS, "approvers", "verified_on", "final")
 _OVERRIDE_KEYS = ("scope", "active", "rule_json")
 _SCOPE = "action_policy"
 _TIERS = tuple(tier.value for tier in Tier)
@@ -216,6 +216,7 @@ def _rule(node: Node, findings: Findings, *, where: str) -> Rule | None:
             findings.problem(node, f"the rule has no tier: one of {', '.join(_TIERS)}")
     rate, blast, window = _blocks(parts, findings)
     approvers = read_approvers(findings, parts["approvers"]) if "approvers" in parts else None
+    verified_on = _verified_on(findings, parts["verified_on"], selectors) if "verified_on" in parts else None
     final = _flag(findings, "final", parts["final"]) if "final" in parts else False
     if len(findings.problems) > before or tier is None:
         return None
@@ -226,9 +227,20 @@ def _rule(node: Node, findings: Findings, *, where: str) -> Rule | None:
         blast_radius=blast,
         window=window,
         approvers=approvers,
+        verified_on=verified_on,
         final=bool(final),
         where=where,
     )
+
+
+def _verified_on(findings: Findings, node: Node, selectors: Mapping[str, str]) -> VerifiedOn | None:
+    if not Glob(selectors.get("kind") or "*").matches(Kind.DEPLOY):
+        findings.problem(node, f"verified_on applies only to {Kind.DEPLOY}: give that kind a rule of its own")
+    if not (node.mapping and node.pairs()):
+        findings.problem(node, f"invalid verified_on: {quoted(node)}; expected {{group: NAME}} or {{target: GLOB}}")
+        return None
+    parts = findings.keys(node, ("target", "group"))
+    return VerifiedOn(**{name: _selector(findings, name, part) for name, part in parts.items()})
 
 
 def _selector(findings: Findings, name: str, node: Node) -> str:

@@ -18,13 +18,31 @@ from fleetwarden.domain.policy.approvers import Approvers
 from fleetwarden.domain.policy.budgets import BlastRadius, RateLimit
 from fleetwarden.domain.specs.windows import MaintenanceWindow
 
-__all__ = ["SHIPPED_NAME", "STRICTNESS", "Defaults", "Rule", "RuleIndex", "best", "ranked"]
+__all__ = ["SHIPPED_NAME", "STRICTNESS", "Defaults", "Rule", "RuleIndex", "VerifiedOn", "best", "ranked"]
 
 SHIPPED_NAME = "shipped default"
 SHIPPED_RATE = RateLimit(max=3, window_s=3600)
 SHIPPED_BLAST = BlastRadius(max_targets=3, window_s=3600)
 STRICTNESS = {tier: place for place, tier in enumerate(Tier)}  # Tier is declared loosest first
 Specificity = tuple[bool, int, bool, int, int]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class VerifiedOn:
+    """The services on one of which a version must have passed its watch before it is deployed. `target` is a glob."""
+
+    target: str = "*"
+    group: str = ""
+
+    def matches(self, service: str, group: str) -> bool:
+        return self.group in ("", group) and Glob(self.target).matches(service)
+
+    def plain(self) -> dict[str, JsonValue]:
+        return {"target": self.target, **({"group": self.group} if self.group else {})}
+
+    def __str__(self) -> str:
+        group = f"group {self.group}" if self.group else ""
+        return group if group and self.target == "*" else " in ".join(filter(None, (self.target, group)))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -46,6 +64,7 @@ class Rule:
     blast_radius: BlastRadius | None = None
     window: MaintenanceWindow | None = None
     approvers: Approvers | None = None
+    verified_on: VerifiedOn | None = None
     final: bool = False
     where: str = ""
     kind_glob: Glob = field(init=False, repr=False, compare=False)
@@ -92,6 +111,8 @@ class Rule:
         written |= _plain_blocks(self.rate_limit, self.blast_radius, self.window)
         if self.approvers is not None:
             written["approvers"] = approver_rules.plain(self.approvers)
+        if self.verified_on is not None:
+            written["verified_on"] = self.verified_on.plain()
         return written | {"final": self.final, "where": self.where}
 
 
@@ -235,6 +256,8 @@ def _describe(rule: Rule) -> str:
         parts.append(f"window {rule.window.words()}")
     if rule.approvers is not None:
         parts.append(approver_rules.describe_approvers(rule.approvers))
+    if rule.verified_on is not None:
+        parts.append(f"verified on {rule.verified_on}")
     if rule.final:
         parts.append("final")
     return ", ".join(parts)

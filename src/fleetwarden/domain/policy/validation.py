@@ -202,6 +202,7 @@ _MAY_ASK: Mapping[str, frozenset[str] | None] = {
     Source.AUTOSCALER: frozenset({Kind.SCALE}),
     Source.PLAYBOOK: frozenset({Kind.RESTART, Kind.INVESTIGATE, Kind.FAILURE_GAP}),
     Source.DEPLOY_WATCH: frozenset({Kind.ROLLBACK, Kind.SCALE}),
+    Source.FOLLOW: frozenset({Kind.DEPLOY}),
     Source.OPERATOR: None,
     Source.API: None,
 }

@@ -50,7 +50,7 @@ __all__ = [
 ]
 
 LISTED_MAX = 20
-_KEPT = ("scaling", impact.FACT, releases.APPROVAL, releases.LEAVES)  # the evidence that no observation replaces
+_KEPT = ("scaling", impact.FACT, releases.APPROVAL, releases.LEAVES, releases.REPLACES)  # by every observation
 DETAIL_MAX = 300  # limit on observer detail in evidence
 
 
@@ -385,6 +385,8 @@ def _rollout_still_needed(request: ActionRequest, service: Service, observed: Ob
         return _rollback_still_needed(request, service, observed)
     if service.desired is DesiredState.STOPPED or observed.presence is not Presence.STARTED:
         return f"{service.name} is no longer running"
+    if request.source == Source.FOLLOW:
+        return _update_still_needed(request, service, observed)
     service = revisions.as_rebuilt(service, observed)
     if service.quarantined or service.rolled_back:
         return service.quarantined or service.rolled_back
@@ -396,11 +398,22 @@ def _rollout_still_needed(request: ActionRequest, service: Service, observed: Ob
     return None
 
 
+def _update_still_needed(request: ActionRequest, service: Service, observed: ObservedService) -> str | None:
+    if service.follow is None:
+        return f"{service.name} no longer follows a registry"
+    if observed.version != request.evidence.facts.get(releases.REPLACES):
+        return f"{service.name} runs another version now"
+    return None
+
+
 def _rollback_still_needed(request: ActionRequest, service: Service, observed: ObservedService) -> str | None:
     """A watch's rollback stays valid while any version other than its target is running."""
     wanted = request.params.get("version")
     if observed.presence is not Presence.STARTED:
         return f"{observed.name} is no longer running"
+    failed = request.evidence.facts.get(releases.REPLACES)
+    if failed and observed.version not in ("", failed, wanted) and failed not in versions.running(observed):
+        return f"the failed version of {observed.name} no longer runs"
     leaves = request.evidence.facts.get(releases.LEAVES)
     if leaves and all(revision.definition != leaves for revision in releases.running_revisions(observed)):
         return f"the failed revision of {observed.name} no longer runs"
@@ -435,6 +448,7 @@ def facts(observed: ObservedService) -> Mapping[str, JsonValue]:
     if len(listed) > LISTED_MAX:  # keep the replicas that a repair is about; the counts cover all
         listed = tuple(sorted(listed, key=lambda replica: replica.status is not InstanceStatus.DOWN)[:LISTED_MAX])
     known = revisions.known_in(observed) if observed.revisions or len(listed) < len(observed.instances) else ()
+    digests = observed.image.digests if observed.image is not None and observed.generation is not None else ()
     deployable = {each.version: each.definition for each in observed.deployable}
     return {
         "status": observed.status.value,
@@ -448,6 +462,7 @@ def facts(observed: ObservedService) -> Mapping[str, JsonValue]:
         **({"stopped_from": observed.stopped_from} if observed.stopped_from else {}),
         **({revisions.FACT: [each.fact() for each in known]} if known else {}),
         **({revisions.DEPLOYABLE: deployable} if deployable else {}),
+        **({revisions.DIGEST: digests[0]} if digests else {}),
         **({"follows_dependency": True} if observed.follows_dependency else {}),
         **({"unconfirmed": observed.unconfirmed} if observed.unconfirmed else {}),
         **({"template": observed.template} if observed.template else {}),

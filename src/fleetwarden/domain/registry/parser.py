@@ -9,70 +9,19 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 
-from fleetwarden.domain.contract.authority import Catalogue, ContractProblem, check
-from fleetwarden.domain.contract.parser import CountBounds, assemble, read_declared
+from fleetwarden.domain.contract.parser import read_declared
 from fleetwarden.domain.errors import Problem
 from fleetwarden.domain.fleet import Fleet, Mode, Service
 from fleetwarden.domain.identifiers import name_problem
 from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import close, described, is_version_1, quoted, whole, word
 from fleetwarden.domain.reconciliation.dependencies import refuse_cycles, refuse_unknown
+from fleetwarden.domain.registry.contract import contract_of
 from fleetwarden.domain.registry.selectors import read_selectors
 from fleetwarden.domain.registry.service import Entry, Group, build_service, read_entry
 from fleetwarden.domain.registry.substrates import SubstrateParser
 
-__all__ = ["bounds_of", "contract_of", "failed_fleet", "read_fleet"]
-
-
-def bounds_of(service: Service) -> CountBounds | None:
-    """Return the service's replica bounds, or None if it has neither `scaling:` nor `unit:`."""
-    if service.scaling is None and service.unit is None:
-        return None
-    if service.scaling is not None:
-        low, high = service.scaling.min, service.scaling.max
-    else:
-        low, high = service.replicas, service.replicas
-    return CountBounds(
-        service=service.name,
-        low=low,
-        high=high,
-        controller_mode=service.controller_mode,
-        unit=service.unit,
-        depends_on=service.depends_on,
-    )
-
-
-def contract_of(
-    found: Findings, keys: Mapping[str, Node], services: Mapping[str, Service]
-) -> tuple[Catalogue, Mapping[str, str]]:
-    """Build the contract catalogue, and the reason for each service whose count is pinned.
-
-    Findings go to `found`. Cross-record violations are warnings: the file stays active, but those units do not scale.
-    """
-    declared = read_declared(found, keys)
-    elastic = [bounds for service in services.values() if (bounds := bounds_of(service)) is not None]
-    catalogue = assemble(declared, elastic)
-    pinned: dict[str, str] = {}
-    for problem in check(catalogue):
-        for name in problem.units:
-            pinned.setdefault(name, f"{problem.about}: {problem.reason}")
-        found.warnings.append(_to_problem(problem, keys, services))
-    return catalogue, pinned
-
-
-def _to_problem(problem: ContractProblem, keys: Mapping[str, Node], services: Mapping[str, Service]) -> Problem:
-    kind, _, name = problem.about.partition(" ")
-    node = keys.get(f"{kind}s")
-    if kind == "unit" and (service := services.get(name)) is not None:
-        file, _, line = service.source.split(",")[0].rpartition(":")
-        if service.unit is not None:
-            file, line = service.unit.file, str(service.unit.line)
-        return Problem(file, int(line or 0), f"{name}: scaling contract: {problem.reason}: its count is unchanged")
-    place = None if node is None or not node.mapping else node.get(name)
-    where = place or node
-    stopped = f" (held: {', '.join(problem.units[:5])})" if problem.units else ""
-    message = f"scaling contract: {problem.about}: {problem.reason}{stopped}"
-    return Problem("" if where is None else where.file, 0 if where is None else where.line, message)
+__all__ = ["failed_fleet", "read_fleet"]
 
 
 MIN_HEALTHY_MAX = 1_000_000
@@ -135,7 +84,8 @@ def read_fleet(
     for entry in entries:
         found.problems += entry.said_by(entry.findings.problems)
     rejected = dict.fromkeys(e.name for e in entries if e.findings.problems and name_problem(e.name) is None)
-    catalogue, unit_problems = contract_of(found, keys, services_by_name)
+    contract = read_declared(found, keys)
+    catalogue, unit_problems = contract_of(found, keys, services_by_name, contract)
     return Fleet(
         services=services_by_name,
         selectors=selectors,
@@ -147,6 +97,7 @@ def read_fleet(
         digest=digest,
         catalogue=catalogue,
         unit_problems=unit_problems,
+        contract=contract,
     )
 
 

@@ -8,16 +8,23 @@ import msgspec
 
 from fleetwarden.domain.errors import Problem
 from fleetwarden.domain.fleet import Fleet, Selector, Service
+from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.parsing.nodes import Findings, Node, located
 from fleetwarden.domain.parsing.values import text, word
 from fleetwarden.domain.records import Record
+from fleetwarden.domain.registry.contract import contract_of
+from fleetwarden.domain.registry.labels import OF_SUBSTRATE, ParseYaml, settings_from
 from fleetwarden.domain.registry.service import Entry, Group, build_service, read_entry
 from fleetwarden.domain.registry.substrates import SubstrateParser
+from fleetwarden.domain.specs.follow import read_follow
+from fleetwarden.domain.specs.watch import read_watch
 
-__all__ = ["Selected", "read_selectors", "with_selected"]
+__all__ = ["LABELS", "Selected", "read_selectors", "with_selected"]
 
+LABELS = "labels"  # in the entry of a workload: the settings among its labels, as text
 _OPTIONS = ("selector", "endpoint", "context", "namespace")
 _INHERITED = ("group", "mode", "owner")
+_SETTINGS = ("follow", "watch", "trust_clone")
 _EXPECTED = "discover: expected a list such as [{from: docker, selector: autoheal=true}]"
 
 
@@ -42,22 +49,38 @@ def read_selectors(
     selectors = []
     for item in node.items():
         own = Findings()
-        keys = own.keys(item, ("from", "prefix", *_OPTIONS, *_INHERITED)) if item.mapping else {}
+        keys = own.keys(item, ("from", "prefix", *_OPTIONS, *_INHERITED, *_SETTINGS)) if item.mapping else {}
         if not own.problems and not {"from", "selector"} <= keys.keys():
             own.problem(item, _EXPECTED)
         source = word(own, "from", keys["from"], sources) if "from" in keys else None
         options = {key: text(own, key, keys[key]) or "" for key in ("prefix", *_OPTIONS) if key in keys}
         entry = Entry(options.pop("prefix", ""), item, {key: keys[key] for key in _INHERITED if key in keys}, own)
+        settings = _settings(own, keys, source)
         template, _ = build_service(entry, None, groups, parsers, folder="", held=None)
         if source is not None and template is not None:
             query = (source, tuple(options.items()))
-            selectors.append(Selector(query=query, template=template, file=item.file, line=item.line))
+            selectors.append(
+                Selector(query=query, template=template, file=item.file, line=item.line, settings=settings)
+            )
         found.problems += own.problems
     return tuple(selectors)
 
 
+def _settings(findings: Findings, keys: Mapping[str, Node], source: str | None) -> dict[str, JsonValue]:
+    for name, read in (("follow", read_follow), ("watch", read_watch)):
+        if name in keys:
+            read(findings, keys[name])
+    if "trust_clone" in keys and (source != "docker" or not isinstance(keys["trust_clone"].value, bool)):
+        findings.problem(keys["trust_clone"], "invalid trust_clone; expected true or false, with from: docker")
+    return {name: keys[name].plain() for name in _SETTINGS if name in keys}
+
+
 def with_selected(
-    fleet: Fleet, results: Sequence[Sequence[Selected]], parsers: Mapping[str, SubstrateParser], known: Collection[str]
+    fleet: Fleet,
+    results: Sequence[Sequence[Selected]],
+    parsers: Mapping[str, SubstrateParser],
+    known: Collection[str],
+    parse: ParseYaml,
 ) -> Fleet:
     """Add the workloads that each selector found.  A declared service wins, then the first selector.
 
@@ -69,7 +92,10 @@ def with_selected(
         built: list[tuple[Selected, Service | None]] = []
         for workload in workloads:
             name = workload.name or f"{selector.template.name}{workload.entry['name']}"
-            service, reason = _build(selector, {**workload.entry, "name": name}, parsers)
+            service, reason = _build(selector, {**workload.entry, "name": name}, selector.settings, parsers)
+            ignored: list[str] = []
+            if service is not None and isinstance(labels := workload.entry.get(LABELS), Mapping):
+                service, ignored = _labelled(selector, {**workload.entry, "name": name}, labels, parsers, parse)
             if service is not None and service.spec is not None and workload.host:
                 service = service.with_spec(service.spec.with_host(workload.host))
             built.append((workload, service))
@@ -83,6 +109,10 @@ def with_selected(
                     reason = f"its name is taken ({first.source}); set a prefix"
             if reason:
                 warnings.append(Problem(selector.file, selector.line, f"discover: skipped {name}: {reason}"))
+            elif service is not None and LABELS in workload.entry:
+                owner = fleet.services.get(_name_of(service, fleet.services, parsers))
+                notes = ignored if owner is None else [f"its labels are not used, since {owner.source} declares it"]
+                warnings += [Problem(selector.file, selector.line, f"discover: {name}: {note}") for note in notes]
         needs |= {own.name: needed for own, needed in _dependencies(built) if services.get(own.name) is own}
     for name in _duplicates(list(services.values()), parsers) - fleet.services.keys():
         del services[name]
@@ -92,6 +122,16 @@ def with_selected(
         )
         for name in needs.keys() & services.keys()
     }
+    return _with_services(fleet, services, warnings)
+
+
+def _with_services(fleet: Fleet, services: Mapping[str, Service], warnings: list[Problem]) -> Fleet:
+    """A workload that is autoscaled by its labels joins the scaling contract."""
+    if any(services[name].scaling for name in services.keys() - fleet.services.keys()):
+        found = Findings()
+        catalogue, pinned = contract_of(found, {}, services, fleet.contract)
+        fleet = msgspec.structs.replace(fleet, catalogue=catalogue, unit_problems=pinned)
+        warnings += [each for each in found.warnings if all(each.reason != other.reason for other in warnings)]
     return msgspec.structs.replace(fleet, services=services, warnings=tuple(warnings))
 
 
@@ -125,12 +165,47 @@ def _duplicates(services: Sequence[Service], parsers: Mapping[str, SubstratePars
 
 
 def _build(
-    selector: Selector, values: Mapping[str, object], parsers: Mapping[str, SubstrateParser]
+    selector: Selector,
+    values: Mapping[str, JsonValue],
+    settings: Mapping[str, JsonValue],
+    parsers: Mapping[str, SubstrateParser],
 ) -> tuple[Service | None, str]:
-    """Only the name and the substrate block are used, so count and version stay as found."""
-    kept = {key: value for key, value in values.items() if key == "name" or key in parsers}
+    """Of a workload's entry only the name and the substrate block are used, so count and version stay as found."""
+    inner = {key: value for key, value in settings.items() if key in OF_SUBSTRATE}
+    kept = {key: {**value, **inner} if inner else value for key, value in values.items() if key in parsers}
+    kept |= {"name": values["name"], **{key: value for key, value in settings.items() if key not in inner}}
     entry = read_entry(located(kept, selector.file, selector.line), parsers, override=False)
     service, _ = build_service(entry, None, {}, parsers, folder="", held=None)
     if service is None:
         return None, entry.findings.problems[0].reason
+    if (error := service.scaling_error) is not None:
+        return None, f"{error.field}: {error.reason}".removeprefix(": ")
+    if settings and (invalid := parsers[service.substrate].validate([service])):
+        return None, invalid[0].reason
     return msgspec.structs.replace(service, **{key: getattr(selector.template, key) for key in _INHERITED}), ""
+
+
+def _labelled(
+    selector: Selector,
+    values: Mapping[str, JsonValue],
+    labels: Mapping[str, str],
+    parsers: Mapping[str, SubstrateParser],
+    parse: ParseYaml,
+) -> tuple[Service | None, list[str]]:
+    """The service with its valid labels, and a note on each other one.
+
+    An invalid label never takes a workload out of the registry. It may have been meant to make updates safe, though,
+    so the service follows no registry until it is corrected.
+    """
+    wanted, problems = settings_from(labels, parse)
+    accepted = dict(selector.settings)
+    for name, value in wanted.items():
+        if name not in accepted:
+            service, problems[name] = _build(selector, values, {**accepted, name: value}, parsers)
+            accepted |= {} if service is None else {name: value}
+    notes = [f"label {name} is ignored: {reason}" for name, reason in problems.items() if reason]
+    if notes and accepted.pop("follow", None):
+        notes.append("it gets no updates until its labels are valid")
+    overruled = (name for name, value in wanted.items() if selector.settings.get(name, value) != value)
+    notes += [f"label {name} is ignored, since the selector sets it" for name in overruled]
+    return _build(selector, values, accepted, parsers)[0], notes

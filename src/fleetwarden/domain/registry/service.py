@@ -29,13 +29,14 @@ from fleetwarden.domain.parsing.values import close, quoted, text, whole, word
 from fleetwarden.domain.reconciliation.dependencies import read_depends_on
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.registry.substrates import ParseContext, SubstrateParser
+from fleetwarden.domain.specs.follow import FollowBlock, read_follow
 from fleetwarden.domain.specs.rollout import RolloutBlock, read_rollout
 from fleetwarden.domain.specs.watch import read_watch
 
 __all__ = ["OVERRIDABLE", "Entry", "Group", "build_service", "read_entry", "version_of"]
 
 OVERRIDABLE = ("replicas", "desired", "version", "scaling")
-DECLARED = ("name", "group", "owner", "mode", "depends_on", *OVERRIDABLE, "unit", "match", "watch", "rollout")
+DECLARED = ("name", "group", "owner", "mode", "depends_on", *OVERRIDABLE, "unit", "match", "watch", "rollout", "follow")
 REGISTRY_ONLY = frozenset(DECLARED) - {"name", *OVERRIDABLE}
 VERSION_CHARACTERS_MAX = 512  # an image reference with its digest
 _MEANT = {
@@ -161,6 +162,7 @@ def build_service(
     unit = read_unit(findings, keys["unit"]) if "unit" in keys else None
     match = read_match(findings, keys["match"]) if "match" in keys else ()
     watch = read_watch(findings, keys["watch"]) if "watch" in keys else None
+    follow = _follow(findings, keys, capabilities)
     rollout: RolloutBlock | None = RolloutBlock()
     if "rollout" in keys and not findings.problems:
         own = capabilities if spec is None else spec.capabilities
@@ -184,6 +186,7 @@ def build_service(
         match=match,
         watch=watch,
         rollout=rollout,
+        follow=follow,
         scaling=scaling,
         scaling_error=scaling_error,
         removed_scaling=None if "scaling" in keys else held,
@@ -191,6 +194,18 @@ def build_service(
     )
     service = service.with_controller_mode(delegated_to) if delegated_to else service
     return service if spec is None else service.with_spec(spec), (*warnings, *findings.warnings)
+
+
+def _follow(findings: Findings, keys: Mapping[str, Node], capabilities: Capabilities) -> FollowBlock | None:
+    if (node := keys.get("follow")) is None:
+        return None
+    if not capabilities.runs_images:
+        findings.problem(node, "follow is for containers, Compose, Swarm and Kubernetes: remove it")
+    elif "version" in keys:
+        findings.problem(
+            keys["version"], "version cannot be combined with follow, whose updates it would undo: keep one"
+        )
+    return read_follow(findings, node)
 
 
 def _delegated_to(findings: Findings, block: Node, scaling: Node | None) -> str:

@@ -11,11 +11,22 @@ from fleetwarden.domain.fleet import ObservedService, Presence, ServiceStatus
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.records import Record
 
-__all__ = ["APPROVAL", "EXTERNAL", "LEAVES", "Releases", "failed", "observed_in", "running_revisions", "stable_before"]
+__all__ = [
+    "APPROVAL",
+    "EXTERNAL",
+    "LEAVES",
+    "REPLACES",
+    "Releases",
+    "failed",
+    "observed_in",
+    "running_revisions",
+    "stable_before",
+]
 
 EXTERNAL = "external"  # the source of the watch of a release by another tool
 APPROVAL = "approval"  # in a request's evidence: why it requires approval, whatever its tier
 LEAVES = "leaves"  # in a rollback's evidence: the definition that it is to replace
+REPLACES = "replaces"  # in the evidence of an update or a watch's rollback: the version that it is to replace
 KEPT = 5
 
 

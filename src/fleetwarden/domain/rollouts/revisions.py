@@ -23,6 +23,7 @@ __all__ = [
     "AS_BEFORE",
     "DEFINITION",
     "DEPLOYABLE",
+    "DIGEST",
     "FACT",
     "Known",
     "applies_edits",
@@ -44,6 +45,7 @@ DEFINITION = "definition"  # parameter of a rollback, or of a controller's resta
 AS_BEFORE = "as_before"  # parameter of a start that leaves edits and a new count to other requests
 FACT = "revisions"  # in the evidence, where its replicas alone do not show them
 DEPLOYABLE = "deployable"  # in the evidence: `ObservedService.deployable`, as definitions by version
+DIGEST = "digest"  # in the evidence: that of the running image, where the substrate does not keep it for a rollback
 
 
 class Known(Record, gc=False):

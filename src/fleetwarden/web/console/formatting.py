@@ -10,6 +10,7 @@ from typing import Any
 from markupsafe import Markup
 
 from fleetwarden.app.responses import core
+from fleetwarden.domain.images import abbreviated
 from fleetwarden.presentation import times
 from fleetwarden.presentation.labels import (
     acting_on,
@@ -26,6 +27,7 @@ from fleetwarden.presentation.times import spelled
 
 __all__ = [
     "RECORD_TOPICS",
+    "abbreviated",
     "ago",
     "approval_facts",
     "between",

@@ -100,6 +100,7 @@ def _page(path: str, template: str = "") -> Callable[[Reader], Reader]:
                 "status": status,
                 "breakers": breakers,
                 "now": status["at"],
+                "follows": plane.remedies.updates.in_use(),
                 "declared": plane.fleet.declares,
                 "user": caller,
                 "Role": Role,
@@ -139,6 +140,11 @@ def fleet(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> Value
         "incidents": [(incident, steps.of(incident)) for incident in opened[:INCIDENTS_SHOWN]],
         "more_incidents": len(opened) > INCIDENTS_SHOWN,
     }
+
+
+@_page("/updates", "updates.html")
+def updates(plane: ServedPlane, caller: Caller, _: Mapping[str, str]) -> Values:
+    return dict(plane.remedies.updates.operations.list(caller))
 
 
 @_page("/incidents", "incidents.html")

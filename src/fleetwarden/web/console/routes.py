@@ -168,6 +168,12 @@ def _clear_breaker(request: Request, caller: Caller, form: Form) -> str:
     return "The circuit breaker is cleared. Repairs resume."
 
 
+@_form("/page/updates")
+def _check_updates(request: Request, caller: Caller, _: Form) -> str:
+    plane_of(request).remedies.updates.operations.check(caller)
+    return "The registries are being asked."
+
+
 @_form("/page/quarantine")
 def _clear_quarantine(request: Request, caller: Caller, form: Form) -> str:
     name = form.get("target", "")

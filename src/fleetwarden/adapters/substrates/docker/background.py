@@ -42,6 +42,9 @@ class Background:
                 del self._calls[key, name]
             future.result()
 
+    def begun(self, key: str, name: str) -> bool:
+        return (key, name) in self._calls
+
     def running(self, key: str, name: str) -> bool:
         return (future := self._calls.get((key, name))) is not None and not future.done()
 

@@ -16,6 +16,7 @@ from typing import Any
 
 from fleetwarden.adapters.substrates.docker.container import Container
 from fleetwarden.adapters.substrates.docker.labels import COMPOSE, CONFIG_HASH, NUMBER, config_hash
+from fleetwarden.domain.images import unpinned
 from fleetwarden.domain.records import Record
 
 __all__ = ["ComposeFiles", "Declared", "Hook", "files_of", "may_declare_extras"]
@@ -131,7 +132,8 @@ class ComposeFiles:
             return Declared(problem="the output of docker compose config cannot be read; update Compose")
 
     def _matches(self, container: Container, overlay: Mapping[str, Any]) -> bool:
-        candidates = ({**overlay, "image": container.version}, overlay)
+        images = dict.fromkeys((unpinned(container.version), container.version))
+        candidates = (*({**overlay, "image": image} for image in images), overlay)
         return any(self._hash(container, each) == container.labels.get(CONFIG_HASH) for each in candidates)
 
     def _hash(self, container: Container, overlay: Mapping[str, Any]) -> str:

@@ -16,11 +16,12 @@ from fleetwarden.adapters.substrates.docker.spec import LOCAL, DockerSpec, endpo
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.identifiers import digest, name_problem
 from fleetwarden.domain.reconciliation.dependencies import DEPENDENCIES_MAX, refuse_cycles
+from fleetwarden.domain.registry.labels import settings_among
 from fleetwarden.ports.substrates import Discovery
 
 __all__ = ["discover"]
 
-_TERM = re.compile(r"[\w./-]+(=(?!=).*)?")
+_TERM = re.compile(r"[\w./-]+(!?=(?!=).*)?")
 _Candidate = tuple[DockerSpec, Mapping[str, str], str]  # with its labels, and the reason to skip it or ""
 
 
@@ -29,12 +30,15 @@ def discover(source: str, environment: Mapping[str, str], options: Mapping[str, 
         raise Misconfigured(f"{unknown[0]} does not apply to {source}; expected endpoint or selector")
     terms = [term.strip() for term in options["selector"].split(",")] if "selector" in options else []
     if not all(map(_TERM.fullmatch, terms)):
-        raise Misconfigured(f"invalid selector: {options['selector']!r}; expected KEY or KEY=VALUE, with commas")
+        raise Misconfigured(
+            f"invalid selector: {options['selector']!r}; expected KEY, KEY=VALUE or KEY!=VALUE, with commas"
+        )
     endpoint = options.get("endpoint", LOCAL)
     connection = _connection(endpoint, environment)
     with closing(Engine(environment, **connection)) as engine:
         listed = [] if source == "swarm" else Inventory(engine).list()
         candidates = list(_swarm(engine) if source == "swarm" else _containers(listed, stopped_too=bool(terms)))
+        settings = _settings(engine, listed, [each for each in candidates if all(_matches(t, each[1]) for t in terms)])
         origin = _origin(engine) if source == "docker" and endpoint.startswith((LOCAL, "unix:")) else ""
     matching = [(spec, reason) for spec, found, reason in candidates if all(_matches(term, found) for term in terms)]
     chosen = {spec for spec, reason in matching if not reason}
@@ -56,8 +60,31 @@ def discover(source: str, environment: Mapping[str, str], options: Mapping[str, 
         )
     pinned = {"DOCKER_CONTEXT": context} if (context := engine.connection.context) else {}
     return Discovery(
-        services=tuple(entries.values()), notes=tuple(sorted(notes)), ids=ids, origin=origin, variables=pinned
+        services=tuple(entries.values()),
+        notes=tuple(sorted(notes)),
+        ids=ids,
+        origin=origin,
+        variables=pinned,
+        labels={name: settings[spec] for spec, name in names.items() if settings.get(spec)},
     )
+
+
+def _settings(
+    engine: Engine, listed: Sequence[Listed], found: Sequence[_Candidate]
+) -> dict[DockerSpec, dict[str, str]]:
+    """Those of each workload's newest container. A label that it has from its image was not set by the user."""
+    newest = {spec: settings_among(own, labels.RESERVED) for spec, own, reason in reversed(found) if not reason}
+    images = {labels.specs_of(entry.name, entry.labels or {})[-1]: entry.image_id for entry in reversed(listed)}
+    inherited: dict[str, dict[str, str]] = {"": {}}
+    for image in {images.get(spec, "") for spec, own in newest.items() if own} - {""}:
+        try:
+            config = (engine.find(f"/images/{image}/json") or {}).get("Config") or {}
+        except EngineError as error:
+            if error.status not in (401, 403):  # a proxy may hide images
+                raise
+            config = {}
+        inherited[image] = settings_among(config.get("Labels") or {}, labels.RESERVED)
+    return {spec: dict(own.items() - inherited[images.get(spec, "")].items()) for spec, own in newest.items() if own}
 
 
 def _unchecked(entry: Listed) -> DockerSpec | None:
@@ -107,6 +134,8 @@ def _connection(endpoint: str, environment: Mapping[str, str]) -> dict[str, str]
 
 def _matches(term: str, found: Mapping[str, str]) -> bool:
     key, equals, value = term.partition("=")
+    if key.endswith("!"):
+        return found.get(key[:-1]) != value
     return found.get(key) == value if equals else key in found
 
 

@@ -17,10 +17,12 @@ from fleetwarden.domain.actions import Kind, Revision
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import digest
+from fleetwarden.domain.images import digest_in, parse_reference
 
 __all__ = [
     "container_image",
     "deployable",
+    "is_moving",
     "keep",
     "local_id",
     "missing",
@@ -29,6 +31,7 @@ __all__ = [
     "pruned",
     "pull",
     "record_source",
+    "registry_digests",
     "removed",
     "swarm_image",
 ]
@@ -92,14 +95,16 @@ def platform_of(image: Json) -> str:
 
 def pull(operation: Operation, like: Container) -> str:
     """Pull the request's image for the platform of this container. Returns why that failed, or ""."""
-    engine, reason = operation.engine, "the registry sent no image"
+    engine, failure = operation.engine, ""
     image = _wanted(operation)
     reference = operation.endpoint.state.source(image) or operation.version
     try:
         for progress in engine.pull(reference, _platform(engine, like)):
-            reason = progress.get("error", reason)
+            failure = progress.get("error", failure)
         found = local_id(engine, image) if image else _id_for(engine, reference, pinned_platform(operation, like))
-        return "" if found else reason
+        if found and operation.call.service.follow is not None and digest_in(operation.version):
+            operation.endpoint.state.record_pulled(found, operation.version)
+        return failure or ("" if found else "the registry sent no image")
     except EngineError as error:
         return str(error)
 
@@ -119,19 +124,33 @@ def record_source(endpoint: Endpoint, selector: str) -> None:
         if endpoint.state.source(image := configuration.image_in(stable.definition)) is not None:
             return
         try:
-            digests = (endpoint.engine.find(f"/images/{image}/json") or {}).get("RepoDigests") or ()
+            body = endpoint.engine.find(f"/images/{image}/json") or {}
         except EngineError as error:
             if error.status not in (401, 403):  # a proxy may hide images
                 return
-            digests = ()
-        # An image may have been pushed elsewhere too. Only the repository that it runs from is asked for it.
-        own = (each for each in digests if _repository(each) == _repository(stable.version))
-        endpoint.state.record_source(image, next(own, ""))
+            body = {}
+        reference, digests = parse_reference(stable.version), registry_digests(body, stable.version)
+        endpoint.state.record_source(image, f"{reference.name}@{digests[0]}" if reference and digests else "")
 
 
-def _repository(reference: str) -> str:
-    name = re.sub(r":[^:/]*$", "", reference.partition("@")[0])
-    return name.removeprefix("docker.io/").removeprefix("library/")
+def registry_digests(image: Json, version: str) -> tuple[str, ...]:
+    """From an image's inspection. It may have been pushed elsewhere too: only the version's repository counts."""
+    own, found = parse_reference(version), map(parse_reference, image.get("RepoDigests") or ())
+    return tuple(each.digest for each in found if each and own and each.repository == own.repository)
+
+
+def is_moving(operation: Operation) -> bool:
+    """Whether a person deploys a tag that the engine has from the registry. A local build is never replaced.
+
+    With the containerd image store, those have digests too, so a tag that was set locally counts only once it runs.
+    """
+    request = operation.call.request
+    if request.kind != Kind.DEPLOY or not request.is_manual or digest_in(operation.version):
+        return False
+    body = operation.engine.find(f"/images/{operation.version}/json") or {}
+    running = {each.container.image_id for each in operation.endpoint.last[operation.spec.selector]}
+    built = (body.get("Metadata") or {}).get("LastTagTime", "0001")[:4] != "0001" and body["Id"] not in running
+    return not operation.revision.definition and not built and bool(registry_digests(body, operation.version))
 
 
 def keep(operation: Operation, image_id: str) -> None:

@@ -43,6 +43,7 @@ class Listed(msgspec.Struct, rename="pascal"):
     labels: dict[str, str] | None = None
     ports: list[Json] | None = None
     network_settings: _Networks | None = None
+    image_id: str = msgspec.field(name="ImageID", default="")
 
     @property
     def name(self) -> str:

@@ -25,6 +25,10 @@ RESTORED_HASH = "fleetwarden.config-hash"  # Compose's hash, on a container that
 SOURCE = "fleetwarden.source"  # the id of the container that this one was cloned from
 STOPPED = "fleetwarden.stopped"  # on a Swarm service that the plane emptied: its count before a stop, 0 after a scale
 
+RESERVED = frozenset(
+    (PROTECTED, JOB, ACTION, VERSIONS, NETWORKS, ALIASES, REPLACES, FORMER_IDS, RESTORED_HASH, SOURCE, STOPPED)
+)  # any other label with their prefix is a setting
+
 NEW, OLD = "_fleetwarden-new", "_fleetwarden-old"  # name suffixes during a replacement
 
 

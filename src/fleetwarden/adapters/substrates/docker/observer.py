@@ -14,6 +14,7 @@ from fleetwarden.adapters.substrates.docker.compose_files import Declared
 from fleetwarden.adapters.substrates.docker.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.engine import Engine, EngineError
 from fleetwarden.adapters.substrates.docker.evidence import Capture
+from fleetwarden.adapters.substrates.docker.followed_images import image_of_containers, image_of_swarm
 from fleetwarden.adapters.substrates.docker.followers import followers_by_workload
 from fleetwarden.adapters.substrates.docker.images import deployable, pruned, record_source
 from fleetwarden.adapters.substrates.docker.order import starts_first
@@ -147,6 +148,8 @@ class DockerFleetObserver:
                 observed = replace(observed, unconfirmed=risk)
             if starts_first(service, replicas[0].container, declared):
                 observed = replace(observed, ready_in_rollout=observed.ready)
+            if service.follow is not None:
+                observed = replace(observed, image=image_of_containers(endpoint, replicas))
             yield _with_probes(endpoint, observed, replicas) if service.name in suspects else observed
 
     def _swarm(self, endpoint: Endpoint, services: Sequence[Service], at: Micros) -> Iterator[ObservedService]:
@@ -160,7 +163,7 @@ class DockerFleetObserver:
             self._record_image(endpoint, service, swarm)
             observed = swarm.observe(service, at, self._failing_since.get(service.name) or at)
             self._failing_since[service.name] = observed.since
-            yield observed
+            yield observed if service.follow is None else replace(observed, image=image_of_swarm(endpoint, swarm))
 
     def _record_image(self, endpoint: Endpoint, service: Service, swarm: SwarmService) -> None:
         """Prefer the digest, which every node can pull, to a local task's image id, and that to the bare tag."""

@@ -13,6 +13,7 @@ from fleetwarden.adapters.substrates.docker.replicas import Replica
 from fleetwarden.adapters.substrates.docker.spec import spec_of
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.fleet import Service
+from fleetwarden.domain.specs.follow import Track
 
 __all__ = ["side_effects", "unconfirmed"]
 
@@ -29,7 +30,9 @@ def side_effects(
 ) -> Mapping[str, tuple[str, ...]]:
     spec, first = spec_of(service), replicas[0].container
     deploy = [_LOST]
-    if not spec.override_file and NUMBER in first.labels:
+    if service.follow is not None and service.follow.track is Track.DIGEST and not spec.override_file:
+        deploy += ["docker compose up would undo it until its watch has passed"] * (NUMBER in first.labels)
+    elif not spec.override_file and NUMBER in first.labels:
         files = ", ".join(file for file in files_of(first) if file != "-") or "its file"
         deploy.append(f"docker compose up returns to the image in {files}: edit that, or use docker.override_file")
     if NUMBER not in first.labels:

@@ -22,7 +22,9 @@ __all__ = ["CONTAINERS", "LOCAL", "DockerSpec", "endpoint_problem", "read_docker
 
 LOCAL = "local"
 # Not self-healing: a restart policy ignores health checks.  A container that the engine is restarting is "starting".
-CONTAINERS = Capabilities(adopts=True, replica_restart=True, replicas_max=1_000, stepped=True)
+CONTAINERS = Capabilities(
+    adopts=True, replica_restart=True, replicas_max=1_000, stepped=True, runs_images=True, resolves_tags=True
+)
 SWARM_HEALING_S = 120.0
 _NAME = re.compile(r"[A-Za-z0-9_.-]+")
 _HOST = r"(\w[\w.-]*|\[[0-9a-fA-F:]+\])"

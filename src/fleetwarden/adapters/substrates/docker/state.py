@@ -54,6 +54,8 @@ class _Content(msgspec.Struct):
     revisions: dict[str, list[_Served]] = {}  # by selector, the latest first
     checks: dict[str, str] = {}  # by selector: the digest of the declared health check that has passed
     sources: dict[str, str] = {}  # by short image id: its digest reference in a registry, or ""
+    pulled: dict[str, str] = {}  # by image id: the reference of an update that the plane has pulled
+    tagged: dict[str, str] = {}  # by selector: the id of the last image that got the tag of its version
 
 
 _EMPTY = History()
@@ -151,6 +153,33 @@ class EndpointState:
             used = {image_in(revision.definition) for revision in served}
             kept = {known: source for known, source in self._content.sources.items() if known in used}
             self._content.sources, self._dirty = {**kept, image: reference}, True
+
+    def latest_images(self) -> set[str]:
+        """The short ids of the last two images that have served each workload: its own and its rollback target."""
+        with self._lock:
+            served = (
+                [image_in(each.revision.definition) for each in known] for known in self._content.revisions.values()
+            )
+            return {image for images in served for image in list(dict.fromkeys(images))[:2]}
+
+    def pulled(self) -> dict[str, str]:
+        with self._lock:
+            return dict(self._content.pulled)
+
+    def record_pulled(self, image_id: str, reference: str) -> None:
+        with self._lock:
+            self._content.pulled[image_id], self._dirty = reference, True
+
+    def forget_pulled(self, image_id: str) -> None:
+        with self._lock:
+            self._dirty |= self._content.pulled.pop(image_id, None) is not None
+
+    def tagged(self, selector: str) -> str:
+        return self._content.tagged.get(selector, "")
+
+    def record_tagged(self, selector: str, image_id: str) -> None:
+        with self._lock:
+            self._content.tagged[selector], self._dirty = image_id, True
 
     def check(self, selector: str) -> str:
         return self._content.checks.get(selector, "")

@@ -150,7 +150,10 @@ class _Steps:
         """The id of the wanted image, or "" until it has been pulled. The first new container pins it."""
         if self._kind == Kind.RESTART or self._background.running(self._key, PULL):
             return ""
-        image = images.container_image(self.operation, str(self._rollout.evidence.get(DEFINITION, "")))
+        pinned = str(self._rollout.evidence.get(DEFINITION, ""))
+        if not (pinned or self._background.begun(self._key, PULL)) and images.is_moving(self.operation):
+            return ""
+        image = images.container_image(self.operation, pinned)
         if not image and (reason := self._background.failure(self._key, PULL)):
             raise images.missing(self.operation.version, reason)
         return image
@@ -174,6 +177,8 @@ class _Steps:
         return None
 
     def _caveat(self, targets: Sequence[Found]) -> str:
+        if self._kind == Kind.DEPLOY and (reason := self._background.failure(self._key, PULL)):
+            return f"the image on the engine was used, and the registry was not checked for a newer one: {reason}"
         revision = self.operation.revision
         other = next((each.container for each in targets if not each.container.revision.matches(revision)), None)
         if self._kind != Kind.ROLLBACK or other is None or self.operation.served is not None:
@@ -271,6 +276,9 @@ class _Steps:
         assert step is not None
         if step.verb is Verb.PREPARE:
             running = self._endpoint.last[self._spec.selector][0].container
+            if images.local_id(self._endpoint.engine, self.operation.version) == running.image_id:
+                with suppress(Refused):  # some engines drop an image's record with its last tag
+                    images.keep(self.operation, running.image_id)
             self._in_background(PULL, lambda operation: images.pull(operation, like=running))
             return
         replicas = self._endpoint.replicas_of(self._spec)

@@ -7,9 +7,10 @@ from collections.abc import Collection, Mapping, Sequence
 from fleetwarden.adapters.substrates.docker.actuator import DockerActuator
 from fleetwarden.adapters.substrates.docker.configuration import image_in
 from fleetwarden.adapters.substrates.docker.container import UNFINISHED, restarted_by_request
-from fleetwarden.adapters.substrates.docker.engine import require_sdk
+from fleetwarden.adapters.substrates.docker.engine import EngineError, require_sdk
+from fleetwarden.adapters.substrates.docker.followed_images import move_tag, remove_old_images
 from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver
-from fleetwarden.adapters.substrates.docker.spec import CONTAINERS
+from fleetwarden.adapters.substrates.docker.spec import CONTAINERS, spec_of
 from fleetwarden.adapters.substrates.docker.stepper import DockerStepper
 from fleetwarden.adapters.substrates.docker.usage import UsageMeter
 from fleetwarden.domain.actions import Kind, OutboxRecord
@@ -43,6 +44,18 @@ class DockerSubstrate:
 
     def replica_usage(self, service: Service) -> Usage:
         return self._console_meter.usage([service]).get(service.name, Usage())
+
+    def tidy_images(self, verified: Sequence[Service]) -> bool:
+        finished = True
+        for batch in self.observer.batches([each for each in verified if not spec_of(each).swarm]):
+            endpoint = self.observer.endpoint(spec_of(batch[0]))
+            try:
+                for service in batch:
+                    move_tag(endpoint, spec_of(service).selector)
+                remove_old_images(endpoint)
+            except EngineError as error:
+                finished &= error.status in (401, 403)  # a proxy denies it
+        return finished
 
     def judge(self, record: OutboxRecord, observed: ObservedService) -> Judgement:
         request = record.request

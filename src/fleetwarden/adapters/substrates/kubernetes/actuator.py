@@ -327,5 +327,7 @@ def _patch(call: ActuationCall, workload: Workload) -> tuple[dict[str, Any], str
         container = {"name": workload.container(spec.container), "image": _image(request)}
         change = {"template": {"spec": {"containers": [container]}}}
         detail = f"set container {container['name']} of {spec} to {container['image']}"
+        if request.kind == Kind.DEPLOY and workload.spec.template.images.get(container["name"]) == container["image"]:
+            detail += ", which it had: no pod is replaced"
     metadata = {"uid": workload.metadata.uid, "resourceVersion": workload.metadata.resource_version}
     return {"metadata": {**metadata, "annotations": annotations}, "spec": change}, detail

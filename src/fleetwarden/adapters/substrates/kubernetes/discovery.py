@@ -6,17 +6,50 @@ from collections import Counter
 from collections.abc import Mapping
 from contextlib import closing, suppress
 
+import msgspec
+
 from fleetwarden.adapters.substrates.kubernetes.api import Api
-from fleetwarden.adapters.substrates.kubernetes.objects import SCALERS, WORKLOADS, Object, Resource, Workload
+from fleetwarden.adapters.substrates.kubernetes.objects import (
+    ACTION,
+    SCALERS,
+    USED_VERSION,
+    WORKLOADS,
+    ZEROED,
+    Metadata,
+    Object,
+    Resource,
+    Workload,
+)
 from fleetwarden.adapters.substrates.kubernetes.self_target import PROTECTED
 from fleetwarden.adapters.substrates.kubernetes.spec import OBJECT_NAME
 from fleetwarden.domain.errors import Misconfigured, NotFound, Refused
 from fleetwarden.domain.identifiers import digest, name_problem
+from fleetwarden.domain.registry.labels import settings_among
 from fleetwarden.ports.substrates import Discovery
 
 __all__ = ["autoscaler_manifest", "discover"]
 
 _DAEMON_SETS = Resource("DaemonSet", "/apis/apps/v1", "daemonsets", Object)
+_RESERVED = frozenset((ACTION, ZEROED, USED_VERSION, PROTECTED))
+
+
+class _AnnotatedMetadata(Metadata):
+    """With all annotations, which no cache should keep."""
+
+    annotations: dict[str, str] = msgspec.field(default_factory=dict)  # type: ignore[assignment]
+
+
+class _Annotated(Workload):
+    metadata: _AnnotatedMetadata
+
+    @property
+    def settings(self) -> dict[str, str]:
+        """The workload's own annotations win over its labels and the annotations of its pod template."""
+        found = {**self.spec.template.metadata.annotations, **self.metadata.labels, **self.metadata.annotations}
+        return settings_among(found, _RESERVED)
+
+
+_WORKLOADS = {kind: Resource(kind, each.api, each.plural, _Annotated) for kind, each in WORKLOADS.items()}
 
 
 def discover(environment: Mapping[str, str], options: Mapping[str, str]) -> Discovery:
@@ -42,10 +75,10 @@ def _discover(api: Api, namespace: str, selector: str) -> Discovery:
         for mode, resource in reversed(SCALERS.items())  # a ScaledObject outranks the HPA that KEDA creates for it
         for scaler in api.list(resource, namespace)[0]
     }
-    listed = [(kind, item) for kind, found in WORKLOADS.items() for item in api.list(found, namespace, selector)[0]]
+    listed = [(kind, item) for kind, found in _WORKLOADS.items() for item in api.list(found, namespace, selector)[0]]
     names = Counter(workload.metadata.name for _, workload in listed)
     services: dict[str, Mapping[str, object]] = {}
-    notes, ids, unprobed = [], {}, []
+    notes, ids, unprobed, labels = [], {}, [], {}
     for kind, workload in listed:
         found = workload.metadata
         label = f"{kind} {found.namespace}/{found.name}"
@@ -64,7 +97,7 @@ def _discover(api: Api, namespace: str, selector: str) -> Discovery:
         if not workload.container(""):
             notes.append(f"{label} has several containers: set kubernetes.container before deploying an image")
         services[name] = {"name": name, "kubernetes": block}
-        ids[name] = f"{context.cluster_name} {label}"
+        ids[name], labels[name] = f"{context.cluster_name} {label}", workload.settings
         unprobed += [] if workload.spec.template.probed else [name]
     if unprobed:
         notes.append(f"without a probe, a hang goes unnoticed; add a readinessProbe to: {', '.join(sorted(unprobed))}")
@@ -73,7 +106,9 @@ def _discover(api: Api, namespace: str, selector: str) -> Discovery:
             f"skipped DaemonSet {item.metadata.namespace}/{item.metadata.name}: unsupported kind"
             for item in api.list(_DAEMON_SETS, namespace, selector)[0]
         ]
-    return Discovery(services=tuple(services[name] for name in sorted(services)), notes=tuple(notes), ids=ids)
+    return Discovery(
+        services=tuple(services[name] for name in sorted(services)), notes=tuple(notes), ids=ids, labels=labels
+    )
 
 
 def _skipped(workload: Workload, namespace: str) -> str:

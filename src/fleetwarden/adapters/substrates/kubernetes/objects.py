@@ -152,6 +152,7 @@ class Container(Fields):
 
 class _PodSpec(Fields):
     node_name: str = ""
+    node_selector: dict[str, str] = {}
     containers: tuple[Container, ...] = ()
     init_containers: tuple[Container, ...] = ()
     resources: _Resources = msgspec.field(default_factory=_Resources)  # of the whole pod
@@ -297,6 +298,7 @@ class _ContainerState(Fields):
 class ContainerStatus(Fields):
     name: str
     ready: bool = False
+    image_id: str = msgspec.field(name="imageID", default="")
     started: bool | None = None  # false until its startup probe has passed
     restart_count: int = 0
     state: _ContainerState = msgspec.field(default_factory=_ContainerState)

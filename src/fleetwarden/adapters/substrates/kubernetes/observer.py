@@ -17,6 +17,7 @@ import msgspec
 from fleetwarden.adapters.substrates.kubernetes.objects import Pod
 from fleetwarden.adapters.substrates.kubernetes.readers import CachedReader, Clusters, Reader
 from fleetwarden.adapters.substrates.kubernetes.repair import check_budgets, is_cordoned
+from fleetwarden.adapters.substrates.kubernetes.running_image import RunningImages
 from fleetwarden.adapters.substrates.kubernetes.spec import KubernetesSpec, spec_of
 from fleetwarden.adapters.substrates.kubernetes.status import observation
 from fleetwarden.domain.errors import FleetError, Refused, Retryable
@@ -42,6 +43,7 @@ class KubernetesFleetObserver:
         self._clusters = clusters
         self._failing: dict[str, dict[str, Micros]] = {}  # by service and pod: since when it has been down
         self._nodes: dict[tuple[CachedReader, str], tuple[float, bool]] = {}  # when it was read, and if it is cordoned
+        self._images = RunningImages()
 
     def observe(self, services: Sequence[Service], at: Micros) -> Mapping[str, ObservedService]:
         groups: dict[CachedReader, list[Service]] = defaultdict(list)
@@ -89,7 +91,9 @@ class KubernetesFleetObserver:
             scalers = cache.scalers(spec)
         except FleetError:  # health is known all the same; the actuator refuses to scale
             scalers = None
-        return msgspec.structs.replace(observed, scalers=scalers, since=self._failing_since(observed, protected))
+        image = self._images.of(service, workload, pods, cache.api) if direct or service.follow is not None else None
+        since = self._failing_since(observed, protected)
+        return msgspec.structs.replace(observed, scalers=scalers, since=since, image=image)
 
     def _cordoned(self, cache: CachedReader, pod: Pod) -> bool:
         key, now = (cache, pod.spec.node_name), time.monotonic()

@@ -46,6 +46,7 @@ class KubernetesSpec(Record):
         progress_deadline_s=600,
         grows_in_rollout=True,
         replica_restart=True,
+        runs_images=True,
     )
     host: ClassVar[None] = None
     versions: ClassVar[Mapping[str, VersionSpec]] = {}

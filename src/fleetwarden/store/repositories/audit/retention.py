@@ -62,7 +62,9 @@ def _old(column: sa.ColumnElement[int]) -> Condition:
 
 
 def _obsolete(decision: sa.FromClause) -> Condition:
-    built_in = one_of(decision.c.source, Source.RECONCILER, Source.AUTOSCALER, Source.PLAYBOOK, Source.DEPLOY_WATCH)
+    built_in = one_of(
+        decision.c.source, Source.RECONCILER, Source.AUTOSCALER, Source.PLAYBOOK, Source.DEPLOY_WATCH, Source.FOLLOW
+    )
     keyed = sa.and_(sa.func.length(decision.c.key) == _number(_CLIENT_KEY_LENGTH), ~built_in)
     return sa.and_(_old(decision.c.at), ~keyed, _superseded(decision, "target", "kind", "source"))
 

@@ -1,0 +1,1 @@
+"""A client of container image registries, by the OCI distribution API."""

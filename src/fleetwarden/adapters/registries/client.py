@@ -1,0 +1,182 @@
+"""Tags, digests and image descriptions from any registry."""
+
+from __future__ import annotations
+
+import hashlib
+import time
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from threading import Lock
+from typing import TypeVar
+
+import msgspec
+
+from fleetwarden.adapters.registries.logins import Logins
+from fleetwarden.adapters.registries.session import RegistrySession
+from fleetwarden.domain.images import DIGEST, TAG, Reference
+from fleetwarden.domain.updates.model import Image
+from fleetwarden.ports.updates import RegistryError
+
+__all__ = ["RegistryClient"]
+
+TIMEOUT_S = 15.0
+PAGE = 1_000  # the most that some registries accept
+TAGS_MAX = 200_000
+LISTING_S = 120.0
+PLATFORMS_MAX = 32
+LABEL_MAX = 200
+CERTIFICATES = Path("/etc/docker/certs.d")
+_MANIFESTS = (
+    "application/vnd.oci.image.index.v1+json, application/vnd.docker.distribution.manifest.list.v2+json, "
+    "application/vnd.oci.image.manifest.v1+json, application/vnd.docker.distribution.manifest.v2+json"
+)
+T = TypeVar("T")
+
+
+class _Platform(msgspec.Struct):
+    os: str = ""
+    architecture: str = ""
+    variant: str | None = None
+
+    def __str__(self) -> str:
+        return _printable("/".join(filter(None, (self.os, self.architecture, self.variant))))[:40]
+
+
+class _Descriptor(msgspec.Struct):
+    digest: str
+    platform: _Platform | None = None
+
+
+class _Manifest(msgspec.Struct):
+    """Of one image, or an index."""
+
+    manifests: list[_Descriptor] | None = None
+    config: _Descriptor | None = None
+    annotations: dict[str, str] | None = None
+
+
+class _Settings(msgspec.Struct, rename="pascal"):
+    labels: dict[str, str] | None = None
+
+
+class _Config(_Platform):
+    config: _Settings | None = None
+
+
+class _Tags(msgspec.Struct):
+    tags: list[str] | None = None
+
+
+class RegistryClient:
+    """See `ImageRegistry`. `docker_config` is the user's config.json, and `insecure` names registries without TLS."""
+
+    def __init__(
+        self,
+        docker_config: Path,
+        environment: Mapping[str, str],
+        *,
+        insecure: Collection[str] = (),
+        timeout_s: float = TIMEOUT_S,
+    ) -> None:
+        self._logins, self._insecure, self._timeout_s = Logins(docker_config, environment), insecure, timeout_s
+        self._certificates = (docker_config.parent / "certs.d", CERTIFICATES)
+        self._lock = Lock()
+        self._sessions: dict[tuple[str, Path], RegistrySession] = {}
+
+    def tags(self, repository: Reference) -> Sequence[str]:
+        session, end = self._session(repository), time.monotonic() + LISTING_S
+        tags: list[str] = []
+        path, visited = f"tags/list?n={PAGE}", set()
+        while path and path not in visited:
+            if len(tags) > TAGS_MAX or time.monotonic() > end:  # part of a list could hide the newest
+                reason = f"more than {TAGS_MAX:,} tags, or takes more than {LISTING_S:g} s to list them"
+                raise RegistryError(f"{repository.repository} has {reason}: use follow: digest", status=400)
+            visited.add(path)
+            reply = session.request("GET", repository.path, path)
+            tags += filter(TAG.fullmatch, _decoded(reply.body, _Tags, repository).tags or ())
+            path = reply.next_page
+        return list(dict.fromkeys(tags))
+
+    def digest(self, repository: Reference, tag: str) -> str:
+        """A HEAD request does not count as a pull. Only a registry that omits the digest is asked for the manifest."""
+        session, path = self._session(repository), f"manifests/{tag}"
+        named = session.request("HEAD", repository.path, path, _MANIFESTS).headers.get("docker-content-digest", "")
+        return (
+            named
+            if DIGEST.fullmatch(named)
+            else _sha256(session.request("GET", repository.path, path, _MANIFESTS).body)
+        )
+
+    def image(self, repository: Reference, digest: str) -> Image:
+        manifest = self._fetch(repository, "manifests", digest, _Manifest)
+        labels = manifest.annotations or {}
+        if manifest.manifests is None:
+            config = self._config(repository, manifest)
+            platforms = {str(config): digest} if config.os else {}
+        else:
+            runnable = (each for each in manifest.manifests if each.platform and each.platform.os != "unknown")
+            listed = [(str(each.platform), each.digest) for each in runnable if DIGEST.fullmatch(each.digest)]
+            platforms, config = dict(reversed(listed[:PLATFORMS_MAX])), _Config()
+            with suppress(RegistryError):  # the labels are only shown
+                if listed and not _label(labels, "version"):
+                    config = self._config(repository, self._fetch(repository, "manifests", listed[0][1], _Manifest))
+        labels = {**((config.config and config.config.labels) or {}), **labels}
+        return Image(
+            digest=digest,
+            platforms=dict(sorted(platforms.items())),
+            version=_label(labels, "version"),
+            source=_label(labels, "source"),
+        )
+
+    def close(self) -> None:
+        with self._lock:
+            sessions, self._sessions = self._sessions, {}
+        for session in sessions.values():
+            session.close()
+
+    def _config(self, repository: Reference, manifest: _Manifest) -> _Config:
+        if manifest.config is None:
+            raise RegistryError(f"{repository.repository} has a manifest of an unsupported format", status=400)
+        return self._fetch(repository, "blobs", manifest.config.digest, _Config)
+
+    def _fetch(self, repository: Reference, kind: str, digest: str, model: type[T]) -> T:
+        if DIGEST.fullmatch(digest):
+            accept = _MANIFESTS if kind == "manifests" else "*/*"
+            body = self._session(repository).request("GET", repository.path, f"{kind}/{digest}", accept).body
+            if _sha256(body) == digest:
+                return _decoded(body, model, repository)
+        raise RegistryError(f"{repository.repository} sent content that does not match its digest", status=400)
+
+    def _session(self, repository: Reference) -> RegistrySession:
+        registry = repository.registry
+        folders = [each / registry for each in self._certificates]
+        key = registry, next((each for each in folders if each.is_dir()), Path(CERTIFICATES, "-"))
+        with self._lock:
+            if key not in self._sessions:
+                insecure = registry in self._insecure
+                self._sessions[key] = RegistrySession(
+                    registry, self._logins, key[1], insecure=insecure, timeout_s=self._timeout_s
+                )
+            return self._sessions[key]
+
+
+def _decoded(body: bytes, model: type[T], repository: Reference) -> T:
+    try:
+        return msgspec.json.decode(body, type=model)
+    except (msgspec.DecodeError, RecursionError, UnicodeError) as error:
+        message = f"{repository.registry} does not answer like a registry: {str(error)[:100]}"
+        raise RegistryError(message, status=502) from error
+
+
+def _sha256(body: bytes) -> str:
+    return f"sha256:{hashlib.sha256(body).hexdigest()}"
+
+
+def _label(labels: Mapping[str, str], name: str) -> str:
+    older = "org.label-schema.vcs-url" if name == "source" else f"org.label-schema.{name}"
+    return _printable(labels.get(f"org.opencontainers.image.{name}") or labels.get(older, ""))
+
+
+def _printable(text: str) -> str:
+    return "".join(filter(str.isprintable, text[:LABEL_MAX]))

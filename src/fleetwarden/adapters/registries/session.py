@@ -1,0 +1,213 @@
+"""Authenticated requests to one registry, each bounded in time and bytes."""
+
+from __future__ import annotations
+
+import base64
+import ipaddress
+import re
+import ssl
+import time
+from collections.abc import Mapping
+from contextlib import suppress
+from email.utils import parsedate_to_datetime
+from pathlib import Path
+from typing import NamedTuple
+from urllib.request import parse_http_list, parse_keqv_list
+
+import httpx2
+import msgspec
+
+from fleetwarden.adapters.registries.logins import Login, Logins
+from fleetwarden.adapters.tls import accept_older_ca
+from fleetwarden.domain.images import HUB
+from fleetwarden.domain.redaction import redact
+from fleetwarden.ports.updates import RegistryError
+
+__all__ = ["RegistrySession", "Reply"]
+
+BYTES_MAX = 16 * 1024 * 1024
+RETRY_AFTER_MAX_S = 86_400.0
+REDIRECTS_MAX = 5
+
+
+class Reply(NamedTuple):
+    status: int
+    headers: httpx2.Headers
+    body: bytes
+    next_page: str
+
+
+class _Token(msgspec.Struct):
+    token: str | None = None
+    access_token: str | None = None
+    expires_in: float | None = None
+
+
+class RegistrySession:
+    """Like the Docker engine, it uses plain HTTP only for a loopback or `insecure` registry that does not speak TLS.
+
+    `certificates` is that registry's folder under certs.d. Every method raises RegistryError.
+    """
+
+    def __init__(self, registry: str, logins: Logins, certificates: Path, *, insecure: bool, timeout_s: float) -> None:
+        self._name, self._logins, self._timeout_s = registry, logins, timeout_s
+        self._host = f"registry-1.{HUB}" if registry == HUB else registry
+        local = _is_loopback(re.sub(r":\d+$", "", registry))
+        self._insecure, self._scheme = insecure or local, "https"
+        self._challenge: tuple[str, Mapping[str, str]] = ("", {})
+        self._tokens: dict[str, tuple[float, str]] = {}  # by repository: when it expires, and the header
+        try:
+            verify = False if self._insecure and not certificates.is_dir() else _tls(certificates)
+            self._client = httpx2.Client(verify=verify, trust_env=not local, headers={"User-Agent": "fleetwarden"})
+        except (OSError, ValueError) as error:
+            raise RegistryError(f"cannot use the certificates or the proxy for {registry}: {error}") from error
+
+    def request(self, method: str, repository: str, path: str, accept: str = "*/*") -> Reply:
+        """`path` is below the repository, or from the root if it begins with a slash. Only a success is returned."""
+        path = path if path.startswith("/") else f"/v2/{repository}/{path}"
+        sent = self._authorization(repository)
+        reply = self._to_registry(method, path, {"Accept": accept, **sent})
+        if reply.status == 401:
+            self._challenge = _challenge(reply.headers.get("www-authenticate", ""))
+            self._tokens.pop(repository, None)
+            if (renewed := self._authorization(repository)) != sent:
+                reply = self._to_registry(method, path, {"Accept": accept, **renewed})
+        return self._checked(reply, repository)
+
+    def close(self) -> None:
+        self._client.close()
+
+    def _to_registry(self, method: str, path: str, headers: Mapping[str, str]) -> Reply:
+        scheme = self._scheme
+        try:
+            return self._send(method, f"{scheme}://{self._host}{path}", headers)
+        except RegistryError as error:
+            if not (self._insecure and isinstance(error.__cause__, httpx2.ConnectError)):
+                raise
+        other = "http" if scheme == "https" else "https"
+        reply = self._send(method, f"{other}://{self._host}{path}", headers)
+        self._scheme = other
+        return reply
+
+    def _send(self, method: str, url: str, headers: Mapping[str, str], form: Mapping[str, str] | None = None) -> Reply:
+        """The client drops the credentials when a redirect leaves the host."""
+        end, host = time.monotonic() + self._timeout_s, self._name
+        try:
+            request = self._client.build_request(method, url, headers=headers, data=form, timeout=self._timeout_s)
+            for _ in range(REDIRECTS_MAX):
+                host = request.url.netloc.decode()
+                if request.url.scheme != "https" and not self._insecure:
+                    raise RegistryError(f"{self._name} referred to {host} without TLS", status=400)
+                response = self._client.send(request, stream=True)
+                try:
+                    if response.next_request is None or form is not None:
+                        body = _read(response, end)
+                        return Reply(response.status_code, response.headers, body, _next_page(response))
+                    request = response.next_request
+                finally:
+                    response.close()
+        except httpx2.TimeoutException as error:
+            raise RegistryError(f"{host} did not respond within {self._timeout_s:g} s") from error
+        except (httpx2.HTTPError, httpx2.InvalidURL, OSError, ValueError) as error:
+            raise RegistryError(f"cannot reach {host}: {_with_remedy(redact(str(error)), self._name)}") from error
+        raise RegistryError(f"{self._name} redirected more than {REDIRECTS_MAX} times", status=400)
+
+    def _authorization(self, repository: str) -> dict[str, str]:
+        """The last challenge is answered in advance, which saves a request for each repository."""
+        scheme, parameters = self._challenge
+        if scheme == "basic":
+            return _basic(self._logins.of(self._name))
+        if scheme != "bearer" or "realm" not in parameters:
+            return {}
+        expires, header = self._tokens.get(repository, (0.0, ""))
+        if time.monotonic() >= expires:
+            expires, header = self._tokens[repository] = self._token(parameters, repository)
+        return {"Authorization": header}
+
+    def _token(self, challenge: Mapping[str, str], repository: str) -> tuple[float, str]:
+        login, realm, began = self._logins.of(self._name), challenge["realm"], time.monotonic()
+        query = {"scope": f"repository:{repository}:pull"} | {k: challenge[k] for k in ("service",) if k in challenge}
+        try:
+            if login is not None and login.identity_token:
+                grant = {"grant_type": "refresh_token", "refresh_token": login.identity_token}
+                reply = self._send("POST", realm, {}, {**query, **grant, "client_id": "fleetwarden"})
+            else:
+                reply = self._send("GET", str(httpx2.URL(realm).copy_merge_params(query)), _basic(login))
+            found = msgspec.json.decode(self._checked(reply, repository).body, type=_Token)
+        except (msgspec.DecodeError, httpx2.InvalidURL) as error:
+            raise RegistryError(f"the token service of {self._name} gave an invalid answer", status=502) from error
+        if not re.fullmatch(r"[\x21-\x7e]+", token := found.token or found.access_token or ""):
+            raise RegistryError(f"the token service of {self._name} gave no token", status=502)
+        return began + 0.9 * (found.expires_in or 60), f"Bearer {token}"
+
+    def _checked(self, reply: Reply, repository: str) -> Reply:
+        status, name = reply.status, f"{self._name}/{repository}"
+        if status == 200:
+            return reply
+        if status in (401, 403):
+            refused = "its login was refused" if self._logins.of(self._name) else "the plane has no login"
+            self._logins.forget(self._name)
+            remedy = f"check the name, or run docker login {self._name} as the plane's user"
+            raise RegistryError(f"access to {name} is denied (HTTP {status}), and {refused}: {remedy}", status=status)
+        meaning = {404: f"{name} was not found", 429: f"{self._name} limits the rate of requests"}
+        message = f"{meaning.get(status, f'{self._name} failed')} (HTTP {status})"
+        raise RegistryError(message, status=status, retry_after_s=_retry_after(reply.headers.get("retry-after", "")))
+
+
+def _read(response: httpx2.Response, end: float) -> bytes:
+    body = bytearray()
+    for chunk in response.iter_bytes():
+        body += chunk
+        if len(body) > BYTES_MAX:
+            raise RegistryError(f"{response.url.host} sent more than {BYTES_MAX >> 20} MB", status=400)
+        if time.monotonic() > end:
+            raise httpx2.ReadTimeout("the body is too slow")
+    return bytes(body)
+
+
+def _next_page(response: httpx2.Response) -> str:
+    """Only the path and query of the link are used, so that it cannot lead to another host."""
+    link = response.links.get("next", {}).get("url") if "link" in response.headers else None
+    return response.url.join(link).raw_path.decode() if link else ""
+
+
+def _challenge(header: str) -> tuple[str, Mapping[str, str]]:
+    scheme, _, rest = header.strip().partition(" ")
+    pairs = parse_keqv_list([each for each in parse_http_list(rest) if each.partition("=")[2]])
+    return scheme.lower(), {name.strip().lower(): value for name, value in pairs.items()}
+
+
+def _basic(login: Login | None) -> dict[str, str]:
+    if login is None:
+        return {}
+    return {"Authorization": f"Basic {base64.b64encode(f'{login.username}:{login.password}'.encode()).decode()}"}
+
+
+def _retry_after(value: str) -> float:
+    seconds = float(value[:12]) if re.fullmatch(r"[0-9]+", value) else 0.0
+    with suppress(ValueError, OverflowError):
+        seconds = seconds or parsedate_to_datetime(value).timestamp() - time.time()
+    return min(max(seconds, 0.0), RETRY_AFTER_MAX_S)
+
+
+def _is_loopback(host: str) -> bool:
+    with suppress(ValueError):
+        return ipaddress.ip_address(host.strip("[]")).is_loopback
+    return host == "localhost"
+
+
+def _tls(folder: Path) -> ssl.SSLContext:
+    context = ssl.create_default_context()
+    for authority in sorted(folder.glob("*.crt")):
+        accept_older_ca(context).load_verify_locations(authority)
+    for certificate in sorted(folder.glob("*.cert"))[:1]:
+        context.load_cert_chain(certificate, certificate.with_suffix(".key"))
+    return context
+
+
+def _with_remedy(cause: str, registry: str) -> str:
+    if "CERTIFICATE_VERIFY_FAILED" in cause:
+        return f"its certificate is not trusted; put its CA in certs.d/{registry}/ca.crt, under /etc/docker"
+    if "SSL" in cause and ("WRONG_VERSION_NUMBER" in cause or "record layer" in cause):
+        return "it does not speak TLS; if that is intended, add it to FLEET_INSECURE_REGISTRIES"
+    return cause[:200]

@@ -1,0 +1,105 @@
+"""The images of services that follow a registry: where the running one came from, its tag, and old ones.
+
+An update is pulled by its digest. Its tag moves on the engine only once it has passed its watch, so that
+`docker compose up` then keeps it, and never spreads an image that has not passed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from functools import lru_cache
+
+import structlog
+
+from fleetwarden.adapters.substrates.docker.configuration import definition, image_in
+from fleetwarden.adapters.substrates.docker.endpoint import Endpoint
+from fleetwarden.adapters.substrates.docker.engine import READ_TIMEOUT_S, Engine, EngineError
+from fleetwarden.adapters.substrates.docker.images import local_id, platform_of, registry_digests
+from fleetwarden.adapters.substrates.docker.replicas import Replica
+from fleetwarden.adapters.substrates.docker.swarm import SwarmService, container_of
+from fleetwarden.domain.images import RunningImage, architecture, digest_in, parse_reference, unpinned
+
+__all__ = ["image_of_containers", "image_of_swarm", "move_tag", "remove_old_images"]
+
+log = structlog.get_logger(__name__)
+REMOVE_S = 60.0
+
+
+@lru_cache(maxsize=2_048)
+def _inspected(engine: Engine, image_id: str, version: str, platform: str, _minute: int) -> RunningImage:
+    """It is read again each minute, since a pull can give an image another digest."""
+    body = engine.find(f"/images/{image_id}/json") or {}
+    return RunningImage(
+        digests=registry_digests(body, version), platforms=tuple(filter(None, [platform or platform_of(body)]))
+    )
+
+
+def _minute(endpoint: Endpoint) -> int:
+    return int(endpoint.clock.monotonic() // 60)
+
+
+def image_of_containers(endpoint: Endpoint, replicas: Sequence[Replica]) -> RunningImage:
+    """That of the oldest replica. A proxy may hide images."""
+    oldest = min((each.settled for each in replicas), key=lambda container: container.created_at)
+    with suppress(EngineError):
+        return _inspected(endpoint.engine, oldest.image_id, oldest.version, oldest.platform, _minute(endpoint))
+    return RunningImage()
+
+
+@lru_cache(maxsize=1_024)
+def _node_platform(engine: Engine, node: str) -> str:
+    platform = engine.get(f"/nodes/{node}")["Description"]["Platform"]
+    return f"{platform['OS']}/{architecture(platform['Architecture'])}"
+
+
+def image_of_swarm(endpoint: Endpoint, swarm: SwarmService) -> RunningImage:
+    """The template names the digest, unless the service was created without asking the registry."""
+    digests: tuple[str, ...] = tuple(filter(None, [digest_in(swarm.image)]))
+    with suppress(EngineError):
+        local = (endpoint.inventory.inspect(container_of(task)) for task in swarm.running if not digests)
+        if container := next(filter(None, local), None):
+            digests = _inspected(endpoint.engine, container.image_id, swarm.image, "", _minute(endpoint)).digests
+        platforms = {_node_platform(endpoint.engine, task["NodeID"]) for task in swarm.running}
+        return RunningImage(digests=digests, platforms=tuple(sorted(platforms)))
+    return RunningImage(digests=digests)
+
+
+def move_tag(endpoint: Endpoint, selector: str) -> None:
+    """Give the workload's image its tag, once, unless that names an image which the workload never ran."""
+    containers = [each.container for each in endpoint.last.get(selector, ())]
+    if len({(each.version, each.image_id) for each in containers}) != 1:
+        return
+    image_id, reference = containers[0].image_id, parse_reference(containers[0].version)
+    if reference is None or not reference.tag or endpoint.state.tagged(selector) == image_id:
+        return
+    named = local_id(endpoint.engine, unpinned(containers[0].version))
+    earlier = {image_in(revision.definition) for revision in endpoint.state.revisions(selector)}
+    if named != image_id and (not named or definition(named) in earlier):
+        query = {"repo": reference.name, "tag": reference.tag}
+        endpoint.engine.write("POST", f"/images/{image_id}/tag", None, query, READ_TIMEOUT_S)
+    endpoint.state.record_tagged(selector, image_id)
+
+
+def remove_old_images(endpoint: Endpoint) -> None:
+    """Remove the plane's references to the updates that no container runs and no rollback needs.
+
+    The engine deletes an image with its last reference, so one that somebody else has tagged stays.
+    """
+    if not (pulled := endpoint.state.pulled()):
+        return
+    engine, kept = endpoint.engine, endpoint.state.latest_images()
+    kept |= {definition(entry["ImageID"]) for entry in engine.get("/containers/json", all=1)}
+    for image_id, version in pulled.items():
+        if definition(image_id) in kept:
+            continue
+        try:
+            for reference in (unpinned(version), version):
+                if local_id(engine, reference) == image_id:
+                    engine.write("DELETE", f"/images/{reference}", None, {}, REMOVE_S)
+        except EngineError as error:
+            if error.status is None:
+                raise
+            log.info("an old image was not removed", image=version, reason=str(error))
+        endpoint.state.forget_pulled(image_id)
+    endpoint.state.save()

@@ -1,0 +1,29 @@
+"""Resolve the tag of a manual deploy where the platform would see no change in it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from fleetwarden.domain.errors import Retryable
+from fleetwarden.domain.fleet import ObservedService, Service
+from fleetwarden.domain.images import digest_in, parse_reference, unpinned
+from fleetwarden.ports.updates import ImageRegistry, RegistryError
+
+__all__ = ["resolved"]
+
+
+def resolved(version: str, service: Service, observe: Callable[[], ObservedService], registry: ImageRegistry) -> str:
+    """The tag that the service runs already, pinned to the digest that it names now. Raises Retryable."""
+    reference, capabilities = parse_reference(version), service.capabilities
+    if reference is None or reference.digest or service.version or capabilities.resolves_tags:
+        return version
+    seen = observe() if capabilities.runs_images else None
+    if seen is None or seen.image is None or not seen.image.digests or unpinned(seen.version) != version:
+        return version
+    try:
+        digest = registry.digest(reference, reference.tag)
+    except RegistryError as error:
+        if not digest_in(seen.version):
+            return version  # nothing changes, and the result says that the tag was not checked
+        raise Retryable(f"nothing was proposed: {error}", hint="try again, or deploy IMAGE:TAG@DIGEST") from error
+    return seen.version if digest in seen.image.digests else reference.pinned(reference.tag, digest)

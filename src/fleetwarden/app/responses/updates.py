@@ -1,0 +1,40 @@
+"""Response types for the services that follow a registry."""
+
+from __future__ import annotations
+
+from typing_extensions import TypedDict
+
+from fleetwarden.app.responses.fields import Time
+from fleetwarden.domain.specs.follow import Track
+from fleetwarden.domain.updates.model import UpdateState
+
+__all__ = ["Update", "Updates"]
+
+
+class Update(TypedDict):
+    """`available` is the new image with its digest, or "". The labels are that image's own, and may say anything.
+
+    `until` is when a wait ends, and `command` what a person can do about the state.
+    """
+
+    service: str
+    group: str
+    track: Track
+    state: UpdateState
+    running: str
+    available: str
+    version_label: str
+    source_label: str
+    first_seen_at: Time | None
+    checked_at: Time | None
+    reason: str
+    until: Time | None
+    approval: str | None
+    command: str
+
+
+class Updates(TypedDict):
+    """`checking` is true until every registry has answered its first poll, or the check that was last requested."""
+
+    items: list[Update]
+    checking: bool

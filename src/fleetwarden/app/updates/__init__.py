@@ -1,0 +1,1 @@
+"""Following registries: wiring, and the list of updates."""

@@ -1,0 +1,83 @@
+"""List updates and ask for a check. Needs only a store."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Sequence
+
+from fleetwarden.app.auth.identity import Caller, Role, require, require_somewhere
+from fleetwarden.app.responses import updates as responses
+from fleetwarden.controllers.updates.controller import REQUESTED_AT
+from fleetwarden.domain.identifiers import rfc3339
+from fleetwarden.domain.updates.model import Repository, Update, UpdateState
+from fleetwarden.ports.stores import Store, Tx
+
+__all__ = ["UpdateOperations"]
+
+PROBLEMS_SHOWN = 5
+_ORDER = {state: place for place, state in enumerate(UpdateState)}
+
+
+class UpdateOperations:
+    """Each raises Forbidden or StoreUnavailable. `wake` starts a pass."""
+
+    def __init__(self, store: Store, wake: Callable[[], None] = lambda: None) -> None:
+        self._store, self._wake = store, wake
+
+    def list(self, caller: Caller) -> responses.Updates:
+        """Every service that follows a registry, those that need attention first."""
+        require(caller, Role.VIEWER)
+        return self._store.read(_listed)
+
+    def check(self, caller: Caller) -> responses.Updates:
+        """Poll every repository now, except where a registry has asked to wait."""
+        require_somewhere(caller, Role.OPERATOR)
+
+        def write(tx: Tx) -> responses.Updates:
+            tx.facts.put(REQUESTED_AT, tx.now())
+            tx.after_commit(self._wake)
+            return _listed(tx)
+
+        return self._store.transact("updates_check", write)
+
+    def problems(self) -> Sequence[str]:
+        """The lines of `status`: one for each reason why services get no updates."""
+        services: dict[str, list[str]] = defaultdict(list)
+        for name, update in sorted(self._store.read(lambda tx: tx.updates.all()).items()):
+            if update.state is UpdateState.ERROR:
+                services[update.reason].append(name)
+        lines = [
+            f"no updates for {names[0]}{f' and {len(names) - 1} more' if names[1:] else ''}: {reason}"
+            for reason, names in services.items()
+        ]
+        more = len(lines) - PROBLEMS_SHOWN
+        return lines[:PROBLEMS_SHOWN] + ([f"and {more} more problems with updates: fleetwarden updates"] * (more > 0))
+
+
+def _listed(tx: Tx) -> responses.Updates:
+    repositories, requested_at = tx.updates.repositories(), int(tx.facts.get(REQUESTED_AT) or 0)
+    updates = sorted(tx.updates.all().values(), key=lambda each: (_ORDER[each.state], each.service))
+    followed = [repositories.get(name) for name in {each.repository for each in updates} - {""}]
+    return {
+        "items": [_item(each, repositories.get(each.repository)) for each in updates],
+        "checking": any(each is None or (each.checked_at < requested_at and not each.throttled) for each in followed),
+    }
+
+
+def _item(update: Update, repository: Repository | None) -> responses.Update:
+    return {
+        "service": update.service,
+        "group": update.group,
+        "track": update.track,
+        "state": update.state,
+        "running": update.running,
+        "available": update.available,
+        "version_label": update.version_label,
+        "source_label": update.source_label,
+        "first_seen_at": rfc3339(update.seen_at),
+        "checked_at": None if repository is None else rfc3339(repository.checked_at),
+        "reason": update.reason,
+        "until": rfc3339(update.until),
+        "approval": update.approval or None,
+        "command": update.command,
+    }

@@ -1,0 +1,46 @@
+"""The verdicts on an image across services: where its digest has passed a watch, and where it has failed one."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+
+from fleetwarden.controllers.state.versions import VERDICTS_MAX
+from fleetwarden.domain.fleet import Service
+from fleetwarden.domain.images import abbreviated, digest_in
+from fleetwarden.domain.policy.rules import VerifiedOn
+from fleetwarden.domain.rollouts.watch import Quarantine
+from fleetwarden.ports.stores import Tx
+
+__all__ = ["has_passed", "quarantined_digests", "shared_quarantine", "unverified"]
+
+
+def quarantined_digests(tx: Tx) -> dict[str, Quarantine]:
+    """The oldest active quarantine of each digest."""
+    return {digest: row for row in reversed(tx.quarantines.standing()) if (digest := digest_in(row.version))}
+
+
+def shared_quarantine(tx: Tx, version: str) -> str:
+    """Why a service that follows a registry may not take this image, or ""."""
+    row = quarantined_digests(tx).get(digest) if (digest := digest_in(version)) else None
+    if row is None:
+        return ""
+    clear = f"fleetwarden quarantine clear {row.service} --reason TEXT"
+    return f"{abbreviated(version)} failed on {row.service} ({row.id}): to deploy it, clear that with `{clear}`"
+
+
+def has_passed(tx: Tx, service: str, names: Collection[str]) -> bool:
+    """Whether the service's latest verdict on one of these digests or versions is a success."""
+    watches = tx.watches.of_versions(service, VERDICTS_MAX)
+    return next((watch.proven for watch in watches if (digest_in(watch.version) or watch.version) in names), False)
+
+
+def unverified(tx: Tx, required: VerifiedOn, service: Service, version: str, fleet: Iterable[Service]) -> str:
+    """Why a deploy of this version does not meet the requirement, or "". A tag may move, so it proves nothing."""
+    name = digest_in(version) or ("" if service.capabilities.adopts else version)
+    if not name:
+        return f"{version} names no digest, so it cannot be shown to have passed on {required}: deploy IMAGE:TAG@DIGEST"
+    others = [each.name for each in fleet if each.name != service.name and required.matches(each.name, each.group)]
+    if any(has_passed(tx, other, {name}) for other in others):
+        return ""
+    absent = "" if others else ", which matches no other service"
+    return f"{abbreviated(version)} has not passed its watch on {required}{absent}"

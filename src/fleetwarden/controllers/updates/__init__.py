@@ -1,0 +1,1 @@
+"""Polls the registries that services follow, and proposes their new images."""

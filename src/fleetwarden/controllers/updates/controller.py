@@ -1,0 +1,224 @@
+"""One pass over the services that follow a registry: poll, plan, propose, and store their states.
+
+A new image is only a `deploy_service` proposal that names its digest. Nothing here acts.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Mapping, Sequence
+
+from msgspec.structs import replace
+
+from fleetwarden.controllers.admission.context import PolicyInputs
+from fleetwarden.controllers.admission.gate import Gate, withdraw
+from fleetwarden.controllers.observation.collector import ObservationCollector
+from fleetwarden.controllers.reconciler.backoff import ProposalFilter
+from fleetwarden.controllers.reconciler.controller import request_for
+from fleetwarden.controllers.runtime.readiness import Readiness
+from fleetwarden.controllers.state.desired import effective_configuration
+from fleetwarden.controllers.state.image_verdicts import quarantined_digests
+from fleetwarden.controllers.updates.notices import notify_of_repository, notify_of_update
+from fleetwarden.controllers.updates.planner import UpdatePlanner
+from fleetwarden.controllers.updates.poller import RepositoryPoller
+from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, LeaseFence, Source
+from fleetwarden.domain.fleet import ObservedService, Service
+from fleetwarden.domain.identifiers import SECOND, Micros
+from fleetwarden.domain.images import abbreviated
+from fleetwarden.domain.lifecycles import ApprovalState
+from fleetwarden.domain.reconciliation.planner import PlannedAction
+from fleetwarden.domain.rollouts.releases import REPLACES
+from fleetwarden.domain.updates.candidates import Follower, follower_of
+from fleetwarden.domain.updates.model import Repository, Update, UpdateState
+from fleetwarden.ports.configuration import ConfigurationSource
+from fleetwarden.ports.stores import Store, Tx
+from fleetwarden.ports.system import IdSource
+
+__all__ = ["CADENCE", "REQUESTED_AT", "UpdateController"]
+
+CADENCE = "updates"
+REQUESTED_AT = "updates_requested_at"  # a fact: when somebody last asked for a check
+OBSERVED_WITHIN: Micros = 120 * SECOND  # older observations, as of other planes' shards, are renewed
+REFUSED_FOR: Micros = 60 * SECOND
+ABSENT_FOR: Micros = 600 * SECOND  # a repository keeps its images' ages while its services are recreated or unobserved
+
+
+class UpdateController:
+    """`refusal` says why no actuator can execute a request, or None. `acting` are the substrates that really act."""
+
+    def __init__(
+        self,
+        ids: IdSource,
+        store: Store,
+        configuration: ConfigurationSource,
+        observations: ObservationCollector,
+        gate: Gate,
+        deferrals: ProposalFilter,
+        poller: RepositoryPoller,
+        readiness: Readiness,
+        *,
+        refusal: Callable[[ActionRequest, Service], str | None],
+        acting: frozenset[str],
+    ) -> None:
+        self._ids, self._store, self._configuration, self._observations = ids, store, configuration, observations
+        self._gate, self._deferrals, self._poller = gate, deferrals, poller
+        self._readiness, self._refusal, self._acting = readiness, refusal, acting
+        self._refused: dict[str, tuple[Micros, str]] = {}  # by service: when and why
+        self._idle = False  # nothing follows a registry, and nothing is stored
+
+    def run(self, fence: LeaseFence) -> int:
+        """Returns the number of proposals. Raises Fenced or StoreUnavailable."""
+        files = self._configuration.current()
+        names = files.fleet.index.followers
+        if files.fleet.error or (self._idle and not names):
+            return 0
+        now, fleet, before, repositories, requested_at, failed = self._store.read(
+            lambda tx: (
+                tx.now(),
+                effective_configuration(tx, files, names).fleet,
+                tx.updates.all(),
+                dict(tx.updates.repositories()),
+                int(tx.facts.get(REQUESTED_AT) or 0),
+                quarantined_digests(tx),
+            )
+        )
+        self._idle = not (names or before or repositories)
+        services = [fleet.services[name] for name in names]
+        seen = self._observed(services, now, requested_at)
+        found = {service.name: follower_of(service, seen.get(service.name)) for service in services}
+        by_repository: dict[str, list[Follower]] = defaultdict(list)
+        for follower in _followers(found):
+            by_repository[follower.reference.repository].append(follower)
+        polled = self._poller.run(by_repository, repositories, failed, now=now, requested_at=requested_at)
+        repositories |= {each.name: each for each in polled}
+        self._refused = {
+            name: each for name, each in self._refused.items() if each[0] > max(now - REFUSED_FOR, requested_at)
+        }
+
+        updates, requests = self._plan(found, repositories, before, requested_at)
+        if requests:  # only a fresh observation of each service is evidence for its proposal
+            chosen = {each.target: fleet.services[each.target] for each in requests}
+            found |= {name: follower_of(each, self._observations.look_at(each)) for name, each in chosen.items()}
+            requests = [
+                each for each in self._plan(found, repositories, before, requested_at)[1] if each.target in chosen
+            ]
+            for request in requests:
+                if (refusal := self._refusal(request, chosen[request.target])) is None:
+                    self._admit(request, fence)
+                else:
+                    self._refused[request.target] = now, refusal
+            updates = self._plan(found, repositories, before, requested_at)[0]
+        unused = [
+            name
+            for name, each in repositories.items()
+            if name not in by_repository and (not names or now - each.checked_at > max(ABSENT_FOR, _longest(services)))
+        ]
+        self._save(fence, updates, before, polled, unused)
+        return len(requests)
+
+    def _observed(
+        self, services: Sequence[Service], now: Micros, requested_at: Micros
+    ) -> Mapping[str, ObservedService]:
+        last = {each.name: seen for each in services if (seen := self._observations.last_of(each.name))}
+        since = max(now - OBSERVED_WITHIN, requested_at - 5 * SECOND)
+        stale = [each for each in services if each.name not in last or last[each.name].observed_at < since]
+        stale += [
+            each for each in services if each.name in last and last[each.name].image is None and each not in stale
+        ]
+        if not stale:
+            return last
+        for service in stale:
+            last.pop(service.name, None)
+        return {**last, **self._observations.look(stale).seen}
+
+    def _plan(
+        self,
+        found: Mapping[str, Follower | Update],
+        repositories: Mapping[str, Repository],
+        before: Mapping[str, Update],
+        requested_at: Micros,
+    ) -> tuple[list[Update], list[ActionRequest]]:
+        inputs, unready = PolicyInputs(self._configuration), self._readiness.for_all()
+        refused = {name: reason for name, (_, reason) in self._refused.items()}
+
+        def plan(tx: Tx) -> tuple[list[Update], list[ActionRequest]]:
+            context = inputs.open(tx, list(found))
+            planner = UpdatePlanner(context, self._deferrals, self._request, unready, refused, requested_at)
+            return planner.plan(_followers(found), repositories, before)
+
+        updates, requests = self._store.read(plan)
+        return [*updates, *(each for each in found.values() if isinstance(each, Update))], requests
+
+    def _request(self, follower: Follower, update: Update) -> ActionRequest:
+        label = f" (version {update.version_label})" if update.version_label else ""
+        reason = f"the registry has a newer image than {abbreviated(update.running)}{label}"
+        need = PlannedAction(kind=Kind.DEPLOY, params={"version": update.available}, reason=reason)
+        request = request_for(
+            need,
+            follower.service,
+            follower.observed,
+            key=self._ids.new(),
+            source=Source.FOLLOW,
+            by=Source.FOLLOW,
+            acting=self._acting,
+        )
+        facts = {**request.evidence.facts, REPLACES: follower.observed.version}
+        return replace(request, evidence=replace(request.evidence, facts=facts))
+
+    def _admit(self, request: ActionRequest, fence: LeaseFence) -> None:
+        """The proposals of one pass may use up a budget between them. The later ones then wait, and ask nobody."""
+        [rehearsed] = self._gate.rehearse([request])
+        if rehearsed.block is None or rehearsed.block.until is None:
+            self._gate.admit([request], fence=fence)
+
+    def _save(
+        self,
+        fence: LeaseFence,
+        updates: Sequence[Update],
+        before: Mapping[str, Update],
+        polled: Sequence[Repository],
+        unused: Sequence[str],
+    ) -> None:
+        states = {each.service: each for each in updates}
+        changed = [each for each in updates if each != before.get(each.service)]
+        gone = before.keys() - states.keys()
+
+        def write(tx: Tx) -> None:
+            tx.lock_admission(exclusive=True)
+            tx.leases.check(fence)
+            for repository in polled:
+                tx.updates.put_repository(repository)
+                notify_of_repository(tx, repository)
+            for update in changed:
+                tx.updates.put(update)
+                notify_of_update(tx, update, before.get(update.service))
+            tx.updates.forget(gone, unused)
+            for approval in tx.approvals.in_state(ApprovalState.PENDING):
+                if reason := _outdated(approval, states.get(approval.request.target)):
+                    withdraw(tx, approval, reason, None)
+
+        if changed or polled or gone or unused:
+            self._store.transact("updates", write)
+
+
+def _followers(found: Mapping[str, Follower | Update]) -> list[Follower]:
+    return [each for each in found.values() if isinstance(each, Follower)]
+
+
+def _longest(services: Sequence[Service]) -> Micros:
+    """Twice the longest interval, within which a repository that is still followed has been polled."""
+    return int(2 * max(each.follow.interval_s for each in services if each.follow) * SECOND)
+
+
+def _outdated(approval: ActionApproval, update: Update | None) -> str:
+    """Why an update that waits for approval is no longer the one to take, or "". A failing registry ends none."""
+    request = approval.request
+    if request.source != Source.FOLLOW:
+        return ""
+    if update is None:
+        return f"{request.target} no longer follows a registry"
+    if update.state is UpdateState.FAILED:
+        return update.reason
+    if update.state is UpdateState.CURRENT or update.available not in ("", request.params.get("version")):
+        return "it is no longer the newest image" if update.available else f"{request.target} runs the newest image"
+    return ""

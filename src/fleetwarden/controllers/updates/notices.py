@@ -1,0 +1,36 @@
+"""Notices of updates that need a person and request no approval, and of registries that keep failing."""
+
+from __future__ import annotations
+
+from fleetwarden.domain.actions import Source
+from fleetwarden.domain.images import abbreviated
+from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.updates.model import Repository, Update, UpdateState
+from fleetwarden.ports.stores import Tx
+
+__all__ = ["notify_of_repository", "notify_of_update"]
+
+FAILURES = 3  # consecutive failed polls
+_FOR_A_PERSON = (UpdateState.AVAILABLE, UpdateState.HELD)
+
+
+def notify_of_update(tx: Tx, update: Update, before: Update | None) -> None:
+    """Once for each image, when it is first found or has become old enough."""
+    known = before is not None and before.available == update.available and before.state in _FOR_A_PERSON
+    answered = before is not None and before.available == update.available and before.approval
+    if update.state in _FOR_A_PERSON and update.available and not (known or answered):
+        label = f" (version {update.version_label})" if update.version_label else ""
+        summary = f"{update.service}: {abbreviated(update.available)}{label} is available; {update.reason}"
+        _write(tx, update.service, "info", summary)
+
+
+def notify_of_repository(tx: Tx, repository: Repository) -> None:
+    if repository.failures == FAILURES:
+        _write(tx, "", "warning", f"{repository.name} cannot be checked for updates: {repository.problem}")
+
+
+def _write(tx: Tx, service: str, severity: str, summary: str) -> None:
+    detail = {**NoticeKind.UPDATE.detail(), "link": "/updates", "command": "fleetwarden updates"}
+    tx.journal.write(
+        topic="notice", actor=Source.FOLLOW, subject=service, severity=severity, summary=summary, detail=detail
+    )

@@ -1,0 +1,224 @@
+"""Decide in one transaction the state of each follower, and which new images to propose.
+
+The services that are offered one digest take it one first, and the rest after its watch has passed. That one is chosen
+among those that policy allows by itself, so that an approval is requested only if no other can try the image.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass, field
+
+from msgspec.structs import replace
+
+from fleetwarden.controllers.admission.context import PolicyContext
+from fleetwarden.controllers.admission.gate import precheck
+from fleetwarden.controllers.reconciler.backoff import ProposalFilter
+from fleetwarden.controllers.state.image_verdicts import quarantined_digests
+from fleetwarden.controllers.updates.history import Attempt, Stage, attempt_of, change_in_progress
+from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, Source, Verdict
+from fleetwarden.domain.blocks import Block, Cause
+from fleetwarden.domain.fleet import DesiredState, Presence, ServiceStatus
+from fleetwarden.domain.identifiers import Micros
+from fleetwarden.domain.images import digest_in
+from fleetwarden.domain.lifecycles import OPEN_RECORDS, ApprovalState
+from fleetwarden.domain.rollouts.watch import Quarantine
+from fleetwarden.domain.updates.candidates import Follower, compared, same_image
+from fleetwarden.domain.updates.model import Image, Repository, Update, UpdateState
+
+__all__ = ["UpdatePlanner"]
+
+CONCURRENT_MAX = 4  # updates that roll out at once, since many starts on one host would fail each other's checks
+_TIMED = (Cause.WINDOW, Cause.LIMIT, Cause.RATE, Cause.BACKOFF)  # waited out, since an update is not urgent
+_PASSING = (*_TIMED, Cause.BUSY, Cause.STALE, Cause.UNVERIFIED, Cause.DEPENDENCY, Cause.BREAKER)
+
+
+@dataclass(slots=True)
+class _Member:
+    follower: Follower
+    update: Update
+    attempt: Attempt = field(default_factory=Attempt)
+    request: ActionRequest | None = None
+    automatic: bool = False
+
+    @property
+    def name(self) -> str:
+        return self.follower.service.name
+
+    def set(self, state: UpdateState, reason: str, *, until: Micros | None = None, command: str = "") -> None:
+        self.update = replace(self.update, state=state, reason=reason, until=until, command=command)
+
+    @property
+    def by_hand(self) -> str:
+        return f"fleetwarden deploy {self.name} --version {self.update.available} --reason …"
+
+
+class UpdatePlanner:
+    """`request_of` builds a follower's request. `unready` says why a service has to wait for the plane, or None.
+
+    `refused` has, by service, why its actuator has lately refused an update.
+    """
+
+    def __init__(
+        self,
+        context: PolicyContext,
+        deferrals: ProposalFilter,
+        request_of: Callable[[Follower, Update], ActionRequest],
+        unready: Callable[[str], str | None],
+        refused: Mapping[str, str],
+        requested_at: Micros,
+    ) -> None:
+        self._context, self._tx, self._deferrals = context, context.tx, deferrals
+        self._request_of, self._unready, self._refused = request_of, unready, refused
+        self._requested_at = requested_at
+        self._fleet = context.configuration.fleet
+        self._quarantines = quarantined_digests(self._tx)
+        self._free = CONCURRENT_MAX - sum(
+            each.request.source == Source.FOLLOW for each in self._tx.outbox.in_state(*OPEN_RECORDS)
+        )
+        self._chosen: dict[str, ActionRequest] = {}
+
+    def plan(
+        self, followers: Sequence[Follower], repositories: Mapping[str, Repository], before: Mapping[str, Update]
+    ) -> tuple[list[Update], list[ActionRequest]]:
+        members, now = [], self._tx.now()
+        cohorts: dict[str, list[_Member]] = defaultdict(list)
+        running: dict[str, list[_Member]] = defaultdict(list)
+        for follower in followers:
+            repository = repositories.get(follower.reference.repository)
+            update, image = compared(follower, repository, now)
+            members.append(member := _Member(follower, update))
+            if repository is not None and image is not None:
+                if (failure := self._failure(image, follower, repository)) is None:
+                    cohorts[image.digest].append(member)
+                else:
+                    self._failed(member, failure)
+                continue
+            for digest in follower.image.digests:
+                running[digest].append(member)
+            if (known := before.get(member.name)) is None or known.state is not UpdateState.CURRENT or known != update:
+                self._after_update(member)
+        for digest, cohort in cohorts.items():
+            self._cohort(digest, cohort, running.get(digest, ()))
+        return [each.update for each in members], list(self._chosen.values())
+
+    def _failure(self, image: Image, follower: Follower, repository: Repository) -> Quarantine | None:
+        same = (row for digest, row in self._quarantines.items() if same_image(image, [digest], follower, repository))
+        return next(same, None)
+
+    def _failed(self, member: _Member, row: Quarantine) -> None:
+        command = f"fleetwarden quarantine clear {row.service} --reason …"
+        member.set(UpdateState.FAILED, f"it failed on {row.service}: {row.reason[:200]}", command=command)
+
+    def _after_update(self, member: _Member) -> None:
+        """A service that runs the newest image may still be watched, or wait for its rollback."""
+        follower = member.follower
+        if (row := self._quarantines.get(follower.reference.digest)) is not None and row.service == member.name:
+            command = f"fleetwarden explain {member.name}"
+            member.set(UpdateState.FAILED, f"it still runs the image that failed: {row.reason[:200]}", command=command)
+        elif follower.reference.digest and member.update.state is not UpdateState.ERROR:
+            version, reason = change_in_progress(self._tx, member.name)
+            if digest_in(version) == follower.reference.digest:
+                member.set(UpdateState.UPDATING, reason)
+
+    def _cohort(self, digest: str, cohort: Sequence[_Member], running: Collection[_Member]) -> None:
+        for member in (*cohort, *running):
+            member.attempt = attempt_of(self._tx, member.follower, {digest}, self._requested_at)
+        first = {member.attempt.stage: member for member in reversed((*cohort, *running))}
+        ready = [member for member in cohort if self._is_open(member)]
+        trial = None if Stage.PASSED in first else first.get(Stage.IN_PROGRESS) or first.get(Stage.APPROVAL)
+        objection = None if Stage.PASSED in first else first.get(Stage.DECLINED) or first.get(Stage.EXPIRED)
+        if trial is None and objection is not None:
+            for member in ready:
+                member.set(UpdateState.HELD, objection.attempt.reason, command=member.by_hand)
+            return
+        if trial is None:
+            ready = [member for member in ready if self._is_permitted(member)]
+            ready.sort(key=lambda each: (not each.automatic, self._runs_no_failed_image(each), self._exposure(each)))
+        for member in ready:
+            if trial is not None:
+                member.set(UpdateState.WAITING, f"{trial.name} takes it first")
+            elif self._choose(member) and Stage.PASSED not in first:
+                trial = member
+
+    def _runs_no_failed_image(self, member: _Member) -> bool:
+        return member.follower.observed.version not in member.follower.service.aside
+
+    def _exposure(self, member: _Member) -> tuple[int, bool, str]:
+        """Least where no service depends on it, and other replicas serve while the first is replaced."""
+        return len(self._fleet.index.dependants.get(member.name, ())), member.follower.observed.total < 2, member.name
+
+    def _is_open(self, member: _Member) -> bool:
+        """Whether nothing in the service's own state holds the image. Otherwise its state says what does."""
+        attempt, service, observed = member.attempt, member.follower.service, member.follower.observed
+        if attempt.stage is Stage.IN_PROGRESS:
+            member.set(UpdateState.UPDATING, attempt.reason)
+        elif attempt.stage is Stage.APPROVAL:
+            member.set(UpdateState.WAITING, attempt.reason, command=f"fleetwarden approvals grant {attempt.approval}")
+            member.update = replace(member.update, approval=attempt.approval)
+        elif attempt.stage is not Stage.NONE:
+            member.set(UpdateState.HELD, attempt.reason, until=attempt.until, command=member.by_hand)
+        elif member.update.state is not UpdateState.AVAILABLE:
+            return False
+        elif observed.presence is not Presence.STARTED or service.desired is DesiredState.STOPPED or not observed.total:
+            member.set(UpdateState.HELD, "it is not running")
+        elif (reason := change_in_progress(self._tx, member.name)[1]) or observed.rolling_out:
+            member.set(UpdateState.WAITING, f"an earlier change is not finished: {reason or 'it is rolling out'}")
+        elif observed.status is not ServiceStatus.UP and self._runs_no_failed_image(member):
+            reason = "it is not healthy, so a new image could not be judged"
+            member.set(UpdateState.HELD, reason, command=member.by_hand)
+        elif other := [each for each in self._tx.approvals.open_of(member.name, Kind.DEPLOY) if not _outdated(each)]:
+            member.set(UpdateState.WAITING, f"another deploy is requested ({other[0].id})")
+        else:
+            return True
+        return False
+
+    def _is_permitted(self, member: _Member) -> bool:
+        """Whether policy would allow the update or ask for approval. Nothing is written for one that it would deny."""
+        service, request = member.follower.service, self._request_of(member.follower, member.update)
+        if request.dry_run or service.mode != "live":
+            reason = f"its mode is {service.mode}" if service.mode != "live" else "FLEET_ACTUATOR leaves it out"
+            member.set(UpdateState.AVAILABLE, f"{reason}, so it is not deployed")
+            return False
+        if reason := self._refused.get(member.name) or self._unready(member.name) or "":
+            member.set(UpdateState.HELD if member.name in self._refused else UpdateState.WAITING, reason)
+            return False
+        deferral = self._deferrals.one(self._tx, request, self._fleet.services, {})
+        subject, block = precheck(self._context, request)
+        asks = subject.ruling is not None and subject.ruling.verdict is Verdict.QUEUE_APPROVAL
+        if deferral is not None and deferral.block is not None:
+            block = deferral.block
+        elif block is None or (asks and not (block.cause in _TIMED and block.until)):
+            member.request, member.automatic = request, block is None
+            return True
+        self._blocked(member, block)
+        return False
+
+    def _blocked(self, member: _Member, block: Block) -> None:
+        if block.cause in _PASSING:
+            reasons = {Cause.WINDOW: "it is outside the maintenance window", Cause.LIMIT: "the blast radius is used up"}
+            reason = reasons.get(block.cause, block.reason.removeprefix("denied, "))
+            member.set(UpdateState.WAITING, reason, until=block.until)
+        else:
+            member.set(UpdateState.HELD, block.reason, command=block.command)
+
+    def _choose(self, member: _Member) -> bool:
+        assert member.request is not None
+        service = member.follower.service
+        related = (*service.depends_on, *self._fleet.index.dependants.get(member.name, ()))
+        busy = next((name for name in related if name in self._chosen or change_in_progress(self._tx, name)[1]), None)
+        if busy is not None:  # either would fail the watch of the other
+            member.set(UpdateState.WAITING, f"{busy} is being changed, and one depends on the other")
+        elif member.automatic and self._free <= 0:
+            member.set(UpdateState.WAITING, f"{CONCURRENT_MAX} other updates are rolling out")
+        else:
+            self._free -= member.automatic
+            self._chosen[member.name] = member.request
+            member.set(UpdateState.WAITING, "it is being proposed")
+        return member.name in self._chosen
+
+
+def _outdated(approval: ActionApproval) -> bool:
+    """Whether it is for an earlier image, and is about to be withdrawn."""
+    return approval.request.source == Source.FOLLOW and approval.status is ApprovalState.PENDING

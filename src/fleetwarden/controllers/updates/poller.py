@@ -1,0 +1,170 @@
+"""Poll each followed repository once per interval, however many services follow it.
+
+Polls run on threads of their own, so that a slow registry delays no other. A registry that is down or limits its rate
+is left alone as a whole.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
+from functools import cache, partial
+
+import structlog
+from msgspec.structs import replace
+
+from fleetwarden.domain.identifiers import SECOND, Micros
+from fleetwarden.domain.images import Reference
+from fleetwarden.domain.specs.follow import Track
+from fleetwarden.domain.updates.candidates import Follower
+from fleetwarden.domain.updates.model import Image, Offer, Repository
+from fleetwarden.domain.updates.tags import is_exact, newest_tag
+from fleetwarden.ports.system import Clock
+from fleetwarden.ports.updates import ImageRegistry, RegistryError
+
+__all__ = ["RepositoryPoller"]
+
+log = structlog.get_logger(__name__)
+THREADS = 2  # for each registry
+BACKOFF_S = 60.0  # after the first transient failure; it doubles up to the interval
+
+
+class RepositoryPoller:
+    """`on_result` is called from a poll's thread. With `inline`, polls run on the caller's."""
+
+    def __init__(self, clock: Clock, registry: ImageRegistry, on_result: Callable[[], None], *, inline: bool) -> None:
+        self._clock, self._registry, self._on_result, self._inline = clock, registry, on_result, inline
+        self._pools: dict[str, ThreadPoolExecutor] = {}
+        self._running: dict[str, Future[Repository]] = {}
+        self._outages: dict[str, tuple[float, RegistryError]] = {}  # by registry, with its end on the monotonic clock
+
+    def run(
+        self,
+        followers: Mapping[str, Sequence[Follower]],
+        known: Mapping[str, Repository],
+        failed: Collection[str],
+        *,
+        now: Micros,
+        requested_at: Micros,
+    ) -> list[Repository]:
+        """Begin the polls that are due, and return the results that have come in.
+
+        `followers` and `known` are by repository. `failed` are digests in quarantine, whose descriptions are kept.
+        `requested_at` is when somebody last asked for a check.
+        """
+        for name, group in followers.items():
+            before = known.get(name) or Repository(name=name)
+            if name not in self._running and _is_due(before, group, now, requested_at):
+                if requested_at > before.checked_at:
+                    self._end_outage(group[0].reference.registry)
+                self._running[name] = self._begin(group[0].reference, partial(self._poll, before, group, failed, now))
+        done = [name for name, future in self._running.items() if future.done()]
+        return [self._running.pop(name).result() for name in done]
+
+    def close(self) -> None:
+        for pool in self._pools.values():
+            pool.shutdown(wait=False, cancel_futures=True)
+        self._registry.close()
+
+    def _end_outage(self, registry: str) -> None:
+        if registry in self._outages and not self._outages[registry][1].retry_after_s:
+            del self._outages[registry]
+
+    def _begin(self, reference: Reference, poll: Callable[[], Repository]) -> Future[Repository]:
+        if self._inline:
+            future: Future[Repository] = Future()
+            future.set_result(poll())
+            return future
+        if reference.registry not in self._pools:
+            self._pools[reference.registry] = ThreadPoolExecutor(THREADS, thread_name_prefix="registry")
+        future = self._pools[reference.registry].submit(poll)
+        future.add_done_callback(self._finished)
+        return future
+
+    def _finished(self, _: Future[Repository]) -> None:
+        if all(each.done() for each in list(self._running.values())):
+            self._on_result()
+
+    def _poll(self, before: Repository, group: Sequence[Follower], failed: Collection[str], now: Micros) -> Repository:
+        registry, interval_s = group[0].reference.registry, min(each.block.interval_s for each in group)
+        until, error = self._outages.get(registry, (0.0, None))
+        wait_s = until - self._clock.monotonic()
+        if error is None or wait_s <= 0:
+            try:
+                return _polled(self._registry, before, group, failed, now)
+            except RegistryError as failure:
+                error = failure
+            except Exception as failure:
+                log.exception("registry poll failed", repository=before.name)
+                error = RegistryError(f"the poll failed: {type(failure).__name__}; see the log", status=400)
+            backoff_s = min(interval_s, BACKOFF_S * 2 ** min(before.failures, 16)) if error.transient else interval_s
+            wait_s = max(backoff_s, error.retry_after_s)
+            if error.status in (None, 429) or error.retry_after_s:
+                self._outages[registry] = self._clock.monotonic() + (error.retry_after_s or backoff_s), error
+        return replace(
+            before,
+            checked_at=now,
+            problem=str(error),
+            failures=before.failures + 1,
+            retry_at=now + int(wait_s * SECOND),
+            throttled=bool(error.retry_after_s),
+        )
+
+
+def _is_due(known: Repository, group: Sequence[Follower], now: Micros, requested_at: Micros) -> bool:
+    requested = requested_at > known.checked_at
+    if known.problem:
+        return now >= known.retry_at or (requested and not known.throttled)
+    interval = int(min(each.block.interval_s for each in group) * SECOND)
+    return requested or now >= known.checked_at + interval or not all(_is_answered(each, known) for each in group)
+
+
+def _is_answered(follower: Follower, known: Repository) -> bool:
+    offer = known.offers.get(follower.key)
+    return offer is not None and (not offer.digest or offer.digest in (*follower.image.digests, *known.images))
+
+
+def _polled(
+    registry: ImageRegistry, before: Repository, group: Sequence[Follower], failed: Collection[str], now: Micros
+) -> Repository:
+    """An image is described only once, and only if a service does not run it yet."""
+    repository = group[0].reference
+    tags, digest_of = cache(partial(registry.tags, repository)), cache(partial(registry.digest, repository))
+    offers = {key: _offer(each, tags, digest_of) for key, each in {each.key: each for each in group}.items()}
+    offered = {offer.digest for offer in offers.values()}
+    running = {digest for each in group for digest in each.image.digests}
+    images = {digest: image for digest, image in before.images.items() if digest in (*offered, *running, *failed)}
+    for follower in group:
+        new = offers[follower.key].digest
+        if not new or new in follower.image.digests:
+            continue
+        if new not in images:
+            images[new] = registry.image(repository, new)
+        if not images[new].seen_at:
+            images[new] = replace(images[new], seen_at=now)
+        for digest in (each for each in follower.image.digests if each not in images):
+            images[digest] = _described(registry, repository, digest)
+    return Repository(name=before.name, offers=offers, images=images, checked_at=now)
+
+
+def _offer(follower: Follower, tags: Callable[[], Sequence[str]], digest_of: Callable[[str], str]) -> Offer:
+    reference, track = follower.reference, follower.block.track
+    tag = reference.tag if track is Track.DIGEST else newest_tag(reference.tag, tags(), track)
+    try:
+        if track is Track.DIGEST or tag != reference.tag or not is_exact(tag) or tag not in tags():
+            return Offer(tag=tag, digest=digest_of(tag))
+    except RegistryError as error:
+        if error.status != 404:
+            raise
+        return Offer(tag=tag, problem=f"{reference.name}:{tag} is not in the registry (HTTP 404): it may be deleted")
+    return Offer(tag=tag)
+
+
+def _described(registry: ImageRegistry, repository: Reference, digest: str) -> Image:
+    """The registry may have deleted an image that still runs."""
+    try:
+        return registry.image(repository, digest)
+    except RegistryError as error:
+        if error.transient:
+            raise
+        return Image(digest=digest)

@@ -1,0 +1,103 @@
+"""Container image references, as Docker and Kubernetes read them."""
+
+from __future__ import annotations
+
+import re
+from functools import lru_cache
+
+from fleetwarden.domain.records import Record
+
+__all__ = [
+    "DIGEST",
+    "HUB",
+    "TAG",
+    "Reference",
+    "RunningImage",
+    "abbreviated",
+    "architecture",
+    "digest_in",
+    "parse_reference",
+    "unpinned",
+]
+
+HUB = "docker.io"  # the registry of a name that has none
+TAG = re.compile(r"\w[\w.-]{0,127}", re.ASCII)
+DIGEST = re.compile(r"sha256:[0-9a-f]{64}")
+_PART = r"[a-z0-9]+(?:(?:[._]|__|-+)[a-z0-9]+)*"
+_HOST = r"(?:[A-Za-z0-9][A-Za-z0-9.-]*|\[[0-9A-Fa-f:]+\])(?::\d{1,5})?"
+_REFERENCE = re.compile(
+    rf"(?P<name>(?:(?P<host>{_HOST})/)?(?P<path>{_PART}(?:/{_PART})*))"
+    rf"(?::(?P<tag>{TAG.pattern}))?(?:@(?P<digest>{DIGEST.pattern}))?",
+    re.ASCII,
+)
+_ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "armv7l": "arm/v7", "armv6l": "arm/v6", "i686": "386"}
+_PINNED = re.compile(r"@sha256:([0-9a-f]{12})[0-9a-f]{52}")
+
+
+class Reference(Record):
+    """`name` is the repository as it was written. `tag` is "" only beside a digest."""
+
+    name: str
+    registry: str
+    path: str
+    tag: str
+    digest: str = ""
+
+    @property
+    def repository(self) -> str:
+        """The same for every spelling of the name."""
+        return f"{self.registry}/{self.path}"
+
+    def pinned(self, tag: str, digest: str) -> str:
+        return f"{self.name}:{tag}@{digest}"
+
+
+class RunningImage(Record):
+    """The digests under which a workload's image came from its repository, and the platforms that it has to run on.
+
+    An image that was built or loaded locally has no digest. A platform is `OS/ARCHITECTURE[/VARIANT]`.
+    """
+
+    digests: tuple[str, ...] = ()
+    platforms: tuple[str, ...] = ()
+
+
+@lru_cache(maxsize=4_096)
+def parse_reference(text: str) -> Reference | None:
+    """None unless the text names an image in a repository."""
+    found = _REFERENCE.fullmatch(text) if len(text) <= 512 and not DIGEST.fullmatch(text) else None
+    if found is None:
+        return None
+    host, path = found["host"] or "", found["path"]
+    if host and host != "localhost" and host == host.lower() and not set(host) & set(".:"):
+        host, path = "", found["name"]
+    registry = HUB if host in ("", f"index.{HUB}", f"registry-1.{HUB}") else host.lower()
+    return Reference(
+        name=found["name"],
+        registry=registry,
+        path=f"library/{path}" if registry == HUB and "/" not in path else path,
+        tag=found["tag"] or ("" if found["digest"] else "latest"),
+        digest=found["digest"] or "",
+    )
+
+
+def digest_in(version: str) -> str:
+    """The digest that a version is pinned to, or ""."""
+    digest = version.partition("@")[2]
+    return digest if DIGEST.fullmatch(digest) else ""
+
+
+def unpinned(version: str) -> str:
+    """The version without the digest after its tag. One that has no tag stays as it is."""
+    reference = parse_reference(version)
+    return version.partition("@")[0] if reference is not None and reference.tag else version
+
+
+def abbreviated(text: str) -> str:
+    """The text with its digests cut to 12 digits, for people to read."""
+    return _PINNED.sub(r"@\1", text) if "@sha256:" in text else text
+
+
+def architecture(machine: str) -> str:
+    """The name that images have for a kernel's machine type."""
+    return _ARCHITECTURES.get(machine, machine)

@@ -1,0 +1,78 @@
+"""The settings that a discovered workload carries in its labels or annotations.
+
+Whoever can label a workload is trusted less than whoever edits fleet.yml. Labels therefore never choose policy, group,
+owner or mode, nor make the plane run a command or call another host.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Mapping
+
+from fleetwarden.domain.errors import Misconfigured
+from fleetwarden.domain.identifiers import JsonValue
+from fleetwarden.domain.parsing.nodes import Node
+from fleetwarden.domain.parsing.values import close
+
+__all__ = ["OF_SUBSTRATE", "ParseYaml", "settings_among", "settings_from"]
+
+ParseYaml = Callable[[str, str], Node]  # from a text and its name; raises Misconfigured
+SETTINGS = ("follow", "health", "scaling", "watch", "rollout", "quorum")
+OF_SUBSTRATE = ("health", "quorum", "trust_clone")  # keys of the substrate block
+VALUE_MAX = 4_096
+_LABEL = re.compile(r"fleetwarden[./](.+)")
+_OWN_ADDRESS = re.compile(r"https?://\{address\}(:\d+)?([/?].*)?")
+
+
+def settings_among(labels: Mapping[str, str], reserved: frozenset[str]) -> dict[str, str]:
+    """The labels that begin with `fleetwarden.` or `fleetwarden/`, without that prefix. `reserved` are no settings."""
+    found = (_LABEL.fullmatch(name) for name in sorted(labels) if name not in reserved)
+    return {match[1]: labels[match[0]][: VALUE_MAX + 1] for match in found if match}
+
+
+def settings_from(labels: Mapping[str, str], parse: ParseYaml) -> tuple[dict[str, JsonValue], dict[str, str]]:
+    """The value of each setting, and the problem of each that is left out. `watch.window_s` sets one key of `watch`."""
+    values: dict[str, JsonValue] = {}
+    problems: dict[str, str] = {}
+    for label, text in sorted(labels.items()):
+        name = label.partition(".")[0]
+        if problem := _put(values, label, text, parse) if name in SETTINGS else _unknown(name):
+            problems.setdefault(name, problem)
+    if isinstance(health := values.get("health"), dict):
+        if "command" in health:
+            problems["health"] = "a label cannot set a command: use http or tcp, or declare the service in fleet.yml"
+        elif "http" in health and not _OWN_ADDRESS.fullmatch(str(health["http"])):
+            problems["health"] = "a label can name no other host: write a URL such as http://{address}:8080/health"
+    return {name: value for name, value in values.items() if name not in problems}, problems
+
+
+def _unknown(name: str) -> str:
+    return f"a label can set only {', '.join(SETTINGS)}{close(name, SETTINGS)}"
+
+
+def _put(values: dict[str, JsonValue], label: str, text: str, parse: ParseYaml) -> str:
+    if len(text) > VALUE_MAX or ("&" in text and "*" in text):  # aliases could multiply it
+        return f"its value has YAML aliases or more than {VALUE_MAX} characters"
+    *parents, key = label.split(".")
+    for parent in parents:
+        if not isinstance(inner := values.setdefault(parent, {}), dict):
+            return f"{label} extends a label that is not a block: write one block, or one label for each key"
+        values = inner
+    if key in values:
+        return f"{label} is set twice"
+    try:
+        node = parse(text, label)
+    except Misconfigured as error:
+        return f"invalid YAML: {error.problems[0].reason if error.problems else error}"
+    if twice := _repeated(node):
+        return f"key {twice!r} appears twice"
+    values[key] = node.plain()
+    return ""
+
+
+def _repeated(node: Node) -> str:
+    if not node.mapping:
+        return next(filter(None, map(_repeated, node.items())), "") if node.is_list else ""
+    names = [key.text for key, _ in node.pairs()]
+    nested = (_repeated(value) for _, value in node.pairs())
+    return next((name for name in names if names.count(name) > 1), "") or next(filter(None, nested), "")

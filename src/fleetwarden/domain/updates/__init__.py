@@ -1,0 +1,1 @@
+"""Following a registry: which image is new, and whether a service may take it now."""

@@ -1,0 +1,109 @@
+"""Compare what one service runs with what its repository offers."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from msgspec.structs import replace
+
+from fleetwarden.domain.fleet import ObservedService, Presence, Service, ServiceStatus
+from fleetwarden.domain.identifiers import SECOND, Micros
+from fleetwarden.domain.images import Reference, RunningImage, parse_reference
+from fleetwarden.domain.records import Record
+from fleetwarden.domain.specs.follow import FollowBlock, Track
+from fleetwarden.domain.updates.model import Image, Repository, Update, UpdateState, offer_key
+from fleetwarden.domain.updates.tags import is_version
+
+__all__ = ["Follower", "compared", "follower_of", "same_image"]
+
+POLL_SLACK: Micros = 300 * SECOND  # an older result, as after downtime, proposes nothing
+
+
+class Follower(Record):
+    """A service whose image can be looked up."""
+
+    service: Service
+    block: FollowBlock
+    observed: ObservedService
+    reference: Reference
+    image: RunningImage
+
+    @property
+    def key(self) -> str:
+        return offer_key(self.reference.tag, self.block.track)
+
+
+def follower_of(service: Service, observed: ObservedService | None) -> Follower | Update:
+    """The follower, or its state if there is nothing to look up."""
+    block = service.follow
+    assert block is not None
+    running = "" if observed is None else observed.version or "".join(each.version for each in observed.instances[:1])
+
+    def state(state: UpdateState, reason: str) -> Update:
+        return Update(
+            service=service.name, group=service.group, track=block.track, state=state, running=running, reason=reason
+        )
+
+    if observed is None or (observed.status is ServiceStatus.UNKNOWN and not running):
+        return state(UpdateState.WAITING, "it cannot be observed now")
+    reference, image = parse_reference(running), observed.image or RunningImage()
+    if reference is None or not reference.tag:
+        remedy = "set kubernetes.container" if not running else "run it by a tag"
+        return state(UpdateState.ERROR, f"its image has no tag to follow: {remedy}")
+    if block.track is not Track.DIGEST and not is_version(reference.tag):
+        return state(UpdateState.ERROR, f"{reference.tag} is not a version: use follow: digest, or run a version tag")
+    if reference.digest:
+        image = replace(image, digests=(reference.digest,))
+    if image.digests:
+        return Follower(service=service, block=block, observed=observed, reference=reference, image=image)
+    if observed.presence is not Presence.STARTED or not observed.ready:
+        return state(UpdateState.HELD, "it has no ready replica")
+    return state(UpdateState.ERROR, "its image was built or loaded locally, so it is never replaced from a registry")
+
+
+def same_image(image: Image, digests: Iterable[str], follower: Follower, repository: Repository) -> bool:
+    """Whether, on the follower's platforms, one of the digests names this image."""
+    platforms = follower.image.platforms
+    return any(
+        image.is_same_on(repository.images.get(digest) or Image(digest=digest), platforms)
+        or (bool(platforms) and all(image.manifest_for(platform) == digest for platform in platforms))
+        for digest in digests
+    )
+
+
+def compared(follower: Follower, repository: Repository | None, now: Micros) -> tuple[Update, Image | None]:
+    """The follower's state, with the new image if there is one. It is `available` once nothing here holds it."""
+    service, reference = follower.service, follower.reference
+    update = Update(
+        service=service.name,
+        group=service.group,
+        track=follower.block.track,
+        repository=reference.repository,
+        running=follower.observed.version,
+    )
+    offer = None if repository is None else repository.offers.get(follower.key)
+    if repository is not None and (problem := repository.problem or (offer and offer.problem)):
+        return replace(update, state=UpdateState.ERROR, reason=problem, until=repository.retry_at or None), None
+    interval = int(follower.block.interval_s * SECOND)
+    if repository is None or offer is None or now > repository.checked_at + interval + POLL_SLACK:
+        return replace(update, state=UpdateState.WAITING, reason="its registry is being asked"), None
+    if not offer.digest or offer.digest in follower.image.digests:
+        return update, None
+    if (image := repository.images.get(offer.digest)) is None:
+        return replace(update, state=UpdateState.WAITING, reason="its registry is being asked"), None
+    if same_image(image, follower.image.digests, follower, repository):
+        return update, None
+    update = replace(
+        update,
+        state=UpdateState.AVAILABLE,
+        available=reference.pinned(offer.tag, offer.digest),
+        version_label=image.version,
+        source_label=image.source,
+        seen_at=image.seen_at,
+    )
+    if missing := [platform for platform in follower.image.platforms if not image.manifest_for(platform)]:
+        reason = f"it has no image for {', '.join(missing)}, only for {', '.join(image.platforms) or 'no platform'}"
+        return replace(update, state=UpdateState.HELD, reason=reason), image
+    if now < (aged_at := image.seen_at + int(follower.block.min_age_s * SECOND)):
+        return replace(update, state=UpdateState.WAITING, reason="it is younger than min_age_s", until=aged_at), image
+    return update, image

@@ -1,0 +1,107 @@
+"""The records: what a repository offers, and the state of each service that follows one."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from enum import StrEnum, auto
+
+from fleetwarden.domain.identifiers import Micros
+from fleetwarden.domain.records import Record
+from fleetwarden.domain.specs.follow import Track
+
+__all__ = ["Image", "Offer", "Repository", "Update", "UpdateState", "offer_key"]
+
+
+class Image(Record):
+    """A manifest or an index. `platforms` has the digest of each platform's manifest.
+
+    `version` and `source` are the image's own labels. `seen_at` is when a followed tag first named it.
+    """
+
+    digest: str
+    platforms: Mapping[str, str] = {}
+    version: str = ""
+    source: str = ""
+    seen_at: Micros = 0
+
+    def manifest_for(self, platform: str) -> str:
+        """The digest of the manifest that runs there, or ""."""
+        if platform in self.platforms:
+            return self.platforms[platform]
+        family, variant = _split(platform)
+        related = ((_split(name), digest) for name, digest in sorted(self.platforms.items(), reverse=True))
+        fitting = (digest for (own, level), digest in related if own == family and (not variant or level <= variant))
+        return next(fitting, "")
+
+    def is_same_on(self, other: Image, platforms: Iterable[str]) -> bool:
+        """An index gets a new digest when the image of any platform is rebuilt, which the others need not follow."""
+        pairs = [(self.manifest_for(platform), other.manifest_for(platform)) for platform in platforms]
+        return self.digest == other.digest or (bool(pairs) and all(mine and mine == theirs for mine, theirs in pairs))
+
+
+def _split(platform: str) -> tuple[list[str], str]:
+    parts = platform.split("/")
+    return parts[:2], "".join(parts[2:3])
+
+
+def offer_key(tag: str, track: Track) -> str:
+    return f"{track} {tag}"
+
+
+class Offer(Record):
+    """The newest image for one running tag and track. `digest` is "" if that is the exact version that runs."""
+
+    tag: str = ""
+    digest: str = ""
+    problem: str = ""
+
+
+class Repository(Record):
+    """The result of the latest poll. After a failed one, `offers` and `images` are older, and `problem` says why.
+
+    `failures` counts the consecutive failed polls, and none is made before `retry_at`, unless somebody asks for it and
+    the registry has not `throttled` us.
+    """
+
+    name: str
+    offers: Mapping[str, Offer] = {}  # by `offer_key`
+    images: Mapping[str, Image] = {}  # by digest: those that are offered, run or have failed
+    checked_at: Micros = 0
+    problem: str = ""
+    failures: int = 0
+    retry_at: Micros = 0
+    throttled: bool = False
+
+
+class UpdateState(StrEnum):
+    """In the order in which they are listed."""
+
+    FAILED = auto()  # the new image has failed a watch
+    ERROR = auto()  # the registry cannot be asked, or the image cannot be followed
+    HELD = auto()  # until somebody changes something
+    AVAILABLE = auto()  # and the plane will not propose it
+    WAITING = auto()
+    UPDATING = auto()
+    CURRENT = auto()
+
+
+class Update(Record):
+    """The state of one service. `available` is the pinned reference of the new image, or "".
+
+    `until` is when a wait ends, `approval` the one that it waits for, and `command` what a person can do.
+    """
+
+    service: str
+    group: str = ""
+    track: Track
+    state: UpdateState = UpdateState.CURRENT
+    repository: str = ""
+    running: str = ""
+    available: str = ""
+    version_label: str = ""
+    source_label: str = ""
+    seen_at: Micros | None = None
+    reason: str = ""
+    until: Micros | None = None
+    approval: str = ""
+    command: str = ""

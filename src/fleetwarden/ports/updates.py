@@ -1,0 +1,53 @@
+"""Image registries, and storage for what they offer and for the state of the services that follow them."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from typing import Protocol
+
+from fleetwarden.domain.errors import Retryable
+from fleetwarden.domain.images import Reference
+from fleetwarden.domain.updates.model import Image, Repository, Update
+
+__all__ = ["ImageRegistry", "RegistryError", "UpdateRecords"]
+
+
+class RegistryError(Retryable):
+    """A failed request. `status` is None without a response, and `retry_after_s` is what the registry asked for."""
+
+    def __init__(self, message: str, *, status: int | None = None, retry_after_s: float = 0.0) -> None:
+        super().__init__(message)
+        self.status = status
+        self.retry_after_s = retry_after_s
+
+    @property
+    def transient(self) -> bool:
+        return self.status is None or self.status == 429 or self.status >= 500
+
+
+class ImageRegistry(Protocol):
+    """Thread-safe. Every call ends within a bound, downloads no layer, and may raise RegistryError."""
+
+    def tags(self, repository: Reference) -> Sequence[str]: ...
+
+    def digest(self, repository: Reference, tag: str) -> str:
+        """The digest that the tag names now."""
+
+    def image(self, repository: Reference, digest: str) -> Image: ...
+
+    def close(self) -> None: ...
+
+
+class UpdateRecords(Protocol):
+    """One row per repository and one per service."""
+
+    def repositories(self) -> Mapping[str, Repository]: ...
+
+    def put_repository(self, repository: Repository) -> None: ...
+
+    def all(self) -> Mapping[str, Update]:
+        """By service."""
+
+    def put(self, update: Update) -> None: ...
+
+    def forget(self, services: Collection[str], repositories: Collection[str]) -> None: ...

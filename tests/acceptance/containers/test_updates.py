@@ -1,0 +1,195 @@
+"""The shipped program follows Debian's registry, which requires a login."""
+
+import json
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+import yaml
+
+from tests.acceptance.cli.world import eventually
+from tests.acceptance.containers.test_revisions import finished
+from tests.registries import SERVES, login_file, real_registry
+from tests.trial.arms import proxied
+from tests.trial.load import Load
+from tests.trial.shapes import COMPOSE, Service, Shape
+from tests.trial.sites import docker_site
+from tests.trial.waiting import wait_for
+
+pytestmark = [pytest.mark.needs("docker"), pytest.mark.needs("registry")]
+LIMITS = {"rate_limit": {"max": 50, "window_s": 3600}, "blast_radius": {"max_targets": 50, "window_s": 3600}}
+WATCH = {"window_s": 6, "poll_s": 1, "grace_s": 1}
+CRASHES = "echo bad image; exit 3"
+
+
+@pytest.fixture
+def registry(world, rig, tmp_path):
+    with real_registry(tmp_path / "registry", rig.folder) as running:
+        login_file(Path(rig.client["DOCKER_CONFIG"]), running.host)
+        world.env |= rig.client
+        running.shop = f"{running.host}/shop"
+        yield running
+
+
+def manage(world, tier="auto", source="docker", **selector):
+    discover = [{"from": source, "selector": "fleetwarden.follow", "watch": WATCH, **selector}]
+    world.write("fleet.yml", json.dumps({"version": 1, "discover": discover}))
+    rules = [{"kind": "deploy_service", "target": "*", "tier": tier}]
+    world.write("policy.yml", json.dumps({"version": 1, "defaults": {"tier": "auto", **LIMITS}, "rules": rules}))
+    world.up()
+    await_states(world, "current")
+
+
+def await_states(world, *wanted):
+    def states():
+        return {each["state"] for each in world.ask("/updates")["items"]}
+
+    wait_for(lambda: states() == set(wanted), lambda: world.run("updates").out + world.run("status").out)
+
+
+def check(world):
+    ran = world.run("updates", "check")
+    assert ran.code == 0, ran
+    return ran.out
+
+
+def compose(rig, folder, image, names=("web",), follow="digest"):
+    service = {
+        "image": image,
+        "network_mode": "none",
+        "stop_grace_period": "1s",
+        "labels": {"fleetwarden.follow": follow},
+    }
+    (folder / "compose.yml").write_text(json.dumps({"services": dict.fromkeys(names, service)}))
+    rig.docker("compose", "-p", "shop", "-f", str(folder / "compose.yml"), "up", "-d")
+
+
+def update(world, registry, version, tag="latest", command=SERVES):
+    count = len(finished(world, "deploy_service"))
+    registry.push("shop", tag, version, command)
+    check(world)
+    wait_for(lambda: len(finished(world, "deploy_service")) > count, lambda: world.run("updates").out)
+
+
+def versions_on_engine(rig, registry):
+    ids = set(rig.docker("images", "--quiet", "--all").split())
+    images = json.loads(rig.docker("inspect", *ids))
+    own = (each for each in images if registry.host in str(each["RepoDigests"]))
+    return sorted(each["Config"]["Labels"]["org.opencontainers.image.version"] for each in own)
+
+
+@pytest.mark.deep
+@pytest.mark.needs("traefik")
+def test_one_label_a_push_and_an_approval_lose_no_request(world, rig, registry, tmp_path, monkeypatch):
+    project = yaml.safe_load(proxied.recipe("pre_stop"))
+    web = project["services"]["web"]
+    web["labels"] |= {"fleetwarden.follow": "digest"}
+    monkeypatch.setattr(proxied, "recipe", lambda _: yaml.safe_dump(project))
+    monkeypatch.setattr(proxied, "image", lambda _: f"{registry.shop}:latest")
+    registry.push("shop", "latest", "1")
+    shape = Shape(COMPOSE, "traefik", (Service("shop", replicas=2),))
+    with docker_site(rig) as site, closing(proxied.TraefikArm(shape, site, tmp_path / "arm")) as arm:
+        arm.create()
+        manage(world, "approval_required")
+        arm.wait_until_serving()
+        with Load(arm) as load:
+            registry.push("shop", "latest", "2")
+            assert "Version  2" in check(world)
+            [approval] = wait_for(lambda: world.ask("/approvals")["items"], lambda: world.run("updates").out)
+            registry.push("shop", "other", "3")
+            assert world.run("approvals", "grant", approval["id"]).code == 0
+            wait_for(lambda: {version for version, _ in load.replicas()} == {"2"}, lambda: world.run("status").out)
+            await_states(world, "current")
+        assert load.failed() == []
+
+
+def test_an_update_survives_compose_up(world, rig, registry, tmp_path):
+    registry.push("shop", "latest", "1")
+    compose(rig, tmp_path, registry.shop)
+    manage(world)
+    update(world, registry, "2")
+    [image] = rig.inspect(".Image", "shop-web-1")
+    eventually(lambda: rig.inspect(".Id", registry.shop) == [image])
+    before = rig.inspect(".Id", "shop-web-1")
+    compose(rig, tmp_path, registry.shop)
+    assert (rig.inspect(".Id", "shop-web-1"), rig.version("shop-web-1")) == (before, "2")
+
+
+@pytest.mark.deep
+def test_old_updates_are_removed_except_the_rollback_target(world, rig, registry, tmp_path):
+    registry.push("shop", "1.0.0", "1.0.0")
+    compose(rig, tmp_path, f"{registry.shop}:1.0.0", follow="minor")
+    manage(world)
+    for version in ("1.1.0", "1.2.0", "1.3.0"):
+        update(world, registry, version, version)
+        await_states(world, "current")
+    wait_for(lambda: versions_on_engine(rig, registry) == ["1.0.0", "1.2.0", "1.3.0"], lambda: rig.docker("images"))
+    assert world.run("rollback", "shop-web", "--reason", "test").code == 0
+    await_states(world, "held")
+    assert rig.version("shop-web-1") == "1.2.0"
+
+
+@pytest.mark.deep
+def test_a_broken_image_reaches_one_of_twenty(world, rig, registry, tmp_path):
+    registry.push("shop", "latest", "1")
+    compose(rig, tmp_path, registry.shop, [f"s{number}" for number in range(20)])
+    manage(world)
+    before = dict(zip(rig.names(), rig.started(*rig.names()), strict=True))
+    update(world, registry, "2", command=f"sleep 4; {CRASHES}")
+    await_states(world, "failed")
+    eventually(lambda: finished(world, "rollback_service") == ["succeeded"])
+    check(world)
+    assert len([name for name, started in before.items() if rig.started(name) != [started]]) == 1
+    assert (len(finished(world, "deploy_service")), len(world.ask("/incidents")["items"])) == (1, 1)
+    update(world, registry, "3")
+    await_states(world, "current")
+    assert {rig.version(name) for name in before} == {"3"}
+    assert len(world.ask("/incidents")["items"]) == 1
+
+
+@pytest.mark.deep
+def test_a_swarm_service_is_updated_and_rolled_back(world, rig, registry):
+    registry.push("shop", "latest", "1")
+    flags = ["--label=fleetwarden.follow=digest", "--with-registry-auth", "--no-resolve-image=false"]
+    rig.swarm("web", *flags, replicas=1, image=f"{registry.shop}:latest")
+    manage(world, source="swarm", watch=WATCH | {"window_s": 20})
+    update(world, registry, "2")
+    await_states(world, "current")
+    update(world, registry, "3", command=CRASHES)
+    eventually(lambda: finished(world, "rollback_service") == ["succeeded"])
+    await_states(world, "failed")
+    eventually(lambda: world.ask("/services/web")["status"] == "up")
+    assert [rig.version(task) for task in rig.tasks("web")] == ["2"]
+
+
+@pytest.mark.deep
+def test_a_manual_deploy_of_a_moving_tag_asks_the_registry_and_spares_a_local_build(world, rig, registry, tmp_path):
+    def deploy():
+        count = len(finished(world, "deploy_service"))
+        assert world.run("deploy", "web", f"{registry.shop}:latest", "--reason", "test").code == 0
+        eventually(lambda: len(finished(world, "deploy_service")) > count)
+        return rig.version("shop-web-1"), world.ask("/executions")["items"][0]["detail"]
+
+    registry.push("shop", "latest", "1")
+    compose(rig, tmp_path, f"{registry.shop}:latest")
+    entry = {"name": "web", "docker": {"compose": {"project": "shop", "service": "web"}}}
+    world.write("fleet.yml", json.dumps({"version": 1, "services": [entry]}))
+    world.up()
+    world.wait_until_up("web")
+    registry.push("shop", "latest", "2")
+    assert deploy()[0] == "2"
+    Path(rig.client["DOCKER_CONFIG"], "config.json").write_text("{}")
+    assert "the registry was not checked" in deploy()[1]
+    login_file(Path(rig.client["DOCKER_CONFIG"]), registry.host)
+    rig.build(f"{registry.shop}:latest", "ENV VERSION=local")
+    assert [deploy()[0], deploy()[0]] == ["local", "local"]
+
+
+@pytest.mark.deep
+def test_labels_of_the_image_itself_are_not_settings(world, rig):
+    image = rig.build("localhost/labelled:1", "LABEL fleetwarden.follow=major")
+    rig.compose("shop", replicas=1, probe=False, image=image)
+    world.write("fleet.yml", json.dumps({"version": 1, "discover": [{"from": "docker", "selector": "other!=false"}]}))
+    world.up()
+    world.wait_until_up("shop-web")
+    assert world.json("updates", "check")["items"] == []

@@ -1,0 +1,316 @@
+"""A whole plane that follows a scriptable registry, over a simulated substrate and clock."""
+
+import json
+from collections import Counter
+
+import pytest
+from msgspec.structs import replace
+
+from fleetwarden.app.auth.identity import local_admin
+from fleetwarden.domain.images import RunningImage, digest_in
+from fleetwarden.ports.stores import Page
+from fleetwarden.testing import FakeSubstrate
+from tests.app.site import PASSES, Site
+from tests.registries import SOURCE, FakeRegistry
+
+ADMIN = local_admin()
+WATCH = {"window_s": 6, "poll_s": 1, "grace_s": 1}
+LIMITS = {"rate_limit": {"max": 99, "window_s": 3600}, "blast_radius": {"max_targets": 99, "window_s": 3600}}
+
+
+class Containers(FakeSubstrate):
+    """`pulled` has the digest that each tag had when it was pulled."""
+
+    def __init__(self, clock):
+        super().__init__(clock, "docker")
+        self.pulled = {}
+
+    def _seen(self, service, at):
+        seen = super()._seen(service, at)
+        digests = tuple(filter(None, [digest_in(seen.version) or self.pulled.get(seen.version)]))
+        return replace(seen, image=RunningImage(digests=digests, platforms=("linux/amd64",)))
+
+
+class Fleet(Site):
+    def __init__(self, folder, registry):
+        super().__init__(folder)
+        self.registry, self.substrate, self.image = registry, Containers(self.clock), f"{registry.host}/shop"
+        self.environment["DOCKER_CONFIG"] = str(folder)
+        self.policy()
+
+    def policy(self, *rules, tier="auto"):
+        rules = [{"kind": "deploy_service", "target": "*", **rule} for rule in rules]
+        self.write("policy.yml", json.dumps({"version": 1, "defaults": {"tier": tier, **LIMITS}, "rules": rules}))
+
+    def start(self, *names, tag="latest", track="digest", entries=None, **follow):
+        self.substrate.pulled[f"{self.image}:{tag}"] = self.registry.push("shop", tag, "first")
+        follow = {"track": track, "interval_s": 4, **follow}
+        services = [
+            {"name": name, "docker": {"container": name}, "follow": follow, "watch": WATCH}
+            | (entries or {}).get(name, {})
+            for name in names or ("web",)
+        ]
+        self.write("fleet.yml", json.dumps({"version": 1, "groups": {"staging": {}}, "services": services}))
+        for service in services:
+            self.substrate.boot(service["name"], version=f"{self.image}:{tag}")
+        self.restart()
+
+    def restart(self):
+        super().restart(actuators={"docker": self.substrate})
+
+    def run(self, seconds=6, *, step=2):
+        super().run(seconds, step=step, passes=(*PASSES, "expiry", "updates"))
+
+    def push(self, version, tag="latest", *, broken=False, **platforms):
+        pinned = f"{self.image}:{tag}@{self.registry.push('shop', tag, version, **platforms)}"
+        self.substrate.broken |= {pinned} if broken else set()
+        return pinned
+
+    def updates(self):
+        return {each["service"]: each for each in self.plane.remedies.updates.operations.list(ADMIN)["items"]}
+
+    def state(self, name="web"):
+        return self.updates()[name]["state"], self.updates()[name]["reason"]
+
+    def deployed(self, version=None):
+        calls = (each for each in self.substrate.log if (each.what, each.kind) == ("called", "deploy_service"))
+        return [each.target for each in calls if version in (None, each.params["version"])]
+
+    def running(self, name="web"):
+        return self.substrate.versions(name)[0]
+
+    def answer(self, decision):
+        [approval] = self.pending()
+        self.plane.approving.answer(ADMIN, approval.job_id, decision=decision, reason="test")
+
+    def notices(self):
+        entries = self.plane.store.read(lambda tx: tx.journal.list(Page(kind="notice", limit=500)))
+        return [each.summary for each in entries if each.detail.get("notification") == "update"]
+
+
+@pytest.fixture
+def fleet(tmp_path):
+    with FakeRegistry() as registry:
+        made = Fleet(tmp_path, registry)
+        yield made
+        made.stop()
+
+
+def test_a_broken_image_reaches_one_of_twenty_and_the_next_good_one_reaches_all(fleet):
+    names = [f"s{number}" for number in range(20)]
+    fleet.start(*names)
+    broken = fleet.push("2", broken=True)
+    fleet.run(20)
+    fleet.restart()
+    fleet.push("2", amd64="2", arm64="rebuilt")  # the same image in another index
+    fleet.run(8)
+    assert (fleet.deployed(), fleet.deployed(broken)) == (["s0"], ["s0"])
+    assert {fleet.running(name) for name in names} == {f"{fleet.image}:latest"}
+    assert {each["state"] for each in fleet.updates().values()} == {"failed"}
+    assert len(fleet.plane.remedies.incidents.views.page(ADMIN, Page())["items"]) == 1
+    refused = fleet.plane.proposing.propose(
+        ADMIN, kind="deploy_service", target="s1", params={"version": broken}, reason="x"
+    )
+    assert (refused["decision"], "failed on s0" in refused["reason"]) == ("deny", True)
+
+    good = fleet.push("3")
+    fleet.run(6)
+    assert len(fleet.deployed(good)) == 1, fleet.state("s0")
+    fleet.run(34)
+    assert sorted(fleet.deployed(good)) == sorted(names)
+    assert {each["state"] for each in fleet.updates().values()} == {"current"}
+
+
+def test_one_approval_is_requested_and_a_tag_that_moves_after_it_changes_nothing(fleet):
+    fleet.policy(tier="approval_required")
+    fleet.start("a", "b")
+    fleet.push("2")
+    fleet.run()
+    approved = fleet.push("3")
+    fleet.run(8)
+    assert [each.request.params["version"] for each in fleet.pending()] == [approved]
+    assert (fleet.updates()["a"]["version_label"], fleet.updates()["a"]["source_label"]) == ("3", SOURCE)
+    assert fleet.state("b") == ("waiting", "a takes it first")
+    fleet.answer("approved")
+    fleet.push("4")
+    fleet.run(4)
+    assert fleet.running("a") == approved
+
+
+def test_a_rejected_image_is_not_requested_again_for_any_service(fleet):
+    fleet.policy(tier="approval_required")
+    fleet.start("a", "b")
+    fleet.push("2")
+    fleet.run()
+    fleet.answer("denied")
+    fleet.run(7200, step=1200)
+    assert (fleet.pending(), fleet.state("a")[0], fleet.state("b")[0]) == ([], "held", "held")
+    fleet.push("3")
+    fleet.run()
+    assert len(fleet.pending()) == 1
+
+
+def test_a_service_that_needs_no_approval_goes_first(fleet):
+    fleet.policy({"target": "a", "tier": "approval_required"})
+    fleet.start("a", "b")
+    fleet.push("2")
+    fleet.run()
+    assert (fleet.deployed(), fleet.pending()) == (["b"], [])
+    fleet.run(10)
+    assert [each.request.target for each in fleet.pending()] == ["a"]
+
+
+def test_a_rule_can_require_that_the_digest_has_passed_on_staging(fleet):
+    fleet.policy({"target": "a", "tier": "auto", "verified_on": {"group": "staging"}})
+    fleet.start("a", "b", "c", entries={"c": {"group": "staging", "follow": {"track": "digest", "min_age_s": 40}}})
+    new = fleet.push("2")
+    fleet.run(30)
+    assert fleet.deployed() == ["b"]
+    assert "has not passed its watch on group staging" in fleet.state("a")[1]
+    for version in (new, f"{fleet.image}:latest"):
+        manual = fleet.plane.proposing.preview(ADMIN, kind="deploy_service", target="a", params={"version": version})
+        assert manual["verdict"] == "deny"
+    fleet.run(30)
+    assert fleet.deployed() == ["b", "c", "a"]
+
+
+def test_age_counts_from_first_sight_across_a_restart_and_an_outage(fleet):
+    fleet.start(min_age_s=100)
+    fleet.push("2")
+    fleet.run(50, step=5)
+    fleet.registry.fault = lambda _: (503, {}, b"")
+    fleet.restart()
+    fleet.registry.fault = lambda _: None
+    fleet.run(30, step=5)
+    assert (fleet.deployed(), fleet.state()[0]) == ([], "waiting")
+    fleet.run(30, step=5)
+    assert fleet.deployed() == ["web"]
+
+
+def test_versions_are_followed_through_ten_thousand_tags(fleet):
+    fleet.start(tag="1.2.0-alpine", track="minor")
+    fleet.registry.tags["shop"] |= {f"0.{number}.0-alpine": "" for number in range(10_000)}
+    fleet.run(4)
+    assert (fleet.state(), fleet.deployed()) == (("current", ""), [])
+    newest = [fleet.push(tag, tag) for tag in ("1.10.0-alpine", "1.9.0-alpine", "2.0.0-alpine", "1.11.0")][0]
+    fleet.run()
+    assert fleet.running() == newest
+
+
+def test_a_rebuild_for_another_platform_restarts_nothing(fleet):
+    fleet.start()
+    fleet.push("", amd64="first", arm64="new")
+    fleet.run()
+    assert (fleet.state(), fleet.deployed()) == (("current", ""), [])
+
+
+@pytest.mark.parametrize(
+    ("fault", "state", "reason"),
+    [
+        (lambda fleet: setattr(fleet.registry, "auth", "bearer"), "error", "docker login"),
+        (lambda fleet: fleet.registry.tags.clear(), "error", "HTTP 404"),
+        (lambda fleet: fleet.registry.tags["shop"].clear(), "error", "may be deleted"),
+        (lambda fleet: setattr(fleet.registry, "fault", lambda _: (429, {}, b"")), "error", "limits the rate"),
+        (lambda fleet: setattr(fleet.registry, "fault", lambda _: 1 / 0), "error", "cannot reach"),
+        (lambda fleet: fleet.push("", arm64="2"), "held", "no image for linux/amd64, only for linux/arm64"),
+        (lambda fleet: fleet.substrate.pulled.clear(), "error", "built or loaded locally"),
+        (lambda fleet: fleet.substrate.stopped("web"), "held", "not running"),
+        (lambda fleet: fleet.write("FREEZE", ""), "held", "FREEZE"),
+        (lambda fleet: fleet.policy({"tier": "forbidden"}), "held", "forbidden"),
+    ],
+)
+def test_a_problem_changes_nothing_and_has_a_clear_status(fleet, fault, state, reason):
+    fleet.start()
+    fleet.push("2")
+    fault(fleet)
+    fleet.run(14)
+    assert (fleet.state()[0], reason in fleet.state()[1]) == (state, True), fleet.state()
+    assert (fleet.calls(), fleet.pending()) == ([], [])
+    assert (reason in str(fleet.plane.fleet.overview(ADMIN)["warnings"])) == (state == "error")
+    assert len(fleet.notices()) <= 1
+
+
+def test_retry_after_holds_also_against_a_check_and_a_restart(fleet):
+    fleet.start()
+    fleet.registry.fault = lambda _: (429, {"Retry-After": "600"}, b"")
+    fleet.run()
+    fleet.registry.fault, before = lambda _: None, len(fleet.registry.requests)
+    fleet.restart()
+    assert not fleet.plane.remedies.updates.operations.check(ADMIN)["checking"]
+    fleet.run(500, step=100)
+    assert len(fleet.registry.requests) == before
+    fleet.run(200, step=100)
+    assert fleet.state()[0] == "current"
+
+
+def test_a_check_polls_once_for_all_services(fleet):
+    fleet.start("a", "b", "c", interval_s=3600)
+    fleet.registry.requests.clear()
+    assert fleet.plane.remedies.updates.operations.check(ADMIN)["checking"]
+    fleet.run()
+    assert fleet.registry.requests == ["HEAD /v2/shop/manifests/latest"]
+    assert not fleet.plane.remedies.updates.operations.list(ADMIN)["checking"]
+
+
+@pytest.mark.parametrize("by_hand", [True, False])
+def test_an_update_that_was_taken_back_is_not_deployed_again(fleet, by_hand):
+    fleet.start()
+    fleet.push("2")
+    fleet.run(16)
+    if by_hand:
+        fleet.propose("rollback")
+    else:
+        fleet.substrate.deployed("web", f"{fleet.image}:latest")
+    fleet.run(30)
+    assert (fleet.deployed(), fleet.running(), fleet.state()[0]) == (["web"], f"{fleet.image}:latest", "held")
+
+
+def test_a_cleared_quarantine_lets_the_image_be_tried_again(fleet):
+    fleet.start()
+    new = fleet.push("2", broken=True)
+    fleet.run(30)
+    fleet.substrate.broken.clear()
+    fleet.plane.remedies.quarantining.clear(ADMIN, "web", reason="the cause was elsewhere")
+    fleet.run(60, step=5)
+    assert fleet.running() == new
+
+
+def test_a_fix_is_deployed_while_the_rollback_waits_for_approval(fleet):
+    fleet.policy(
+        {"kind": "rollback_service", "tier": "approval_required"}, {"kind": "restart_service", "tier": "forbidden"}
+    )
+    fleet.start("a", "b")
+    fleet.push("2", broken=True)
+    fleet.run(16)
+    assert [each.request.kind for each in fleet.pending()] == ["rollback_service"]
+    fixed = fleet.push("3")
+    fleet.run(30)
+    assert (fleet.deployed(fixed), fleet.pending()) == (["a", "b"], [])
+
+
+def test_a_closed_window_or_a_used_blast_radius_is_waited_out_without_an_approval(fleet):
+    fleet.policy({"tier": "auto", "blast_radius": {"max_targets": 2, "window_s": 100}})
+    fleet.start("a", "b", "c", "d")
+    fleet.push("2")
+    fleet.run(30)
+    assert (len(fleet.deployed()), fleet.pending()) == (2, [])
+    assert Counter(each["state"] for each in fleet.updates().values()) == {"current": 2, "waiting": 2}
+    fleet.run(120, step=10)
+    assert len(fleet.deployed()) == 4
+
+
+def test_a_service_and_its_dependency_are_not_updated_together(fleet):
+    fleet.start("a", "db", "web", entries={"web": {"depends_on": ["db"]}})
+    fleet.push("2")
+    for _ in range(20):
+        fleet.run(2)
+        assert not fleet.plane.store.read(lambda tx: tx.watches.running("db") and tx.watches.running("web"))
+    assert fleet.deployed() == ["a", "web", "db"]
+
+
+@pytest.mark.parametrize("mode", ["observe", "dry_run"])
+def test_a_service_that_is_not_live_only_reports_the_image_once(fleet, mode):
+    fleet.start(entries={"web": {"mode": mode}})
+    fleet.push("2")
+    fleet.run(20)
+    assert (fleet.state()[0], fleet.calls(), len(fleet.notices())) == ("available", [], 1)

@@ -1,0 +1,105 @@
+"""Settings in the labels of discovered workloads, and `follow` in fleet.yml."""
+
+import pytest
+
+from fleetwarden.adapters.files.yaml_tree import parse
+from fleetwarden.app.plugins.substrates import BUILT_IN
+from fleetwarden.domain.registry.labels import settings_among
+from fleetwarden.domain.registry.parser import read_fleet
+from fleetwarden.domain.registry.selectors import Selected, with_selected
+from fleetwarden.domain.specs.follow import FollowBlock
+
+COMPOSE = {"docker": {"compose": {"project": "shop", "service": "web"}}}
+STATEFUL = {
+    "kubernetes": {"cluster": "c", "context": "c", "namespace": "n", "workload_kind": "StatefulSet", "name": "web"}
+}
+
+
+def read(text):
+    return read_fleet(parse(f"version: 1\n{text}", "fleet.yml"), None, "/", "", parsers=BUILT_IN)
+
+
+def labelled(labels, block=COMPOSE, selector="", rest=""):
+    fleet = read(f"discover: [{{from: docker, selector: a{selector}}}]\n{rest}")
+    found = Selected(name="web", entry={"name": "web", **block, "labels": labels})
+    fleet = with_selected(fleet, [[found]], BUILT_IN, (), parse)
+    return fleet, " ".join(each.reason for each in fleet.warnings)
+
+
+def test_every_setting_in_either_spelling():
+    fleet, warnings = labelled(
+        {
+            "follow": "{track: minor, min_age_s: 1d}",
+            "health.http": "http://{address}:8080/health",
+            "health.failures": "3",
+            "scaling": "{max: 4, signal: cpu, target: 50}",
+            "watch.window_s": "2m",
+            "rollout.order": "start-first",
+        }
+    )
+    web = fleet.services["web"]
+    assert (web.follow, warnings) == (FollowBlock(track="minor", min_age_s=86_400), "")
+    assert (web.spec.health.failures, web.watch.window_s, web.rollout.order) == (3, 120, "start-first")
+    assert fleet.catalogue.units["web"].max_replicas == 4
+    assert labelled({"quorum": "2"}, STATEFUL)[0].services["web"].spec.quorum == 2
+
+
+@pytest.mark.parametrize(
+    ("label", "value", "reason"),
+    [
+        *((name, "x", "can set only") for name in ("policy", "group", "owner", "mode", "version", "trust_clone")),
+        ("folow", "minor", "did you mean"),
+        ("health", "{command: [true]}", "cannot set a command"),
+        ("health.command", "true", "cannot set a command"),
+        ("health.http", "http://localhost/", "no other host"),
+        ("health.http", "http://{address}@localhost/", "no other host"),
+        ("health.http", "http://{address}.localhost/", "no other host"),
+        ("health.http", "http://{address}:1@localhost/", "no other host"),
+        ("watch", "{window_s: 1", "invalid YAML"),
+        ("watch", "{window_s: 5, window_s: 6}", "twice"),
+        ("watch", "&a [*a]", "aliases"),
+        ("watch", "5m", "expected a block"),
+        ("scaling.max", "3", "is missing"),
+        ("quorum", "2", "unknown key"),
+    ],
+)
+def test_an_invalid_label_keeps_the_service_and_stops_its_updates(label, value, reason):
+    fleet, warnings = labelled({label: value, "follow": "digest", "rollout.order": "start-first"})
+    web = fleet.services["web"]
+    assert (web.follow, web.mode, web.group, web.spec.health.kind) == (None, "live", "", "alive")
+    assert (web.rollout.order, reason in warnings, "no updates" in warnings) == ("start-first", True, True), warnings
+
+
+def test_a_label_that_the_substrate_rejects_keeps_the_service():
+    fleet, warnings = labelled({"scaling": "{max: 4, signal: cpu, target: 50}"}, {"docker": {"container": "web"}})
+    assert (fleet.services["web"].scaling, "one replica" in warnings) == (None, True)
+
+
+def test_the_file_wins_and_says_so():
+    fleet, warnings = labelled({"follow": "major"}, selector=", follow: digest, trust_clone: true")
+    web = fleet.services["web"]
+    assert (web.follow.track, web.spec.trust_clone, "the selector sets it" in warnings) == ("digest", True, True)
+    declared = "services: [{name: shop, docker: {compose: {project: shop, service: web}}}]"
+    fleet, warnings = labelled({"follow": "major"}, rest=declared)
+    assert [(each.name, each.follow) for each in fleet.services.values()] == [("shop", None)]
+    assert "fleet.yml:3 declares it" in warnings
+
+
+def test_only_our_prefix_is_read():
+    labels = {"fleetwarden/follow": "a", "fleetwarden.job": "true", "fleetwarden": "true", "other.follow": "b"}
+    assert settings_among(labels, frozenset({"fleetwarden.job"})) == {"follow": "a"}
+
+
+@pytest.mark.parametrize(
+    ("entry", "reason"),
+    [
+        ("follow: minor, process: {command: [x]}", "is for containers"),
+        ("follow: minor, version: 'a:1', docker: {container: a}", "cannot be combined"),
+        ("follow: true, docker: {container: a}", "digest"),
+        ("follow: {interval_s: 5}, docker: {container: a}", "track is missing"),
+        ("follow: {track: patch, interval_s: 0}, docker: {container: a}", "interval_s"),
+    ],
+)
+def test_an_invalid_follow_block(entry, reason):
+    [problem] = read(f"services: [{{name: a, {entry}}}]").problems
+    assert reason in problem.reason

@@ -1,0 +1,124 @@
+"""Image references, and the version tags that each track follows."""
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from fleetwarden.domain.images import abbreviated, parse_reference, unpinned
+from fleetwarden.domain.specs.follow import Track
+from fleetwarden.domain.updates.model import Image
+from fleetwarden.domain.updates.tags import is_version, newest_tag
+
+DIGEST = "sha256:" + "ab" * 32
+TAGS = [
+    "latest",
+    "1",
+    "2",
+    "3",
+    "20240101",
+    "1.2",
+    "1.3",
+    "1.10",
+    "2.0",
+    "1.2.3",
+    "1.2.4",
+    "1.2.10",
+    "1.3.0",
+    "1.10.1",
+    "2.0.0",
+    "2.1.0-rc1",
+    "1.2.11-beta.2",
+    "1.2.12rc1",
+    "v9.0.0",
+    "v1.2.5",
+    "1.2.5-alpine",
+    "1.4.0-alpine",
+    "1.5.0-alpine3.20",
+    "1.6.0-rc1-alpine",
+    "1.2.3-ls9",
+    "1.2.3-ls10",
+    "2.14.2-pg15",
+    "2.15.0-pg16",
+    "2.14.3-pg15",
+    "8.0.1-debian-12-r5",
+    "8.0.2-debian-12-r0",
+    "8.0.3-debian-13-r0",
+    "sha-9f8e7d6",
+    "9123456abc",
+]
+
+
+@pytest.mark.parametrize(
+    ("current", "track", "newest"),
+    [
+        ("1.2.3", "patch", "1.2.10"),
+        ("1.2.3", "minor", "1.10.1"),
+        ("1.2.3", "major", "2.0.0"),
+        ("1.2", "patch", "1.2"),
+        ("1.2", "minor", "1.10"),
+        ("1", "major", "3"),
+        ("v1.2.3", "minor", "v1.2.5"),
+        ("1.2.3-alpine", "minor", "1.4.0-alpine"),
+        ("1.2.3-ls8", "patch", "1.2.3-ls10"),
+        ("2.14.2-pg15", "major", "2.14.3-pg15"),
+        ("8.0.1-debian-12-r5", "patch", "8.0.2-debian-12-r0"),
+        ("2.0.0-rc3", "minor", "2.0.0"),
+        ("3.0.0", "major", "3.0.0"),
+    ],
+)
+def test_the_newest_tag_of_a_track(current, track, newest):
+    assert newest_tag(current, TAGS, Track(track)) == newest
+
+
+@pytest.mark.parametrize("tag", ["latest", "stable-alpine", "sha-9f8e7d6", "9123456abc", "main-1a2b3c4"])
+def test_a_name_or_a_commit_is_not_a_version(tag):
+    assert not is_version(tag)
+
+
+NUMBERS = st.tuples(*[st.integers(0, 12)] * 3)
+
+
+@given(NUMBERS, st.lists(NUMBERS), st.lists(st.text("01.-_avr", max_size=8)), st.sampled_from(list(Track)[1:]))
+def test_a_track_never_goes_back(current, others, noise, track):
+    tags = [*noise, *(".".join(map(str, each)) for each in others)]
+    assert tuple(map(int, newest_tag(".".join(map(str, current)), tags, track).split("."))) >= current
+
+
+@pytest.mark.parametrize(
+    ("text", "repository", "tag"),
+    [
+        ("nginx", "docker.io/library/nginx", "latest"),
+        ("index.docker.io/library/nginx:1", "docker.io/library/nginx", "1"),
+        ("team/app:v2", "docker.io/team/app", "v2"),
+        ("localhost/app", "localhost/app", "latest"),
+        ("registry:5000/a/b/c:1", "registry:5000/a/b/c", "1"),
+        (f"[::1]:5000/app:1@{DIGEST}", "[::1]:5000/app", "1"),
+        (f"app@{DIGEST}", "docker.io/library/app", ""),
+    ],
+)
+def test_references(text, repository, tag):
+    reference = parse_reference(text)
+    assert (reference.repository, reference.tag) == (repository, tag)
+
+
+@pytest.mark.parametrize(
+    "text", ["", DIGEST, "App", "a b", "a:1@sha256:12", "a/../b", "a:" + "1" * 200, "a" * 400 + "!"]
+)
+def test_invalid_references(text):
+    assert parse_reference(text) is None
+
+
+def test_digests_are_cut_only_beside_a_tag_or_for_display():
+    assert [unpinned(f"app:1@{DIGEST}"), unpinned(f"app@{DIGEST}")] == ["app:1", f"app@{DIGEST}"]
+    assert abbreviated(f"to app:1@{DIGEST}.") == "to app:1@abababababab."
+
+
+@pytest.mark.parametrize(
+    ("platform", "manifest"),
+    [("linux/arm64", "64"), ("linux/arm/v7", "v6"), ("linux/arm/v5", ""), ("linux/amd64", ""), ("windows/arm64", "")],
+)
+def test_a_platform_runs_its_own_variant_or_an_older_one(platform, manifest):
+    assert (
+        Image(digest=DIGEST, platforms={"linux/arm64/v8": "64", "linux/arm/v6": "v6"}).manifest_for(platform)
+        == manifest
+    )
