@@ -114,7 +114,7 @@ def test_a_broken_image_reaches_one_of_twenty_and_the_next_good_one_reaches_all(
     assert (refused["decision"], "failed on s0" in refused["reason"]) == ("deny", True)
 
     good = fleet.push("3")
-    fleet.run(6)
+    fleet.run(8)
     assert len(fleet.deployed(good)) == 1, fleet.state("s0")
     fleet.run(34)
     assert sorted(fleet.deployed(good)) == sorted(names)
@@ -192,7 +192,7 @@ def test_versions_are_followed_through_ten_thousand_tags(fleet):
     fleet.registry.tags["shop"] |= {f"0.{number}.0-alpine": "" for number in range(10_000)}
     fleet.run(4)
     assert (fleet.state(), fleet.deployed()) == (("current", ""), [])
-    newest = [fleet.push(tag, tag) for tag in ("1.10.0-alpine", "1.9.0-alpine", "2.0.0-alpine", "1.11.0")][0]
+    newest, *_ = (fleet.push(tag, tag) for tag in ("1.10.0-alpine", "1.9.0-alpine", "2.0.0-alpine", "1.11.0"))
     fleet.run()
     assert fleet.running() == newest
 

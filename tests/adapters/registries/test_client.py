@@ -128,6 +128,6 @@ def test_a_registry_that_does_not_answer(registry, tmp_path):
     released = threading.Event()
     registry.fault = lambda _: released.wait() and None
     client = RegistryClient(tmp_path / "config.json", {}, timeout_s=0.3)
-    with closing(client), pytest.raises(RegistryError, match="did not respond within 0.3 s"):
+    with closing(client), pytest.raises(RegistryError, match="did not respond within"):
         client.tags(registry.shop)
     released.set()

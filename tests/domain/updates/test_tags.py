@@ -10,42 +10,12 @@ from fleetwarden.domain.updates.model import Image
 from fleetwarden.domain.updates.tags import is_version, newest_tag
 
 DIGEST = "sha256:" + "ab" * 32
-TAGS = [
-    "latest",
-    "1",
-    "2",
-    "3",
-    "20240101",
-    "1.2",
-    "1.3",
-    "1.10",
-    "2.0",
-    "1.2.3",
-    "1.2.4",
-    "1.2.10",
-    "1.3.0",
-    "1.10.1",
-    "2.0.0",
-    "2.1.0-rc1",
-    "1.2.11-beta.2",
-    "1.2.12rc1",
-    "v9.0.0",
-    "v1.2.5",
-    "1.2.5-alpine",
-    "1.4.0-alpine",
-    "1.5.0-alpine3.20",
-    "1.6.0-rc1-alpine",
-    "1.2.3-ls9",
-    "1.2.3-ls10",
-    "2.14.2-pg15",
-    "2.15.0-pg16",
-    "2.14.3-pg15",
-    "8.0.1-debian-12-r5",
-    "8.0.2-debian-12-r0",
-    "8.0.3-debian-13-r0",
-    "sha-9f8e7d6",
-    "9123456abc",
-]
+WORDS = """
+latest 1 2 3 20240101 1.2 1.3 1.10 2.0 1.2.3 1.2.4 1.2.10 1.3.0 1.10.1 2.0.0 2.1.0-rc1 1.2.11-beta.2 1.2.12rc1 v9.0.0
+v1.2.5 1.2.5-alpine 1.4.0-alpine 1.5.0-alpine3.20 1.6.0-rc1-alpine 1.2.3-ls9 1.2.3-ls10 2.14.2-pg15 2.15.0-pg16
+2.14.3-pg15 8.0.1-debian-12-r5 8.0.2-debian-12-r0 8.0.3-debian-13-r0 sha-9f8e7d6 9123456abc
+"""
+TAGS = WORDS.split()
 
 
 @pytest.mark.parametrize(
