@@ -17,6 +17,7 @@ __all__ = [
     "architecture",
     "digest_in",
     "parse_reference",
+    "same_tag",
     "unpinned",
 ]
 
@@ -91,6 +92,14 @@ def unpinned(version: str) -> str:
     """The version without the digest after its tag. One that has no tag stays as it is."""
     reference = parse_reference(version)
     return version.partition("@")[0] if reference is not None and reference.tag else version
+
+
+def same_tag(one: str, other: str) -> bool:
+    """Whether two versions name one tag of one repository, however they are spelled or pinned."""
+    first, second = parse_reference(one), parse_reference(other)
+    if first is None or second is None or not first.tag:
+        return False
+    return (first.repository, first.tag) == (second.repository, second.tag)
 
 
 def abbreviated(text: str) -> str:

@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from fleetwarden.domain.errors import Retryable
 from fleetwarden.domain.fleet import ObservedService, Service
-from fleetwarden.domain.images import digest_in, parse_reference, unpinned
+from fleetwarden.domain.images import digest_in, parse_reference, same_tag
 from fleetwarden.ports.updates import ImageRegistry, RegistryError
 
 __all__ = ["resolved"]
@@ -18,7 +18,7 @@ def resolved(version: str, service: Service, observe: Callable[[], ObservedServi
     if reference is None or reference.digest or service.version or capabilities.resolves_tags:
         return version
     seen = observe() if capabilities.runs_images else None
-    if seen is None or seen.image is None or not seen.image.digests or unpinned(seen.version) != version:
+    if seen is None or seen.image is None or not seen.image.digests or not same_tag(seen.version, version):
         return version
     try:
         digest = registry.digest(reference, reference.tag)

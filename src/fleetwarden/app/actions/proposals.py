@@ -27,7 +27,7 @@ from fleetwarden.domain.actions import ACTUATED_KINDS, ActionDecision, ActionReq
 from fleetwarden.domain.errors import Conflict, Misconfigured, NotFound, Refused, Retryable
 from fleetwarden.domain.fleet import DesiredState, Mode, ObservedService, Service
 from fleetwarden.domain.identifiers import JsonValue
-from fleetwarden.domain.images import unpinned
+from fleetwarden.domain.images import same_tag
 from fleetwarden.domain.policy.difference import IMPLIED_KIND
 from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.reconciliation.impact import summary_of
@@ -107,7 +107,8 @@ class ProposalOperations:
         inner = key_of(caller.person, key) if key else self._ids.new()
         if (before := self._store.read(lambda tx: tx.decisions.by_key(inner))) is not None:
             repeated = {**_left_out(kind, params, before.request), **params}
-            if params.get("version") == unpinned(named := str(before.request.params.get("version"))):
+            named, given = str(before.request.params.get("version")), str(params.get("version"))
+            if "@" not in given and same_tag(given, named):
                 repeated["version"] = named  # its tag was resolved
             _refuse_other_body(before.request, kind, target, repeated, reason, break_glass)
             return self._answer(before)

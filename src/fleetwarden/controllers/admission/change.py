@@ -18,7 +18,7 @@ from fleetwarden.controllers.state.versions import (
 )
 from fleetwarden.domain.actions import ActionRequest, Kind, Revision
 from fleetwarden.domain.fleet import Presence, Service
-from fleetwarden.domain.images import unpinned
+from fleetwarden.domain.images import same_tag
 from fleetwarden.domain.policy.difference import Effect, effects
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts import revisions
@@ -96,10 +96,8 @@ def _has_run(tx: Tx, request: ActionRequest, revision: Revision) -> bool:
         return watched[0].definition == revision.definition
     history = tx.versions.of_service(request.target, HISTORY_MAX)
     ran = {version for row in history for version in (row.version, *row.before.split(SEPARATOR))}
-    tag = unpinned(revision.version)
-    return revision.version in {facts.get("version"), *ran} or (
-        tag in ran and as_it_ran(tx, request.target, tag) == revision.version
-    )
+    pinned = (as_it_ran(tx, request.target, each) for each in ran if same_tag(each, revision.version))
+    return revision.version in {facts.get("version"), *ran} or revision.version in pinned
 
 
 def _irreversible(

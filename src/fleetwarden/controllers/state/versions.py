@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 from fleetwarden.domain.actions import Kind, OutboxRecord, Outcome, Revision
 from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.domain.identifiers import JsonValue, Micros, show_id
-from fleetwarden.domain.images import unpinned
+from fleetwarden.domain.images import parse_reference, same_tag
 from fleetwarden.domain.lifecycles import OutboxState, WorkState
 from fleetwarden.domain.reconciliation.planner import facts as facts_of
 from fleetwarden.domain.rollouts import revisions
@@ -171,9 +171,8 @@ def as_it_ran(tx: Tx, service: str, version: str) -> str:
     for ran in tx.versions.of_service(service, HISTORY_MAX) if version and "@" not in version else ():
         if (ran.kind, ran.before) == (Kind.DEPLOY, version):
             digest = tx.outbox.get(ran.action_seq).request.evidence.facts.get(revisions.DIGEST)
-            return (
-                f"{version}@{digest}" if digest and unpinned(ran.version) in (version, f"{version}:latest") else version
-            )
+            reference = parse_reference(version) if digest and same_tag(version, ran.version) else None
+            return version if reference is None else reference.pinned(reference.tag, digest)
     return version
 
 

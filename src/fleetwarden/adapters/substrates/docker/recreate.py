@@ -18,7 +18,7 @@ from fleetwarden.adapters.substrates.docker.replicas import Replica
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.fleet import InstanceStatus
-from fleetwarden.domain.images import unpinned
+from fleetwarden.domain.images import same_tag, unpinned
 
 __all__ = ["add_replica", "admit", "complete", "create_replacement", "rename", "resolve", "revert", "start"]
 
@@ -81,9 +81,10 @@ def create_replacement(
         source, old_image, back_to = _as_earlier(operation, old, source, earlier), new_image, None
     declared = compose.declared(earlier or old)
     body = clone.replacement(source, old_image.get("Config"), declared, hold_aliases=hold_aliases, back_to=back_to)
-    if earlier is None and labels.CONFIG_HASH in old.labels and version != old.version:
-        followed = operation.call.service.follow is not None and not operation.spec.override_file
-        named = unpinned(version) if followed else version  # as the Compose file has it
+    followed = operation.call.service.follow is not None and not operation.spec.override_file
+    as_in_file = same_tag(version, old.version) if followed else version == old.version
+    if earlier is None and labels.CONFIG_HASH in old.labels and not as_in_file:
+        named = unpinned(version) if followed else version
         body["Labels"][labels.CONFIG_HASH] = _shared_hash(operation) or compose.hash_with(old, named)
     if earlier is not None and not _is_exact(operation, old, earlier):
         body["Labels"] |= {labels.CONFIG_HASH: "", labels.RESTORED_HASH: labels.config_hash(earlier.labels)}
