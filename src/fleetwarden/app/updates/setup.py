@@ -5,8 +5,8 @@ from __future__ import annotations
 import os
 from collections.abc import Sequence
 
+from fleetwarden.adapters.docker_config import config_file
 from fleetwarden.adapters.registries.client import RegistryClient
-from fleetwarden.adapters.substrates.docker.connection import config_file
 from fleetwarden.app.context import Component, ComponentContext
 from fleetwarden.app.updates.operations import UpdateOperations
 from fleetwarden.controllers.runtime.scheduler import Subscription

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import time
+from threading import Event
 
 from fleetwarden.cli.context import Call, connected
 from fleetwarden.cli.options import group
@@ -31,12 +31,14 @@ def list_updates(call: Call) -> None:
 @connected
 def check(call: Call) -> None:
     """Poll the registries now, wait up to a minute for the result, and list it."""
+    from fleetwarden.app.storage.data_dir import system_clock
     from fleetwarden.cli.render.updates import show_updates
 
-    plane, end = call.plane(), time.monotonic() + CHECK_S
+    plane, clock = call.plane(), system_clock()
+    end = clock.monotonic() + CHECK_S
     response = plane.ask("POST", "/updates/check")
-    while response.body["checking"] and time.monotonic() < end:
-        time.sleep(0.25)
+    while response.body["checking"] and clock.monotonic() < end:
+        clock.wait(Event(), 0.25)
         response = plane.ask("GET", "/updates")
     if call.as_json:
         call.show_json(response.body)

@@ -172,7 +172,7 @@ def as_it_ran(tx: Tx, service: str, version: str) -> str:
         if (ran.kind, ran.before) == (Kind.DEPLOY, version):
             digest = tx.outbox.get(ran.action_seq).request.evidence.facts.get(revisions.DIGEST)
             reference = parse_reference(version) if digest and same_tag(version, ran.version) else None
-            return version if reference is None else reference.pinned(reference.tag, digest)
+            return version if reference is None else reference.pinned(reference.tag, str(digest))
     return version
 
 

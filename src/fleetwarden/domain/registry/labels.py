@@ -14,11 +14,11 @@ from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.parsing.nodes import Node
 from fleetwarden.domain.parsing.values import close
 
-__all__ = ["OF_SUBSTRATE", "ParseYaml", "settings_among", "settings_from"]
+__all__ = ["OF_SERVICE", "ParseYaml", "settings_among", "settings_from"]
 
 ParseYaml = Callable[[str, str], Node]  # from a text and its name; raises Misconfigured
 SETTINGS = ("follow", "health", "scaling", "watch", "rollout", "quorum")
-OF_SUBSTRATE = ("health", "quorum", "trust_clone")  # keys of the substrate block
+OF_SERVICE = ("follow", "scaling", "watch", "rollout")  # the others are keys of the substrate block
 VALUE_MAX = 4_096
 _LABEL = re.compile(r"fleetwarden[./](.+)")
 _OWN_ADDRESS = re.compile(r"https?://\{address\}(:\d+)?([/?].*)?")

@@ -13,7 +13,7 @@ from fleetwarden.domain.parsing.nodes import Findings, Node, located
 from fleetwarden.domain.parsing.values import text, word
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.registry.contract import contract_of
-from fleetwarden.domain.registry.labels import OF_SUBSTRATE, ParseYaml, settings_from
+from fleetwarden.domain.registry.labels import OF_SERVICE, ParseYaml, settings_from
 from fleetwarden.domain.registry.service import Entry, Group, build_service, read_entry
 from fleetwarden.domain.registry.substrates import SubstrateParser
 from fleetwarden.domain.specs.follow import read_follow
@@ -24,7 +24,7 @@ __all__ = ["LABELS", "Selected", "read_selectors", "with_selected"]
 LABELS = "labels"  # in the entry of a workload: the settings among its labels, as text
 _OPTIONS = ("selector", "endpoint", "context", "namespace")
 _INHERITED = ("group", "mode", "owner")
-_SETTINGS = ("follow", "watch", "trust_clone")
+_BLOCKS = {"follow": read_follow, "watch": read_watch}
 _EXPECTED = "discover: expected a list such as [{from: docker, selector: autoheal=true}]"
 
 
@@ -46,16 +46,22 @@ def read_selectors(
         found.problem(node, _EXPECTED)
         return ()
     sources = [source for parser in parsers.values() for source in getattr(parser, "discovers", ())]
+    flags = {  # the keys of a substrate block that a selector may switch on, with the source that has each
+        flag: source
+        for parser in parsers.values()
+        for source, own_flags in getattr(parser, "selector_flags", {}).items()
+        for flag in own_flags
+    }
     selectors = []
     for item in node.items():
         own = Findings()
-        keys = own.keys(item, ("from", "prefix", *_OPTIONS, *_INHERITED, *_SETTINGS)) if item.mapping else {}
+        keys = own.keys(item, ("from", "prefix", *_OPTIONS, *_INHERITED, *_BLOCKS, *flags)) if item.mapping else {}
         if not own.problems and not {"from", "selector"} <= keys.keys():
             own.problem(item, _EXPECTED)
         source = word(own, "from", keys["from"], sources) if "from" in keys else None
         options = {key: text(own, key, keys[key]) or "" for key in ("prefix", *_OPTIONS) if key in keys}
         entry = Entry(options.pop("prefix", ""), item, {key: keys[key] for key in _INHERITED if key in keys}, own)
-        settings = _settings(own, keys, source)
+        settings = _settings(own, keys, source, flags)
         template, _ = build_service(entry, None, groups, parsers, folder="", held=None)
         if source is not None and template is not None:
             query = (source, tuple(options.items()))
@@ -66,13 +72,15 @@ def read_selectors(
     return tuple(selectors)
 
 
-def _settings(findings: Findings, keys: Mapping[str, Node], source: str | None) -> dict[str, JsonValue]:
-    for name, read in (("follow", read_follow), ("watch", read_watch)):
-        if name in keys:
-            read(findings, keys[name])
-    if "trust_clone" in keys and (source != "docker" or not isinstance(keys["trust_clone"].value, bool)):
-        findings.problem(keys["trust_clone"], "invalid trust_clone; expected true or false, with from: docker")
-    return {name: keys[name].plain() for name in _SETTINGS if name in keys}
+def _settings(
+    findings: Findings, keys: Mapping[str, Node], source: str | None, flags: Mapping[str, str]
+) -> dict[str, JsonValue]:
+    for name in _BLOCKS.keys() & keys.keys():
+        _BLOCKS[name](findings, keys[name])
+    for flag in flags.keys() & keys.keys():
+        if source != flags[flag] or not isinstance(keys[flag].value, bool):
+            findings.problem(keys[flag], f"invalid {flag}; expected true or false, with from: {flags[flag]}")
+    return {name: keys[name].plain() for name in (*_BLOCKS, *flags) if name in keys}
 
 
 def with_selected(
@@ -171,7 +179,7 @@ def _build(
     parsers: Mapping[str, SubstrateParser],
 ) -> tuple[Service | None, str]:
     """Of a workload's entry only the name and the substrate block are used, so count and version stay as found."""
-    inner = {key: value for key, value in settings.items() if key in OF_SUBSTRATE}
+    inner = {key: value for key, value in settings.items() if key not in OF_SERVICE}
     kept = {key: {**value, **inner} if inner else value for key, value in values.items() if key in parsers}
     kept |= {"name": values["name"], **{key: value for key, value in settings.items() if key not in inner}}
     entry = read_entry(located(kept, selector.file, selector.line), parsers, override=False)

@@ -138,15 +138,7 @@ def build_service(
     depends_on = read_depends_on(findings, keys["depends_on"]) if "depends_on" in keys else ()
     parser = _parser(findings, keys, parsers)
     capabilities = INJECTED if parser is None else parser.capabilities
-    replicas_max = capabilities.replicas_max
-    replicas: int | None = 1
-    for layered in (entry, layer) if layer is not None else (entry,):  # the overridden value has to be valid, too
-        if "replicas" in layered.keys:
-            replicas = whole(findings, "replicas", layered.keys["replicas"], 0, replicas_max)
-        if "desired" in layered.keys:
-            desired_of(findings, layered.keys["desired"])
-        if "version" in layered.keys:
-            version_of(findings, layered.keys["version"])
+    replicas = _overridable(findings, (entry, layer) if layer is not None else (entry,), capabilities.replicas_max)
     if findings.problems:
         replicas = 1  # placeholder, so that validation can continue
     desired = (
@@ -194,6 +186,19 @@ def build_service(
     )
     service = service.with_controller_mode(delegated_to) if delegated_to else service
     return service if spec is None else service.with_spec(spec), (*warnings, *findings.warnings)
+
+
+def _overridable(findings: Findings, layers: Iterable[Entry], replicas_max: int) -> int | None:
+    """Check each layer, since an overridden value has to be valid too, and return the last count."""
+    replicas: int | None = 1
+    for layer in layers:
+        if "replicas" in layer.keys:
+            replicas = whole(findings, "replicas", layer.keys["replicas"], 0, replicas_max)
+        if "desired" in layer.keys:
+            desired_of(findings, layer.keys["desired"])
+        if "version" in layer.keys:
+            version_of(findings, layer.keys["version"])
+    return replicas
 
 
 def _follow(findings: Findings, keys: Mapping[str, Node], capabilities: Capabilities) -> FollowBlock | None:

@@ -7,10 +7,11 @@ import json
 from collections.abc import Mapping
 from pathlib import Path
 
+from fleetwarden.adapters.docker_config import config_file
 from fleetwarden.adapters.substrates.docker.spec import LOCAL
 from fleetwarden.domain.records import Record
 
-__all__ = ["Connection", "config_file", "resolve"]
+__all__ = ["Connection", "resolve"]
 
 DEFAULT_ADDRESS = "unix:///var/run/docker.sock"
 DEFAULT_CONTEXT = "default"
@@ -24,11 +25,6 @@ class Connection(Record):
     ca: str = ""  # without one, the usual public CAs
     client_certificate: tuple[str, str] | None = None  # with its key
     problem: str = ""  # why there is no address
-
-
-def config_file(environment: Mapping[str, str]) -> Path:
-    home = Path(environment.get("HOME") or "~", ".docker")
-    return Path(environment.get("DOCKER_CONFIG") or home, "config.json").expanduser()
 
 
 def resolve(environment: Mapping[str, str], endpoint: str, tls: str) -> Connection:

@@ -14,7 +14,8 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from fleetwarden.adapters.substrates.docker.connection import config_file, resolve
+from fleetwarden.adapters.docker_config import config_file
+from fleetwarden.adapters.substrates.docker.connection import resolve
 from fleetwarden.adapters.substrates.docker.spec import LOCAL
 from fleetwarden.domain.errors import Misconfigured, Retryable
 from fleetwarden.domain.redaction import redact

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from typing import ClassVar
 
 from fleetwarden.adapters.substrates.docker.spec import CONTAINERS, DockerSpec, read_docker, reference_problem, spec_of
 from fleetwarden.domain.errors import Misconfigured
@@ -20,6 +21,7 @@ class DockerProvider:
     name = DockerSpec.substrate
     capabilities = CONTAINERS
     discovers = ("docker", "swarm")
+    selector_flags: ClassVar[Mapping[str, Sequence[str]]] = {"docker": ("trust_clone",), "swarm": ("registry_auth",)}
 
     def parse(self, node: Node, findings: Findings, context: ParseContext) -> DockerSpec | None:
         return read_docker(findings, node, context.folder)
