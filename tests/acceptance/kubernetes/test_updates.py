@@ -85,7 +85,7 @@ def test_a_rollback_restores_the_digest_although_the_tag_has_moved(plane, kube):
     approve(plane, "2", "echo bad image; exit 3")
     plane.until(lambda: [each for each in plane.items("/executions") if each["kind"] == "rollback_service"])
     kube.settle()
-    kube.kubectl("delete", "pods", "--all", "--wait=false")
+    kube.kubectl("delete", "pods", "--all", "--wait=true")
     kube.settle()
     assert (served(kube), state(plane)) == ({"1"}, "failed")
 
