@@ -44,6 +44,7 @@ class OverrideOrder(ClosedBody):
     blast_radius: Any = None
     maintenance_window: Any = None
     approvers: Any = None
+    verified_on: Any = None
     final: Any = None
 
     def written(self) -> dict[str, Any]:
