@@ -14,11 +14,12 @@ Sample: TypeAlias = tuple[float, float | None]  # seconds since the epoch, and t
 
 
 class Flash(Record):
-    """The result of a session's last form, shown on its pages until `until`."""
+    """The result of a session's last form, shown until `until` on the page that the form led to."""
 
     text: str
     good: bool
     until: Micros
+    page: str = "/"
 
 
 class ConsoleSession(Record):

@@ -93,7 +93,7 @@ def test_an_incident(world, page):
     page.goto("/approvals")
     click("Select all", "checkbox")
     click("Approve selected")
-    expect(page.get_by_role("status")).to_contain_text("A-1 is granted")
+    expect(page.get_by_role("status")).to_contain_text("is granted: will be executed on the next pass (A-1)")
     page.goto("/services/web")
     expect(page.locator("h1 .badge")).to_have_text("up")
     eventually(lambda: (len(world.pids("web")), len(world.pids("api"))) == (2, 1))

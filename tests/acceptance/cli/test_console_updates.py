@@ -9,7 +9,7 @@ from playwright.sync_api import expect
 
 from fleetwarden.app.auth.identity import local_admin
 from fleetwarden.web.server import serve
-from tests.acceptance.cli.browser import PHONE, check_layout, chromium_page, sign_in
+from tests.acceptance.cli.browser import PHONE, check_layout, chromium_page, sign_in, tap
 from tests.web.console.world import Console
 
 pytestmark = [pytest.mark.needs("chromium"), pytest.mark.deep]
@@ -63,7 +63,7 @@ def test_cards_and_banners_that_come_and_go_move_no_button(fleet):
         expect(page.locator("[data-changed]")).to_have_count(0)
         check_layout(page, "approvals-updated", audit=False)
         page.get_by_role("button", name="Approve selected").click()
-        expect(page.get_by_role("status")).to_contain_text("A-2 is granted")
+        expect(page.get_by_role("status")).to_contain_text("api: the restart is granted")
         assert [each.id for each in fleet.pending()] == ["A-3"]
 
 
@@ -100,3 +100,39 @@ def test_a_button_whose_requests_have_changed_needs_a_second_press(fleet):
         check_layout(page, "fleet-changed")
         button.click(delay=800)
         expect(page.get_by_role("status")).to_contain_text("11 granted")
+
+
+def test_a_rejected_rollback_is_requested_and_approved_in_two_taps(fleet):
+    fleet.release(rollback="approval_required")
+    rules = '[{kind: rollback_service, target: "*", tier: approval_required}]'
+    fleet.write("policy.yml", f"{{version: 1, options: {{allow_self_approval: true}}, rules: {rules}}}")
+    with console(fleet, "/incidents/INC-1", **PHONE) as page:
+        tap(page, "Review or reject it", "link")
+        check_layout(page, "review")
+        page.get_by_role("button", name="Reject").tap()
+        expect(page.get_by_role("status")).to_contain_text("is rejected")
+        fleet.run(10)
+        expect(page.get_by_role("link", name="Roll back to 1.1")).to_be_visible()
+        check_layout(page, "rejected", audit=False)
+        tap(page, "Roll back to 1.1", "link")
+        check_layout(page, "request-and-approve")
+        page.get_by_role("button", name="Request and approve").tap()
+        expect(page.get_by_role("status")).to_contain_text("shop: the rollback to 1.1 is granted")
+        expect(page.locator(".step")).to_have_count(0)
+        check_layout(page, "granted", audit=False)
+
+
+def test_the_gap_of_a_restart_begins_when_the_plane_stopped(fleet):
+    passes = ("fleet_reconciler", "supervision")
+    fleet.policy()
+    fleet.start(web={})
+    fleet.run(600, step=10, passes=passes)
+    fleet.restart()
+    fleet.run(60, step=10, passes=passes)
+    with console(fleet, "/services/web") as page:
+        page.wait_for_function("""() => {
+            const canvas = document.querySelector("#plot canvas");
+            return canvas?.getContext("2d").getImageData(canvas.width / 2, canvas.height * 0.7, 9, 9).data
+                .every((value, index) => index % 4 < 3 || value > 0);
+        }""")
+        check_layout(page, "chart", audit=False)

@@ -146,7 +146,7 @@ def test_granting_on_the_page_restarts_exactly_once(world: World) -> None:
     browser = world.browser(Role.APPROVER)
     answer = browser.send("/page/approvals", job_id=job_id, decision="approved", reason="only the cache")
     assert (answer.status_code, answer.headers["location"]) == (303, "/")
-    assert "A-1 is granted" in browser.message()
+    assert browser.message().startswith("web: the restart of replica 0 is granted")
     for _ in range(3):
         world.look()
     assert world.called() == ["restart_service web"]

@@ -1,5 +1,6 @@
 """Every next step of an incident can be taken in the console."""
 
+import json
 import re
 
 import pytest
@@ -7,6 +8,7 @@ import pytest
 from fleetwarden.app.auth.identity import local_admin
 from fleetwarden.domain.incidents.model import Incident, IncidentKind, NextStep, Remedy
 from fleetwarden.testing.substrate import Delivery
+from fleetwarden.web.console import formatting
 from tests.web.console.world import text_of
 
 
@@ -34,7 +36,10 @@ def test_one_press_approves_the_restart_and_no_link_does(fleet):
         assert user.form("Approve the restart")[1]["job_ids"] == "A-1"
     assert user.http.get("/page/approvals", params=user.form("Approve")[1]).status_code == 405
     assert len(fleet.pending()) == 1
-    assert "A-1 is granted" in user.press("Approve")
+    shown = user.press("Approve")
+    assert "web: the restart of replica 0 is granted: will be executed on the next pass (A-1)." in shown
+    assert ('class="step"' in user.page, "Blocked by" in shown) == (False, False)
+    assert "is granted" not in user.open("/incidents")
     fleet.run(50)
     assert "resolved" in user.open("/incidents/INC-1")
     assert user.follow("Download as Markdown").startswith("# web has recovered")
@@ -147,13 +152,13 @@ def test_a_step_leads_to_its_page(fleet, action, kind, ref, shown):
     assert fleet.calls() == []
 
 
-def test_every_remedy_has_a_control_and_a_merged_incident_leads_on(fleet):
+def test_steps_that_no_longer_apply_are_left_out_and_a_merged_incident_leads_on(fleet):
     fleet.start(web={})
-    steps = [NextStep(action=each, label="Do `it`", command="", service="web") for each in Remedy]
-    seed(fleet, *steps)
+    remedies = [Remedy.INSPECT, *(each for each in Remedy if each is not Remedy.INSPECT)]
+    seed(fleet, *(NextStep(action=each, label="Do `it`", command="", service="web") for each in remedies))
     user = fleet.user()
     assert "INC-2 was merged into this incident" in user.open(seed(fleet, merged_into=1, resolved_at=1))
-    assert user.page.count('class="step"') == len(Remedy)
+    assert re.findall(r'id="step-INC-1-(\w+)', user.page) == ["inspect", "roll_back", "propose", "break_glass"]
 
 
 def test_a_stop_names_the_dependants(fleet):
@@ -177,3 +182,50 @@ def test_a_confirmed_rollback_names_the_revision_of_its_preview(fleet):
     user.open("/propose?kind=rollback_service&target=web&version=latest&definition=sha256:02e2ba3c")
     user.press("Request approval", reason="the tag has moved")
     assert [each.request.params for each in fleet.pending()] == [{"version": "latest", "definition": "sha256:02e2ba3c"}]
+
+
+def rejected_rollback(fleet, **options):
+    fleet.release(rollback="approval_required")
+    policy = json.loads((fleet.folder / "policy.yml").read_text())
+    fleet.write("policy.yml", json.dumps({**policy, "options": options}))
+    user = fleet.user()
+    user.open("/incidents/INC-1")
+    assert "Select all" not in user.follow("Review or reject it")
+    assert "shop: the rollback to 1.1 is rejected" in user.press("Reject")
+    assert user.url.path == "/incidents/INC-1"
+    fleet.run(10)
+    user.open("/incidents/INC-1")
+    user.follow("Roll back to 1.1")
+    return user
+
+
+def test_a_person_who_may_approve_requests_and_approves_a_rollback_in_one_press(fleet):
+    user = rejected_rollback(fleet, allow_self_approval=True)
+    assert "shop: the rollback to 1.1 is granted" in user.press("Request and approve")
+    assert 'class="step"' not in user.page
+    fleet.run(10)
+    assert fleet.calls()[-1] == "rollback"
+
+
+def test_without_self_approval_a_request_becomes_the_step_and_waits_for_another_person(fleet):
+    user = rejected_rollback(fleet)
+    assert "Request and approve" not in user.page
+    shown = user.press("Request approval", approve="yes")
+    assert "The request was made, but not approved" in shown
+    assert ("Approve the rollback to 1.1" in shown, "Roll back to 1.1" in shown) == (True, False)
+    fleet.run(10)
+    assert ("rollback" in fleet.calls(), len(fleet.pending())) == (False, 1)
+
+
+def test_the_service_page_states_each_action_and_approval_once(fleet):
+    fleet.release(deploy="auto_notify", rollback="approval_required")
+    user = fleet.user()
+    above, _, history = user.open("/services/shop").partition("History")
+    assert (history.lower().count("deploy of 1.2"), history.lower().count("rollback to 1.1")) == (1, 1)
+    assert ("Approve the rollback" in above, "Pending approval" in above) == (True, False)
+
+
+def test_the_change_of_a_moved_tag_names_the_earlier_image():
+    params = {"version": "latest", "definition": "sha256:02e2ba3c55+abc"}
+    request = {"kind": "rollback_service", "params": params, "evidence": {"version": "latest"}}
+    assert formatting.change(request) == "an earlier image or definition (02e2ba3c) of version latest"

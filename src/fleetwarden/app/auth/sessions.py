@@ -71,11 +71,11 @@ class Sessions:
     def end(self, session: Session) -> None:
         self._store.transact("session_end", lambda tx: tx.console_sessions.delete(session.stored.digest))
 
-    def flash(self, session: Session, text: str, *, good: bool) -> None:
-        """Keep the result of a form for the next page, which another plane may serve."""
+    def flash(self, session: Session, text: str, *, good: bool, page: str = "/") -> None:
+        """Keep the result of a form for the page at that path, which another plane may serve."""
 
         def update(tx: Tx) -> None:
-            flash = Flash(text=text[:FLASH_CHARACTERS_MAX], good=good, until=tx.now() + FLASH_S * SECOND)
+            flash = Flash(text=text[:FLASH_CHARACTERS_MAX], good=good, until=tx.now() + FLASH_S * SECOND, page=page)
             tx.console_sessions.update(replace(session.stored, flash=flash))
 
         self._store.transact("session_flash", update)

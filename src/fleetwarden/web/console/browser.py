@@ -17,7 +17,16 @@ from fleetwarden.presentation import labels
 from fleetwarden.web.api.context import plane_of, root_of
 from fleetwarden.web.console import formatting, records
 
-__all__ = ["caller_of", "describe_error", "redirect", "render", "require_same_origin", "session_of", "set_cookie"]
+__all__ = [
+    "caller_of",
+    "describe_error",
+    "own_page",
+    "redirect",
+    "render",
+    "require_same_origin",
+    "session_of",
+    "set_cookie",
+]
 
 _TEMPLATES = jinja2.Environment(
     loader=jinja2.PackageLoader("fleetwarden.web"),
@@ -37,9 +46,14 @@ def render(request: Request, template: str, status: int = 200, /, **shown: Any) 
     return Response(page, status, media_type="text/html")
 
 
+def own_page(page: str) -> str:
+    """The address if it is one of this console, and otherwise that of its first page."""
+    return page if _PAGE.fullmatch(page) else "/"
+
+
 def redirect(request: Request, page: str = "/") -> Response:
     """Redirect to a page of this console and nowhere else. After a form, this keeps a reload from resubmitting it."""
-    return RedirectResponse(root_of(plane_of(request)) + (page if _PAGE.fullmatch(page) else "/"), 303)
+    return RedirectResponse(root_of(plane_of(request)) + own_page(page), 303)
 
 
 def _from_public_url(request: Request) -> bool:

@@ -258,6 +258,9 @@ def change(request: Item) -> str:
         old = ", ".join(
             version for version in running or [before.get("version") or "unknown"] if version != params["version"]
         )
+        if not old and params.get("definition") and request["kind"] == "rollback_service":
+            revision = params["definition"].removeprefix("sha256:")[:8]
+            return f"an earlier image or definition ({revision}) of version {params['version']}"
         if not old:
             return f"version {params['version']} again"
         return f"version {old} → {params['version']}" + (

@@ -108,7 +108,8 @@ def _page(path: str, template: str = "") -> Callable[[Reader], Reader]:
                 "here": here,
                 "back": back,
             }
-            return render(request, template, form_secret=session.form_secret, message=session.flash, **values)
+            message = session.flash if session.flash and session.flash.page == request.scope["path"] else None
+            return render(request, template, form_secret=session.form_secret, message=message, **values)
 
         router.add_api_route(path, show, name=path)
         return read
@@ -253,8 +254,12 @@ def propose(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> Val
         preview["verdict"],
     )
     stops = action["kind"] == Kind.STOP or action["params"].get("replicas") == 0
+    status = plane.fleet.overview(caller, limit=0)
+    may_approve = status["policy"]["allow_self_approval"] and caller.may(Role.APPROVER, plane.fleet.group_of(name))
     return {
+        "status": status,
         "preview": preview,
+        "may_approve": may_approve and preview["verdict"] == "queue_approval",
         "break_glass": break_glass,
         "glass_helps": glass_helps,
         "quarantined": _quarantined(plane, caller, name),
@@ -266,6 +271,8 @@ def propose(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> Val
 def approvals(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> Values:
     status, offset = plane.fleet.overview(caller, limit=0), _number(query, "offset")
     pending = list(Steps(plane, caller, status).pending.values())
+    if only := query.get("id"):
+        pending = [approval for approval in pending if approval["short_id"] == only]
     shown = pending[offset : offset + RECORDS_SHOWN]
     for approval in shown:
         approval["decision"] = plane.lists.show(caller, "decisions", approval["decision_id"])

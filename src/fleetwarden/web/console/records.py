@@ -7,6 +7,7 @@ from typing import Any, NamedTuple
 
 from fleetwarden.app.responses.overrides import Entry
 from fleetwarden.domain.incidents.wording import action_phrase
+from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.presentation.labels import act, asked_for
 from fleetwarden.presentation.times import spelled
 
@@ -116,7 +117,9 @@ def _phrase(request: Item) -> str:
 
 
 def _repeats(detail: Item) -> bool:
-    """Whether a journal entry only announces an action, its outcome, its watch, an incident or a new approval."""
+    """Whether a journal entry only announces an action, its outcome, its watch, an incident or an approval."""
+    if detail.get("notification") in (NoticeKind.ACTION, NoticeKind.APPROVAL, NoticeKind.UNKNOWN_OUTCOME):
+        return True
     announcements = ({"action", "code", "state"}, {"action", "decision"}, {"approval", "decision"})
     return set(detail) in announcements or ("watch" in detail and "quarantine" not in detail) or "incident" in detail
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable
 from typing import TypeAlias
+from urllib.parse import unquote
 
 from fastapi import APIRouter, Request
 from starlette.concurrency import run_in_threadpool
@@ -16,7 +17,9 @@ from starlette.responses import Response
 
 from fleetwarden.app.auth.identity import Caller, Forbidden, Role, Unauthenticated, require, secret_digest
 from fleetwarden.app.auth.sessions import Session
+from fleetwarden.app.responses import core
 from fleetwarden.domain.errors import FleetError, StoreUnavailable
+from fleetwarden.domain.incidents.wording import action_phrase
 from fleetwarden.domain.parsing.durations import parse_duration
 from fleetwarden.domain.policy import freezes
 from fleetwarden.web.api.auth import SECRET_LENGTH_MAX
@@ -27,6 +30,7 @@ from fleetwarden.web.api.fields import REASON_MAX
 from fleetwarden.web.console.browser import (
     caller_of,
     describe_error,
+    own_page,
     redirect,
     render,
     require_same_origin,
@@ -114,11 +118,12 @@ def _form(path: str) -> Callable[[Act], Act]:
                 return sign_in("The token has expired or was revoked")
             except FleetError as error:
                 message, good = describe_error(error), False
+            back = own_page(form.get("back", ""))
             try:
-                plane_of(request).sessions.flash(session, message, good=good)
+                plane_of(request).sessions.flash(session, message, good=good, page=unquote(back.partition("?")[0]))
             except FleetError as error:  # the user still has to learn what was done
                 return render(request, "refused.html", status_of(error), refusal=f"{message} {describe_error(error)}")
-            return redirect(request, form.get("back", ""))
+            return redirect(request, back)
 
         _post(path, handle)
         return act
@@ -144,7 +149,7 @@ def _answer_approval(request: Request, caller: Caller, form: Form) -> str:
             if isinstance(error, StoreUnavailable):
                 break
         else:
-            done.append(f"{answer['message']}.")
+            done.append(_answered(answer))
             outcomes["need more votes" if answer["outcome"] == "noted" else answer["outcome"]] += 1
     if len(jobs) > MESSAGES_SHOWN:
         counts = [f"{count} {outcome}" for outcome, count in outcomes.items()]
@@ -154,6 +159,12 @@ def _answer_approval(request: Request, caller: Caller, form: Form) -> str:
     if failed or not jobs:
         raise FleetError(" ".join(done + failed).removesuffix(".") or "No approval is selected")
     return " ".join(done)
+
+
+def _answered(answer: core.Answered) -> str:
+    """The result of a vote, with the service first and the approval's id last."""
+    action = f"the {action_phrase(answer['kind'], answer['params'])}"
+    return f"{answer['target']}: {answer['message'].replace(answer['short_id'], action, 1)} ({answer['short_id']})."
 
 
 def _reason(form: Form) -> str:
@@ -177,7 +188,7 @@ def _clear_quarantine(request: Request, caller: Caller, form: Form) -> str:
 
 @_form("/page/propose")
 def _propose(request: Request, caller: Caller, form: Form) -> str:
-    """Propose the action that was previewed."""
+    """Propose the action that was previewed. With `approve`, also cast the caller's vote on it."""
     result = plane_of(request).proposing.propose(
         caller,
         **action_of(form),
@@ -188,7 +199,14 @@ def _propose(request: Request, caller: Caller, form: Form) -> str:
     if result["decision"] == "deny":
         raise FleetError(f"Nothing was done: {result['reason']} ({result['decision_id']})")
     if result["action_id"] is None:
-        return f"The request waits for approval ({result['approval_id']})."
+        waits = f"The request waits for approval ({result['approval_id']})."
+        if form.get("approve") != "yes":
+            return waits
+        approving, reason = plane_of(request).approving, form.get("reason", "")
+        try:
+            return _answered(approving.answer(caller, str(result["approval_id"]), decision="approved", reason=reason))
+        except FleetError as error:
+            raise FleetError(f"The request was made, but not approved: {error.message}", hint=error.hint) from error
     return f"The request is allowed{' as a dry run' if result['dry_run'] else ''} ({result['action_id']})."
 
 

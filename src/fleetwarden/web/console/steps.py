@@ -14,7 +14,9 @@ from fleetwarden.app.responses import core
 from fleetwarden.app.responses.incidents import IncidentStep
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.incidents.model import Remedy
+from fleetwarden.domain.incidents.wording import action_phrase
 from fleetwarden.domain.policy import freezes
+from fleetwarden.ports.stores import Page
 from fleetwarden.presentation.labels import act
 from fleetwarden.web.api.context import ServedPlane
 
@@ -46,8 +48,50 @@ class Steps:
         return found
 
     def of(self, incident: Mapping[str, Any]) -> list[Item]:
-        """Each next step, with `refusal` ("" if the caller may take it) and what its control needs."""
-        return [{**step, "refusal": "", **self._control(incident, step)} for step in incident["next_steps"]]
+        """Each next step, with `refusal` ("" if the caller may take it) and what its control needs.
+
+        The incident's record follows a tap only after a pass, so a step that has been taken is left out here. Once the
+        first has been taken, the alternatives for its service are out of date too.
+        """
+        current = [self._as_requested(step) for step in incident["next_steps"]]
+        steps = [{**step, "refusal": "", **self._control(incident, step)} for step in current]
+        taken = [self._is_taken(step) for step in steps]
+        handled = steps[0]["service"] if any(taken[:1]) else None
+        return [step for step, done in zip(steps, taken, strict=True) if not done and step["service"] != handled]
+
+    def _as_requested(self, step: IncidentStep) -> IncidentStep:
+        """The approval of a step that has just been requested, or else the step."""
+        if step["action"] not in (Remedy.ROLL_BACK, Remedy.PROPOSE):
+            return step
+        for ref, approval in self.pending.items():
+            if (approval["target"], approval["kind"]) == (step["service"], step["kind"]):
+                label = f"Approve the {action_phrase(approval['kind'], approval['params'])}"
+                return {**step, "action": Remedy.APPROVE, "label": label, "ref": ref}
+        return step
+
+    def _is_taken(self, step: Item) -> bool:
+        plane, caller, name = self._plane, self._caller, step["service"]
+        match step["action"]:
+            case Remedy.APPROVE:
+                return not step["approvals"]
+            case Remedy.LIFT_FREEZE:
+                return not (step["freezes"] or self._status["freeze_file"])
+            case Remedy.CLEAR_BREAKER:
+                return not plane.remedies.storms.status(caller)["open"]
+            case Remedy.CLEAR_QUARANTINE:
+                found = plane.lists.page(caller, "quarantines", Page(target=name, limit=100))["items"]
+                return not any(each["stands"] for each in found)
+            case Remedy.SETTLE:
+                return all(each["id"] != step["ref"] for each in plane.administration.unknown(caller)["items"])
+            case Remedy.RESOLVE_DRIFT if plane.fleet.declares(name):
+                return not plane.fleet.service(caller, name)["foreign"]
+            case Remedy.ROLL_BACK | Remedy.PROPOSE | Remedy.BREAK_GLASS if plane.fleet.declares(name):
+                service = plane.fleet.service(caller, name)
+                action, approval = service["open_action"], service["approval"]
+                granted = approval is not None and (approval["status"], approval["kind"]) == ("granted", step["kind"])
+                begun = action is not None and action["kind"] == step["kind"]
+                return begun or (granted and step["action"] != Remedy.BREAK_GLASS)  # a limit may defer a grant
+        return False
 
     def _control(self, incident: Mapping[str, Any], step: IncidentStep) -> Item:
         action, name = Remedy(step["action"]), step["service"] or incident["service"]

@@ -58,7 +58,9 @@
   function draw() {
     const chart = JSON.parse(document.getElementById("chart").dataset.chart);
     const signals = Object.keys(chart.series).filter((name) => !COUNTS.includes(name));
-    const times = [...new Set(Object.values(chart.series).flat().map(([at]) => at))].sort((a, b) => a - b);
+    // uPlot begins a gap at the last point with a value, so each gap needs such a point just before it.
+    const instants = ([at, value]) => (value == null ? [at - 0.01, at] : [at]);
+    const times = [...new Set(Object.values(chart.series).flat().flatMap(instants))].sort((a, b) => a - b);
     const aligned = (samples) => { // a value lasts until the next sample of its series
       let next = 0;
       return times.map((at) => {
