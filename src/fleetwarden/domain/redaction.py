@@ -9,10 +9,11 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping, Sequence
 
-__all__ = ["MASK", "names_secret", "redact", "redact_output"]
+__all__ = ["MASK", "names_secret", "redact", "redact_output", "redacted_tail"]
 
 MASK = "***"
 _IN_TEXT = re.compile(r"[\t\xa0\xad\u1680\u2000-\u200a\u200c\u200d\u202f\u205f\u3000]")  # spaces and joiners
+_SHORTENED_MIN = 256  # bytes
 _LINE_MAX = 4096  # characters scanned and kept per line
 _WORD = (
     r"(?:password|passwd|passphrase|(?<=_)pass|pwd|secret|token|credentials?"
@@ -110,6 +111,27 @@ def redact_output(lines: Sequence[str], environment: Mapping[str, str]) -> Itera
         for value in values:
             line = line.replace(value, MASK)
         yield redact(line)
+
+
+def redacted_tail(
+    lines: Sequence[str], environment: Mapping[str, str], lines_max: int, bytes_max: int
+) -> tuple[tuple[str, ...], bool]:
+    """The last lines within both limits, redacted and oldest first, and whether any are left out.
+
+    A long line is shortened, so that it does not hide the earlier ones. That happens after its redaction, since half a
+    secret would not be recognised.
+    """
+    kept: list[str] = []
+    left, line_max = bytes_max, max(_SHORTENED_MIN, bytes_max // 8)
+    for line in redact_output(lines[-lines_max:] if lines_max > 0 else (), environment):
+        encoded = line.encode(errors="replace")
+        if len(encoded) > line_max:
+            encoded = f"{encoded[: line_max - 3].decode(errors='ignore')}…".encode()
+        left -= len(encoded) + 1
+        if left < 0:
+            break
+        kept.append(encoded.decode())
+    return tuple(reversed(kept)), len(kept) < len(lines)
 
 
 def _within_keys(lines: Sequence[str]) -> set[int]:

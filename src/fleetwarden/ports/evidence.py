@@ -13,7 +13,9 @@ from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import JsonValue, Micros
 from fleetwarden.domain.records import Record
 
-__all__ = ["Captures", "EvidenceSource", "InstanceEvidence", "StoredCapture"]
+__all__ = ["READ_BYTES_MAX", "Captures", "EvidenceSource", "InstanceEvidence", "StoredCapture"]
+
+READ_BYTES_MAX = 1 << 20  # of one log: more than is kept, because long lines are shortened
 
 
 class InstanceEvidence(Record):

@@ -15,7 +15,7 @@ from fleetwarden.domain.actions import Kind, OutboxRecord
 from fleetwarden.domain.errors import FleetError, Refused
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, plain
-from fleetwarden.domain.redaction import redact, redact_output
+from fleetwarden.domain.redaction import redact, redacted_tail
 from fleetwarden.ports.evidence import EvidenceSource, InstanceEvidence
 from fleetwarden.ports.stores import Store, Tx
 
@@ -95,20 +95,8 @@ def _clean(
     evidence: InstanceEvidence, lines_max: int, bytes_max: int, environment: Mapping[str, str]
 ) -> dict[str, JsonValue]:
     """Redact a replica's log from the end, stopping at the size limit."""
-    kept: list[str] = []
-    left = bytes_max
-    for line in redact_output(evidence.lines[-lines_max:], environment):
-        clean = line.encode(errors="replace")
-        left -= len(clean) + 1
-        if left < 0:
-            break
-        kept.append(clean.decode())
-    return {
-        **plain(evidence),
-        "ended": redact(evidence.ended),
-        "lines": kept[::-1],
-        "cut": evidence.cut or len(kept) < len(evidence.lines),
-    }
+    lines, cut = redacted_tail(evidence.lines, environment, lines_max, bytes_max)
+    return {**plain(evidence), "ended": redact(evidence.ended), "lines": list(lines), "cut": evidence.cut or cut}
 
 
 def keep(tx: Tx, action_seq: int, body: Mapping[str, JsonValue] | None) -> None:

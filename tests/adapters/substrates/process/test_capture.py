@@ -47,6 +47,15 @@ def test_what_was_rotated_a_moment_ago_is_still_read(yard: Yard) -> None:
     assert (one.lines, one.cut) == (("before", "after"), False)
 
 
+def test_a_huge_line_is_shortened_and_hides_no_earlier_one(yard: Yard) -> None:
+    script = "echo before; head -c 50000 /dev/zero | tr '\\0' x; echo; echo after; exec sleep 600"
+    service = yard.service(command=("sh", "-c", script))
+    yard.start(service)
+    eventually(lambda: "after" in yard.log(service))
+    [one] = yard.substrate.evidence.capture(service, None, lines_max=100, bytes_max=16_384)
+    assert (one.lines, one.cut) == (("before", "x" * 2045 + "…", "after"), False)
+
+
 def test_a_service_that_never_ran_leaves_nothing(yard: Yard) -> None:
     assert list(yard.substrate.evidence.capture(yard.service(), None, lines_max=9, bytes_max=999)) == []
 

@@ -10,8 +10,8 @@ from fleetwarden.adapters.substrates.docker.engine import EngineError
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec
 from fleetwarden.adapters.substrates.docker.swarm import FAILED, container_of, read_services
 from fleetwarden.domain.fleet import InstanceStatus
-from fleetwarden.domain.redaction import redact_output
-from fleetwarden.ports.evidence import InstanceEvidence
+from fleetwarden.domain.redaction import redacted_tail
+from fleetwarden.ports.evidence import READ_BYTES_MAX, InstanceEvidence
 
 __all__ = ["Capture"]
 
@@ -63,10 +63,11 @@ class Capture:
             output = _unframe(self._endpoint.engine.read(f"{path}/logs", stdout=1, stderr=1, tail=self._lines_max + 1))
         except EngineError:  # some logging drivers cannot be read
             output = b""
-        truncated = len(output) > self._bytes_max
+        truncated = len(output) > READ_BYTES_MAX
         # A partial first line is dropped: a secret that is cut in two would not be recognised.
-        lines = output[-self._bytes_max :].decode(errors="replace").splitlines()[1 if truncated else 0 :]
-        return tuple(redact_output(lines[-self._lines_max :], env))[::-1], truncated or len(lines) > self._lines_max
+        lines = output[-READ_BYTES_MAX:].decode(errors="replace").splitlines()[1 if truncated else 0 :]
+        kept, cut = redacted_tail(lines, env, self._lines_max, self._bytes_max)
+        return kept, truncated or cut
 
 
 def _unframe(output: bytes) -> bytes:

@@ -10,13 +10,12 @@ from fleetwarden.adapters.substrates.kubernetes.spec import KubernetesSpec, spec
 from fleetwarden.adapters.substrates.kubernetes.status import last_exit, replica
 from fleetwarden.domain.errors import FleetError
 from fleetwarden.domain.fleet import Service
-from fleetwarden.domain.redaction import redact_output
-from fleetwarden.ports.evidence import InstanceEvidence
+from fleetwarden.domain.redaction import redacted_tail
+from fleetwarden.ports.evidence import READ_BYTES_MAX, InstanceEvidence
 
 __all__ = ["PodLogs"]
 
 PODS_MAX = 10
-DOWNLOAD_BYTES_MAX = 1 << 20
 
 
 class PodLogs:
@@ -46,17 +45,18 @@ class PodLogs:
         name = (main or pod.spec.containers[0].name) if failing is None else failing.name
         ended = "" if failing is None else last_exit(failing)
         previous = bool(ended) and failing is not None and failing.state.running is not None
-        params = {"container": name, "previous": previous, "tailLines": lines_max + 1, "limitBytes": DOWNLOAD_BYTES_MAX}
+        params = {"container": name, "previous": previous, "tailLines": lines_max + 1, "limitBytes": READ_BYTES_MAX}
         try:
             path = PODS.path(spec.namespace, f"{pod.metadata.name}/log")
             output = self._clusters.direct(spec).api.request("GET", path, params=params, timeout=2).content
         except FleetError:  # the container never started, or pods/log is not granted
             output = b""
-        truncated = len(output) > bytes_max
-        # A partial first line is dropped: half a secret would not be recognised.
-        lines = output[-bytes_max:].decode(errors="replace").splitlines()[1 if truncated else 0 :]
+        truncated = len(output) >= READ_BYTES_MAX
+        # `limitBytes` cuts the end. A partial last line is dropped: half a secret would not be recognised.
+        lines = output.decode(errors="replace").splitlines()[: -1 if truncated else None]
         containers = (*pod.spec.init_containers, *pod.spec.containers)
         env = {variable.name: variable.value for found in containers if found.name == name for variable in found.env}
+        kept, cut = redacted_tail(lines, env, lines_max, bytes_max)
         observed = replica(pod, workload, main)
         return InstanceEvidence(
             id=observed.id,
@@ -64,6 +64,6 @@ class PodLogs:
             version=observed.version,
             started_at=observed.started_at,
             ended=ended,
-            lines=tuple(redact_output(lines[-lines_max:], env))[::-1],
-            cut=truncated or len(lines) > lines_max,
+            lines=kept,
+            cut=truncated or cut,
         )

@@ -14,7 +14,8 @@ from fleetwarden.adapters.substrates.process.inventory import SlotView
 from fleetwarden.adapters.substrates.process.logs import Logs
 from fleetwarden.adapters.substrates.process.supervisor import Supervisor
 from fleetwarden.domain.fleet import Service
-from fleetwarden.ports.evidence import InstanceEvidence
+from fleetwarden.domain.redaction import redacted_tail
+from fleetwarden.ports.evidence import READ_BYTES_MAX, InstanceEvidence
 
 __all__ = ["ProcessEvidence", "tail"]
 
@@ -34,12 +35,12 @@ class ProcessEvidence:
         """See EvidenceSource. A recently rotated log is supplemented from its latest backup."""
         inventory = self._supervisor.inventory(service.name)
         return [
-            self._one(service.name, slot, lines_max, bytes_max)
+            self._one(service, slot, lines_max, bytes_max)
             for slot in inventory.slots
             if only is None or str(slot.index) in only
         ]
 
-    def _one(self, service: str, slot: SlotView, lines_max: int, bytes_max: int) -> InstanceEvidence:
+    def _one(self, service: Service, slot: SlotView, lines_max: int, bytes_max: int) -> InstanceEvidence:
         lines, cut = self._lines(service, slot.index, lines_max, bytes_max)
         record, leader = slot.record, slot.leader
         recorded = record if record is not None and (slot.is_recorded or leader is None) else None
@@ -55,14 +56,15 @@ class ProcessEvidence:
             cut=cut,
         )
 
-    def _lines(self, service: str, index: int, lines_max: int, bytes_max: int) -> tuple[tuple[str, ...], bool]:
-        path = self._logs.path(service, index)
-        lines, cut = tail(path, lines_max, bytes_max)
+    def _lines(self, service: Service, index: int, lines_max: int, bytes_max: int) -> tuple[tuple[str, ...], bool]:
+        path = self._logs.path(service.name, index)
+        lines, cut = tail(path, lines_max, READ_BYTES_MAX)
         if not cut and len(lines) < lines_max:
             used = sum(len(line.encode()) + 1 for line in lines)
-            older, cut = tail(path.with_name(f"{path.name}.1"), lines_max - len(lines), bytes_max - used)
+            older, cut = tail(path.with_name(f"{path.name}.1"), lines_max - len(lines), READ_BYTES_MAX - used)
             lines = older + lines
-        return lines, cut
+        kept, more = redacted_tail(lines, {} if service.spec is None else service.spec.env, lines_max, bytes_max)
+        return kept, cut or more
 
 
 def tail(path: Path, lines_max: int, bytes_max: int) -> tuple[tuple[str, ...], bool]:
