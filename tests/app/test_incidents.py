@@ -3,13 +3,16 @@
 import json
 
 import pytest
+from msgspec.structs import replace
 
 from fleetwarden.app.auth.identity import local_admin
 from fleetwarden.controllers.incidents import controller
-from fleetwarden.domain.errors import Retryable
+from fleetwarden.domain.errors import FleetError, Retryable
+from fleetwarden.domain.fleet import ServiceStatus
 from fleetwarden.domain.incidents.lifecycle import REMIND_AFTER
 from fleetwarden.ports.stores import Page
 from fleetwarden.presentation.postmortem import markdown
+from fleetwarden.testing.substrate import Delivery
 from tests.app.site import PASSES, Site
 
 ADMIN = local_admin()
@@ -50,6 +53,16 @@ class OnCall(Site):
 
     def messages(self):
         return [(entry.severity, entry.summary) for entry in self.notices()]
+
+    def routes(self, routes):
+        """Return the list for `deliver` to fill."""
+        targets = '{oncall: {url: "http://127.0.0.1:9/a"}, chat: {url: "http://127.0.0.1:9/b"}}'
+        self.write("notify.yml", f"version: 1\ntargets: {targets}\nroutes: {routes}")
+        return []
+
+    def deliver(self, sent, seconds):
+        self.plane.remedies.telling.channel.send = lambda target, message: sent.append((target.name, message))
+        self.run(seconds, passes=(*PASSES, "messages"))
 
     def approve(self):
         for approval in self.pending():
@@ -342,7 +355,21 @@ def test_a_spent_budget_offers_to_break_glass(fleet):
     fleet.plane.proposing.propose(ADMIN, kind="restart_service", target="web", params={}, reason="r", break_glass=True)
     fleet.plane.remedies.telling.router.run()
     queued = fleet.plane.store.read(lambda tx: tx.deliveries.open("pager"))
-    assert [each.key for each in queued] == [incident["key"]] * 2
+    assert [(each.key, each.severity) for each in queued] == [
+        (incident["key"], "critical"),
+        (incident["key"], "warning"),
+    ]
+
+
+def test_break_glass_stays_critical_for_a_target_that_was_not_paged(fleet):
+    sent = fleet.routes("[{kind: incident, to: [oncall]}, {kind: break_glass, severity: critical, to: [chat]}]")
+    fleet.policy(restart="approval_required")
+    fleet.start(web={})
+    fleet.substrate.crash("web", 0)
+    fleet.deliver(sent, 10)
+    fleet.plane.proposing.propose(ADMIN, kind="restart_service", target="web", params={}, reason="r", break_glass=True)
+    fleet.deliver(sent, 4)
+    assert [(name, each.severity) for name, each in sent] == [("oncall", "critical"), ("chat", "critical")]
 
 
 def test_a_crash_loop_pages_once(fleet):
@@ -381,7 +408,7 @@ def test_an_engine_that_stays_away_is_one_incident(fleet, lasts_s):
     fleet.run(30, step=10)
     page = "2 services cannot be observed, so they are not repaired: mail and web. Check the host, engine or cluster"
     assert fleet.messages() == [("critical", page), ("info", "Resolved: 2 services no longer fail")] * (lasts_s > 60)
-    assert ["is unavailable" in each["cause"] for each in fleet.incidents()] == [True] * (lasts_s > 60)
+    assert ["cannot reach Docker" in each["cause"] for each in fleet.incidents()] == [True] * (lasts_s > 60)
 
 
 def test_an_explicit_delay_holds_back_the_page_of_an_approval(fleet):
@@ -448,3 +475,78 @@ routes: [{kind: [incident, approval], to: [oncall]}, {kind: approval, to: [chat]
     fleet.run(80, step=10, passes=passes)
     assert ("chat", "warning") in sent
     assert ("oncall", "warning") not in sent
+
+
+@pytest.mark.parametrize(("recovers", "severities"), [(True, ["error", "info"]), (False, ["error", "critical"])])
+def test_a_hung_database_pages_only_if_its_automatic_repair_does_not_help(fleet, recovers, severities):
+    fleet.stack()
+    fleet.substrate.start_s = 0 if recovers else 200
+    for name in ["db", *DEPENDANTS]:
+        fleet.substrate.sicken(name, 0)
+    fleet.run(8, passes=("fleet_reconciler", "service_faults", "incidents"))  # the restart has not finished
+    fleet.run(4)
+    for name in DEPENDANTS * recovers:
+        fleet.substrate.heal(name, 0)
+    fleet.run(80, step=8)
+    assert [severity for severity, _ in fleet.messages()] == severities
+    assert fleet.messages()[0][1].startswith("db is down")
+
+
+def test_an_announced_repair_with_an_unknown_outcome_does_not_page_at_once(fleet):
+    fleet.stack()
+    for name in ["db", *DEPENDANTS]:
+        fleet.substrate.sicken(name, 0)
+    fleet.run(8, passes=("fleet_reconciler", "service_faults", "incidents"))
+    fleet.substrate._deliver = lambda call: Delivery(lands=False)
+    fleet.run(10)
+    assert (fleet.incidents()[0]["next_steps"][0]["action"], len(fleet.messages())) == ("settle", 1)
+
+
+def test_a_page_has_the_last_line_of_output_without_its_secret(fleet):
+    sent = fleet.routes("[{kind: incident, to: [oncall]}]")
+    fleet.policy(restart="approval_required")
+    fleet.start(web={})
+    fleet.substrate.said["web", 0] = ["starting", "FATAL: no column tax in postgres://app:hunter22@db/shop", " "]
+    fleet.substrate.crash("web", 0)
+    fleet.deliver(sent, 10)
+    [(_, page)], line = sent, "FATAL: no column tax in postgres://app:***@db/shop"
+    assert (f"Last output: {line}" in page.body.splitlines(), page.fields["output"]) == (True, line)
+
+
+def test_a_rollback_that_a_person_requests_sends_no_further_message(fleet):
+    fleet.release(rollback="approval_required")
+    fleet.plane.approving.answer(ADMIN, fleet.pending()[0].job_id, decision="denied", reason="")
+    fleet.run(80, step=10)
+    fleet.plane.proposing.propose(ADMIN, kind="rollback_service", target="shop", params={}, reason="after all")
+    fleet.run(20)
+    assert (len(fleet.messages()), fleet.incidents()[0]["next_steps"][0]["label"]) == (1, "Approve the rollback to 1.1")
+
+
+@pytest.mark.parametrize("answered", [False, True])
+def test_the_approval_of_a_removed_workload_ends(fleet, answered):
+    fleet.policy(restart="approval_required")
+    fleet.start(web={})
+    fleet.substrate.crash("web", 0)
+    fleet.run(10)
+    [approval], observe = fleet.pending(), fleet.substrate.observe
+    gone = {"status": ServiceStatus.UNKNOWN, "instances": (), "missing": True}
+    fleet.substrate.observe = lambda *args: {name: replace(seen, **gone) for name, seen in observe(*args).items()}
+    if answered:
+        with pytest.raises(FleetError, match="web was removed outside fleetwarden"):
+            fleet.approve()
+    fleet.run(12)
+    assert (fleet.pending(), fleet.calls()) == ([], [])
+    assert "web was removed" in fleet.plane.store.read(lambda tx: tx.approvals.get(approval.seq)).note
+    assert fleet.messages()[1:] == [("info", "Resolved: web was removed outside fleetwarden")]
+
+
+def test_the_timeline_has_the_warning_of_a_rollback(fleet):
+    fleet.release(rollback="approval_required")
+    actuate, warning = (
+        fleet.substrate.actuate,
+        "replaced a replica; " * 20 + "to prevent that: docker tag 02e2ba3c shop",
+    )
+    fleet.substrate.actuate = lambda call: replace(actuate(call), detail=warning)
+    fleet.approve()
+    fleet.run(60)
+    assert f"shop: rollback to 1.1 was done ({warning})" in [each["text"] for each in fleet.incidents()[0]["timeline"]]

@@ -6,7 +6,7 @@ import pytest
 
 from fleetwarden.cli.durations import since_of
 from fleetwarden.domain.errors import Misconfigured
-from fleetwarden.presentation.times import ago, localised, parsed, shown
+from fleetwarden.presentation.times import ago, localised, parsed, shown, zoned
 
 NOW = parsed("2026-12-02T12:00:00.000000Z")  # 14:00 on the wall of these tests
 
@@ -25,6 +25,11 @@ NOW = parsed("2026-12-02T12:00:00.000000Z")  # 14:00 on the wall of these tests
 )
 def test_a_time_is_shown_in_the_local_zone(time: object, told: str) -> None:
     assert shown(time, NOW) == told
+
+
+def test_a_zoned_time_names_its_zone_and_keeps_its_seconds_after_midnight() -> None:
+    times = [zoned(each, NOW) for each in ("2026-12-02T12:20:07Z", "2026-12-01T21:59:59Z")]
+    assert times == ["14:20:07 FIX", "2026-12-01 23:59:59 FIX"]
 
 
 def test_seconds_can_be_left_out() -> None:

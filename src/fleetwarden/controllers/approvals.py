@@ -489,6 +489,8 @@ def _conclusive(
     """The observation by which a pending request may be withdrawn. An outage of a running service may still pass."""
     if service is None or observed is None:
         return None
+    if observed.missing:
+        return observed
     if request.kind == Kind.ROLLBACK and request.source == Source.DEPLOY_WATCH:
         failing = any(known.replicas and service.quarantine_of(known.revision) for known in known_in(observed))
         return None if failing or unclear(observed) or not service.aside else observed

@@ -11,6 +11,7 @@ from enum import StrEnum
 
 from fleetwarden.domain.identifiers import Micros, seconds
 from fleetwarden.domain.records import Record
+from fleetwarden.domain.redaction import redact
 
 __all__ = [
     "SCHEMA",
@@ -101,11 +102,16 @@ def trouble(evidence: FleetHealthEvidence) -> str:
     if evidence.status is HealthStatus.HEALTHY:
         return ""
     bad = [
-        f"{name} is {dependency.status.value}"
+        f"{name} is {dependency.status.value}{_observer_error(name, dependency)}"
         for name, dependency in evidence.dependencies.items()
         if not _is_healthy(dependency)
     ]
     return f"the plane's health is {evidence.status.value}" + (f" ({', '.join(bad[:3])})" if bad else "")
+
+
+def _observer_error(name: str, dependency: DependencyEvidence) -> str:
+    failed = name.startswith("observer:") and dependency.status is HealthStatus.UNAVAILABLE
+    return f": {redact(dependency.diagnostics[0])}" if failed and dependency.diagnostics else ""
 
 
 def _is_healthy(dependency: DependencyEvidence) -> bool:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from datetime import UTC, datetime, timedelta
 
-__all__ = ["STAMP", "ago", "instant_of", "localised", "parsed", "shown", "spelled"]
+__all__ = ["STAMP", "ago", "instant_of", "localised", "parsed", "shown", "spelled", "zoned"]
 
 
 def spelled(seconds: float) -> str:
@@ -55,6 +55,15 @@ def shown(text: object, now: datetime | None, *, seconds: bool = True) -> str:
     """
     when = parsed(text)
     return "" if text is None else str(text) if when is None else _format_local(when, now, seconds=seconds)
+
+
+def zoned(text: str, now: datetime | None) -> str:
+    """Format a time with its seconds and zone: `14:20:07 CET`, and with its date unless that is today."""
+    if (when := parsed(text)) is None:
+        return text
+    local = when.astimezone()
+    today = now is not None and local.date() == now.astimezone().date()
+    return local.strftime("%H:%M:%S %Z" if today else "%Y-%m-%d %H:%M:%S %Z")
 
 
 def _format_local(when: datetime, now: datetime | None, *, seconds: bool) -> str:

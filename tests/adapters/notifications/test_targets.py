@@ -199,3 +199,9 @@ def test_ntfy_opens_the_link_and_pages_with_high_priority(ntfy, send):
     assert (resolved["title"], resolved.get("priority", 3)) == ("[resolved] shop is down", 3)
     assert (custom["click"], custom["priority"]) == ("https://other.example/", 2)
     assert (LINK in long["message"].split(), "attachment" in long) == (True, False)
+
+
+def test_a_short_limit_cuts_the_state_before_the_next_step():
+    step = f"Approve the rollback to 1.1: {LINK}"
+    text = f"shop 1.2 failed, 0 of 1 ready; 10 services are failing with it. {step}\nLast output: {'x' * 300}"
+    assert fit(text, len(step) + 18, keep=LINK) == f"shop 1.2 failed,… {step}"

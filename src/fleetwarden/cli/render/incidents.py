@@ -7,7 +7,7 @@ from datetime import datetime
 from typing import Any
 
 from fleetwarden.cli.terminal import Screen
-from fleetwarden.presentation.times import ago, localised, shown
+from fleetwarden.presentation.times import ago, localised, zoned
 
 __all__ = ["show_incident", "show_incidents", "show_open"]
 
@@ -39,9 +39,9 @@ def show_open(screen: Screen, items: Sequence[Item], command: Callable[[str], st
 def show_incident(screen: Screen, incident: Item, now: datetime | None, words: Callable[[object], str]) -> None:
     """`words` adapts the commands in a text to this invocation."""
     screen.line(incident["title"], indent=2, tone=_TONES[incident["state"]])
-    ended = f", resolved {shown(incident['resolved_at'], now)}" if incident["resolved_at"] else ""
+    ended = f", resolved {zoned(incident['resolved_at'], now)}" if incident["resolved_at"] else ""
     facts = {
-        "Incident": f"{incident['id']}, {incident['state']}: opened {shown(incident['opened_at'], now)}{ended}",
+        "Incident": f"{incident['id']}, {incident['state']}: opened {zoned(incident['opened_at'], now)}{ended}",
         "Merged into": incident["merged_into"],
         "Impact": incident["impact"],
         "Cause": incident["cause"],
@@ -61,5 +61,5 @@ def show_incident(screen: Screen, incident: Item, now: datetime | None, words: C
         for line in output["lines"]:
             screen.line(f"  {line}", indent=4)
     screen.line()
-    rows = [[shown(each["at"], now), each["ref"], localised(each["text"], now)] for each in incident["timeline"]]
+    rows = [[zoned(each["at"], now), each["ref"], localised(each["text"], now)] for each in incident["timeline"]]
     screen.table(("TIME", "RECORD", "EVENT"), rows)

@@ -184,6 +184,12 @@ def actuator_available(_: PolicyContext, subject: Subject) -> Block | None:
     return subject.blocked(Cause.UNSUPPORTED, subject.refusal) or subject.blocked(Cause.NOT_READY, subject.unready)
 
 
+def target_exists(_: PolicyContext, subject: Subject) -> Block | None:
+    if subject.observed is None or not subject.observed.missing:
+        return None
+    return subject.blocked(Cause.NOT_NEEDED, f"{subject.request.target} was removed outside fleetwarden")
+
+
 def target_observed(_: PolicyContext, subject: Subject) -> Block | None:
     return subject.blocked(Cause.UNOBSERVED, undecidable(subject.request, subject.observed))
 
@@ -334,6 +340,7 @@ CHECKS: tuple[tuple[Check, Stage], ...] = (
     (request_intact, _START),
     (approval_granted, _S.DISPATCH | _START),
     (actuator_available, _START),
+    (target_exists, _S.REVIEW | _S.GRANT),
     (target_observed, _DECIDED),
     (target_idle, _S.ADMIT | _S.GRANT | _S.DISPATCH | _S.CLAIM),
     (intent_replaceable, _S.PROPOSE),

@@ -95,6 +95,11 @@ def _close(tx: Tx, incident: Incident) -> Incident:
     return tx.incidents.put(with_ledger(tx, incident))
 
 
+def _last_line(incident: Incident) -> str:
+    lines = () if incident.output is None else incident.output.lines
+    return next((line for line in reversed(lines) if line.strip()), "")
+
+
 def _notify(tx: Tx, incident: Incident, severity: str, summary: str) -> None:
     """The end of an incident that nobody was notified of is no news."""
     if incident.notified_at is None:
@@ -117,6 +122,7 @@ def _notify(tx: Tx, incident: Incident, severity: str, summary: str) -> None:
             "services": [each.name for each in incident.services[:NAMED_MAX]],
             "groups": list(incident.groups),
             "cause": "" if closed else incident.cause,
+            "output": "" if closed else _last_line(incident),
             "blocked_by": "" if step is not None and step.action is Remedy.APPROVE else incident.blocked_by,
             "command": "" if step is None else step.command,
             "approval": step.ref if step is not None and step.action is Remedy.APPROVE else "",

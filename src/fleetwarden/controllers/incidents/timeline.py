@@ -21,6 +21,7 @@ __all__ = ["with_ledger"]
 R = TypeVar("R", OutboxRecord, ActionApproval)
 LEAD: Micros = 10 * SECOND  # a repair may be requested before the fault is recorded
 RECORDS_MAX = 50
+ROLLBACK_TEXT_MAX = 2000
 SINGLY_MAX = 12  # more services are read in one query
 
 
@@ -71,6 +72,8 @@ def _tried(tx: Tx, record: OutboxRecord) -> Entry:
         result = "was done"
     by = f" by {request.asked_by}" if request.is_manual else ""
     text = clipped(f"{_described(request)}{by} {result}", 300)
+    if request.kind == Kind.ROLLBACK and not request.dry_run and outcome is not None and outcome.ok and outcome.detail:
+        text = clipped(f"{text} ({outcome.detail})", ROLLBACK_TEXT_MAX)  # it warns of what a person still has to do
     return Entry(at=record.started_at or record.prepared_at, text=text, ref=record.id)
 
 

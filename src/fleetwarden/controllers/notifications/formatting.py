@@ -22,11 +22,13 @@ def message_of(delivery: Delivery, sender: str, link: str = "") -> Message:
     """Format a delivery. Without a `link`, the command of the next step takes its place."""
     fields, (first, *others) = delivery.fields, delivery.lines
     summary, cause, blocked_by = _readable(first.summary), _readable(fields.cause), _readable(fields.blocked_by)
+    output = _readable(fields.output)
     if delivery.subject and fields.kind != NoticeKind.INCIDENT and not summary.startswith(delivery.subject):
         summary = f"{delivery.subject}: {summary}"
     action = link or ("" if fields.command in summary else fields.command)
     lines = [f"{summary}{_repeats(first)}" + (f": {action}" if action else "")]
-    lines += [f"{label}: {text}" for label, text in (("Cause", cause), ("Blocked by", blocked_by)) if text]
+    facts = {"Cause": cause, "Last output": output, "Blocked by": blocked_by}
+    lines += [f"{label}: {text}" for label, text in facts.items() if text]
     lines += [_readable(line.summary) + _repeats(line) for line in others]
     if beyond := delivery.count - sum(line.count for line in delivery.lines):
         lines.append(f"and {beyond} more notices: fleetwarden journal list --kind notice")
@@ -46,6 +48,7 @@ def message_of(delivery: Delivery, sender: str, link: str = "") -> Message:
         "approval": fields.approval or None,
         "command": fields.command or None,
         "cause": cause or None,
+        "output": output or None,
         "blocked_by": blocked_by or None,
         "count": delivery.count,
         "time": rfc3339(first.at),

@@ -17,6 +17,7 @@ from fleetwarden.controllers.notifications.relay import CURSOR as TOLD_TO
 from fleetwarden.controllers.notifications.relay import mark_of
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.identifiers import JsonValue, Micros
+from fleetwarden.domain.incidents.model import Incident
 from fleetwarden.domain.notifications.grouping import CRITICAL, WINDOW, Fields, RoutedNotice, fold
 from fleetwarden.domain.notifications.kinds import ABOUT_HEALTH, NoticeKind, kind_of
 from fleetwarden.domain.notifications.parser import SEVERITIES
@@ -63,9 +64,13 @@ class NotificationRouter:
         covered = tx.incidents.covering(sorted(paging)) if paging and document.routes else ()
         alerted: dict[str, set[str]] = {}  # by key: the targets with an open alert, this batch included
         for entry in entries:
-            notice = _under_incident(tx, _routed_notice(entry, covered))
+            notice, paged = _routed_notice(entry, covered), set[str]()
+            if (incident := _incident_of_break_glass(tx, notice)) is not None:
+                notice = replace(notice, key=incident.key)
             if notice.key and notice.key not in alerted:
                 alerted[notice.key] = set(tx.deliveries.unresolved(notice.key))
+            if incident is not None and incident.paged_at is not None:
+                paged = set(alerted[notice.key])
             if notice.fields.resolved:
                 names, alerted[notice.key] = tuple(sorted(alerted[notice.key])), set()
             else:
@@ -73,7 +78,8 @@ class NotificationRouter:
                 alerted.get(notice.key, set()).update(names)
             for name in names:
                 if not why_needless(tx, name, notice.fields):
-                    by_target.setdefault(name, []).append(notice)
+                    sent = replace(notice, severity="warning") if name in paged else notice
+                    by_target.setdefault(name, []).append(sent)
         for name, notices in by_target.items():
             self._put(tx, name, notices, tx.now())
         if entries:
@@ -100,14 +106,14 @@ def _new(tx: Tx, limit: int) -> Sequence[JournalEntry]:
     return tx.journal.after(mark_of(known), topic="notice", limit=limit)
 
 
-def _under_incident(tx: Tx, notice: RoutedNotice) -> RoutedNotice:
-    """Break-glass during an incident stays critical, but joins its alert and ends with it."""
+def _incident_of_break_glass(tx: Tx, notice: RoutedNotice) -> Incident | None:
+    """Break-glass joins the alert of its service's incident. It is routed as critical, but pages no target twice."""
     if notice.fields.kind != NoticeKind.BREAK_GLASS or not (
         seq := tx.faults.assigned([notice.subject]).get(notice.subject)
     ):
-        return notice
+        return None
     incident = tx.incidents.get(seq)
-    return notice if incident.notified_at is None else replace(notice, key=incident.key)
+    return None if incident.notified_at is None else incident
 
 
 def _routed_notice(entry: JournalEntry, covered: Collection[str]) -> RoutedNotice:
@@ -136,6 +142,7 @@ def _routed_notice(entry: JournalEntry, covered: Collection[str]) -> RoutedNotic
             approval=_text(detail, "approval"),
             command=command if incident or command.startswith("fleetwarden ") else "",
             cause=_text(incident, "cause"),
+            output=_text(incident, "output"),
             blocked_by=_text(incident, "blocked_by"),
         ),
     )

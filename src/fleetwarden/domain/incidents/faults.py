@@ -268,7 +268,8 @@ def _failing(
     block, failed = _block(situation), failed_replicas(observed)
     kind = IncidentKind.FAILED_RELEASE if release else IncidentKind.DEGRADED if observed.ready else IncidentKind.DOWN
     cause = next((each.detail for each in failed if each.detail), observed.detail) or fault.cause
-    for_a_person = bool(_approvals(situation)) or (block is not None and block.cause in _FOR_A_PERSON)
+    proposed = any(not each.request.is_manual for each in _approvals(situation))
+    for_a_person = proposed or (block is not None and block.cause in _FOR_A_PERSON)
     frozen = block is not None and block.cause in _FREEZES
     first_start = observed.presence is Presence.NEVER_STARTED
     routine = first_start or (observed.presence is not Presence.STARTED and not for_a_person)
@@ -368,6 +369,7 @@ def _plan(situation: Situation, observed: ObservedService, release: FailedReleas
         progress = "An automatic repair may follow" if failed else "It is starting again"
     return {
         "steps": tuple(dict.fromkeys(steps or [remedies.inspect(name)])),
+        "requested": next((each.id for each in _approvals(situation)[:1] if each.request.is_manual), ""),
         "progress": progress,
         "blocked_by": clipped(blocked_by, TEXT_MAX),
         "waits_for": block.ref if block is not None and block.cause is Cause.DEPENDENCY else "",

@@ -24,7 +24,7 @@ GATHER_MAX: Micros = 30 * SECOND
 UPDATE_AFTER: Micros = 60 * SECOND
 PAGE_AGAIN_AFTER: Micros = 900 * SECOND  # an earlier update is only an error: the person is still awake
 REMIND_AFTER: Micros = 4 * 3600 * SECOND
-WIDE = 3  # so many services without a ready replica are notified at once
+WIDE = 3  # so many services without a ready replica are notified at once: as an error while they are being repaired
 SERVICES_MAX = 500
 STEPS_MAX = 4
 _OWN_CHOICE = (Remedy.ROLL_BACK, Remedy.PROPOSE)  # these follow a rejection, of which the person knows
@@ -191,20 +191,30 @@ def severity_due(incident: Incident, group: Group, now: Micros) -> str:
     wide = bool(group.storms) or (down >= WIDE and not any(fault.frozen for fault in managed))
     if not (due or wide):
         return ""
-    severity = CRITICAL if wide or any(fault.critical for fault in due) else ERROR
+    stuck = bool(group.storms) or (wide and not _is_being_repaired(group))
+    severity = CRITICAL if stuck or any(fault.critical for fault in due) else ERROR
     if incident.notified_at is None:
         unexplained = all(fault.waits_for for fault in _roots(group.faults)) and not group.storms
         gathering = now - incident.grew_at < GATHER or unexplained
         return "" if gathering and now - incident.opened_at < GATHER_MAX else severity
     if severity == CRITICAL and incident.paged_at is None:
-        return severity
+        # A repair that was announced gets its time, also if a change of leader hides its outcome for a moment.
+        repairing = wide and not group.storms and now - incident.notified_at < UPDATE_AFTER
+        return "" if repairing else severity
     if now - incident.notified_at >= REMIND_AFTER and (incident.failing or incident.storms):
         return severity
     news = _asks(incident.steps) not in ("", incident.notified_of) and incident.steps[0].action not in _OWN_CHOICE
     news = news and (incident.steps[0].action is not Remedy.CLEAR_BREAKER or bool(group.storms))
+    news = news and not any(fault.requested == incident.steps[0].ref != "" for fault in group.faults)
     if not news or now - incident.notified_at < UPDATE_AFTER:
         return ""
     return ERROR if incident.paged_at is not None and now - incident.paged_at < PAGE_AGAIN_AFTER else severity
+
+
+def _is_being_repaired(group: Group) -> bool:
+    """Whether the plane can repair every root cause that still fails without a person."""
+    roots = _roots([fault for fault in group.faults if fault.healthy_since is None])
+    return all(fault.waits_for or (fault.progress and not (fault.blocked_by or _asks(fault.steps))) for fault in roots)
 
 
 def notified(incident: Incident, severity: str, now: Micros) -> Incident:

@@ -75,6 +75,7 @@ class Fault(Record):
     - `managed`: the plane is responsible for it. Others never notify by themselves.
     - `notify_at`, `critical`: when it is worth a notification, if ever, and whether that is a page.
     - `progress`: what the plane is doing about it, or "".
+    - `requested`: the approval among its steps that a person has requested, or "". It is no news to them.
     - `escalation`: after what the plane has handed it to people, at `escalated_at`.
     - `healthy_since`: set while it recovers, by the observation at `observed_at`.
     - `relapsed`: it has failed again after a recovery.
@@ -95,6 +96,7 @@ class Fault(Record):
     blocked_by: str = ""
     progress: str = ""
     steps: tuple[NextStep, ...] = ()
+    requested: str = ""
     waits_for: str = ""
     observer: str = ""  # while it is unobserved: its substrate and host
     opens_at: Micros = 0

@@ -8,13 +8,14 @@ from collections.abc import Callable
 __all__ = ["fit"]
 
 _MARK = "…"
+_STATE_MIN = 12  # characters that name the service, without which a next step is useless
 
 
 def fit(text: str, limit: int, *, keep: str = "", size: Callable[[str], int] = len) -> str:
     """Cut `text` until its `size` is at most `limit`.
 
     `keep` is a part, such as a link, that stays whole unless it exceeds the limit by itself. The text after it is cut
-    first, and then the text before it.
+    first, and then the text before it, whose last sentence, the next step, stays if there is room.
     """
     if size(text) <= limit:
         return text
@@ -25,6 +26,9 @@ def fit(text: str, limit: int, *, keep: str = "", size: Callable[[str], int] = l
         # The mark never touches the link, where it would be read as a part of it.
         shortened = _longest(lambda length: f"{before}{keep}{after[:length].rstrip()} {_MARK}", len(after), limit, size)
         return shortened or before + keep
+    state, _, step = before.rpartition(". ")
+    if state and size(f"{state[:_STATE_MIN]}{_MARK} {step}{keep}") <= limit:
+        before, keep = state, step + keep
     return _longest(lambda length: f"{before[:length].rstrip()}{_MARK} {keep}", len(before), limit, size) or keep
 
 

@@ -73,6 +73,7 @@ class Fields(Record, omit_defaults=True):
     approval: str = ""
     command: str = ""
     cause: str = ""
+    output: str = ""
     blocked_by: str = ""
 
 
