@@ -203,6 +203,7 @@ def test_a_person_who_may_approve_requests_and_approves_a_rollback_in_one_press(
     user = rejected_rollback(fleet, allow_self_approval=True)
     assert "shop: the rollback to 1.1 is granted" in user.press("Request and approve")
     assert 'class="step"' not in user.page
+    assert user.open("/services/shop").partition("History")[2].count("by oncall1") == 2  # one for each vote
     fleet.run(10)
     assert fleet.calls()[-1] == "rollback"
 
@@ -223,6 +224,7 @@ def test_the_service_page_states_each_action_and_approval_once(fleet):
     above, _, history = user.open("/services/shop").partition("History")
     assert (history.lower().count("deploy of 1.2"), history.lower().count("rollback to 1.1")) == (1, 1)
     assert ("Approve the rollback" in above, "Pending approval" in above) == (True, False)
+    assert "Version 1.2: it failed, as described above" in above
 
 
 def test_the_change_of_a_moved_tag_names_the_earlier_image():

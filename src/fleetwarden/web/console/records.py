@@ -48,8 +48,8 @@ def summary(topic: str, record: Item) -> Summary:
         case "decisions":
             title, state = asked_for(record), record["verdict"]
         case "approvals":
-            votes = [f"{vote['decision']} by {vote['by']}" for vote in record["votes"]]
-            title, state = asked_for(record), record["status"]
+            votes = [f"approved by {vote['by']}" for vote in record["votes"] if vote["decision"] == "approved"]
+            title, state = asked_for(record), record["status"]  # the note names who rejected it
             detail = "; ".join(filter(None, [*votes, record["note"]])) or record["request_reason"] or detail
         case "events":
             actions = dict.fromkeys(step["action"] for step in record["remediation_log"] if "action" in step)
