@@ -499,7 +499,8 @@ def test_an_announced_repair_with_an_unknown_outcome_does_not_page_at_once(fleet
     fleet.run(8, passes=("fleet_reconciler", "service_faults", "incidents"))
     fleet.substrate._deliver = lambda call: Delivery(lands=False)
     fleet.run(10)
-    assert (fleet.incidents()[0]["next_steps"][0]["action"], len(fleet.messages())) == ("settle", 1)
+    assert fleet.incidents()[0]["next_steps"][0]["action"] == "settle"
+    assert [entry.severity for entry in fleet.notices() if entry.actor == "incident"] == ["error"]
 
 
 def test_a_page_has_the_last_line_of_output_without_its_secret(fleet):

@@ -72,6 +72,7 @@ def test_a_hung_database_is_one_incident_across_a_failover(make_hosts, pager, re
         assert host.world.run("approvals", "grant", incident["next_steps"][0]["ref"], **client).code == 0
     eventually(lambda: len(pager.messages) > 1 and not host.ask("/incidents?state=open")["items"], records)
 
+    assert len(pager.messages) == 2, "\n".join(message["message"] for message in pager.messages)
     page, resolve = (message["title"] for message in pager.messages)
     assert ("db is down" in page, "[resolved] db and its 10 dependants" in resolve) == (True, True), pager.messages
     assert [each["service"] for each in host.ask("/incidents")["items"] if not each["merged_into"]] == ["db"]
