@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from fleetwarden.cli.terminal import Screen
+from fleetwarden.domain.images import abbreviated
 from fleetwarden.presentation.labels import (
     TONES,
     acting_on,
@@ -91,7 +92,7 @@ def _row(item: core.Service, now: Any) -> list[str]:
         str(item["name"]),
         state_of(item),
         f"{item['ready']}/{max(observed['total'], wanted)}" if observed else "–",
-        running_versions(item) or item["desired"]["version"] or "–",
+        abbreviated(running_versions(item) or item["desired"]["version"] or "–"),
         scaling_mode(item["controller_mode"])
         + ("" if item.get("acts") else " (dry run)" if item["mode"] != "observe" else ""),
         last_action(item, now),
@@ -145,7 +146,7 @@ def show_one(screen: Screen, item: core.Service) -> None:
             instance["status"],
             "–" if instance.get("pid") is None else instance["pid"],
             "–" if instance.get("port") is None else instance["port"],
-            instance.get("version") or "–",
+            abbreviated(instance.get("version") or "–"),
             ago(instance["started_at"], now) if instance.get("started_at") else "–",
             localised(str(instance.get("detail") or ""), now),
         ]

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 
 from fleetwarden.domain.identifiers import JsonValue, rfc3339
+from fleetwarden.domain.images import abbreviated
 from fleetwarden.domain.notifications.fitting import fit
 from fleetwarden.domain.notifications.grouping import CRITICAL, Delivery, Line
 from fleetwarden.domain.notifications.kinds import NoticeKind
@@ -81,4 +82,4 @@ def _repeats(line: Line) -> str:
 
 
 def _readable(text: str) -> str:
-    return fit(_TIMESTAMP.sub(r"\1 \2 UTC", redact(" ".join(text.split()))), SUMMARY_CHARACTERS_MAX)
+    return fit(_TIMESTAMP.sub(r"\1 \2 UTC", redact(abbreviated(" ".join(text.split())))), SUMMARY_CHARACTERS_MAX)

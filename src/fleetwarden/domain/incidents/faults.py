@@ -20,6 +20,7 @@ from fleetwarden.domain.fleet import (
     ServiceStatus,
 )
 from fleetwarden.domain.identifiers import SECOND, Micros
+from fleetwarden.domain.images import abbreviated
 from fleetwarden.domain.incidents import remedies
 from fleetwarden.domain.incidents.model import Fault, IncidentKind, NextStep, Remedy
 from fleetwarden.domain.incidents.wording import action_phrase, clipped
@@ -309,7 +310,7 @@ def _title(fault: Fault, observed: ObservedService, release: FailedRelease | Non
     if observed.presence is not Presence.STARTED:
         return f"{fault.service} is not started"
     if release is not None:
-        state = f"{release.version} failed" if release.version else "has a failed release"
+        state = f"{abbreviated(release.version)} failed" if release.version else "has a failed release"
     elif watched is not None:
         state = f"{watched} is failing" if watched else "has a failing release"
     elif fault.escalation == REPEATED_FAILURE or (fault.escalation and fault.relapsed):
@@ -390,7 +391,7 @@ def _recovering(
             runs = (
                 "is kept" if release is not None and release.runs else f"{other or 'its earlier revision'} runs again"
             )
-            title = f"{name} {fault.failed_version or 'had a release that'} failed and {runs}, {ready}"
+            title = abbreviated(f"{name} {fault.failed_version or 'had a release that'} failed and {runs}, {ready}")
             if release is not None and situation.escalation is not None:
                 fault = replace(fault, cause=clipped(release.reason, TEXT_MAX))
         elif fault.observer:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from fleetwarden.domain.actions import ActionApproval, Kind
 from fleetwarden.domain.blocks import Block, Cause
+from fleetwarden.domain.images import abbreviated
 from fleetwarden.domain.incidents.model import NextStep, Remedy
 from fleetwarden.domain.incidents.wording import action_phrase
 
@@ -72,7 +73,7 @@ def roll_back(service: str, version: str, current: str = "") -> NextStep:
     command = f"fleetwarden rollback {service} --reason …"
     return NextStep(
         action=Remedy.ROLL_BACK,
-        label=f"Roll back to {version}" if version else "Roll it back now",
+        label=f"Roll back to {abbreviated(version)}" if version else "Roll it back now",
         command=command,
         service=service,
         kind=Kind.ROLLBACK,
@@ -81,7 +82,7 @@ def roll_back(service: str, version: str, current: str = "") -> NextStep:
 
 def clear_quarantine(service: str, version: str) -> NextStep:
     command = f"fleetwarden quarantine clear {service} --reason …"
-    label = f"If {version} is not at fault, clear its quarantine"
+    label = f"If {abbreviated(version)} is not at fault, clear its quarantine"
     return NextStep(action=Remedy.CLEAR_QUARANTINE, label=label, command=command, service=service)
 
 

@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.identifiers import JsonValue
+from fleetwarden.domain.images import abbreviated
 from fleetwarden.domain.incidents.model import Incident
 
 __all__ = ["action_phrase", "clipped", "impact", "listed", "sentence"]
@@ -21,7 +22,7 @@ def sentence(text: str) -> str:
 
 def clipped(text: str, characters_max: int) -> str:
     """One line, cut between words."""
-    line = " ".join(text.replace("\0", "").split())
+    line = abbreviated(" ".join(text.replace("\0", "").split()))
     return line if len(line) <= characters_max else f"{line[:characters_max].rsplit(' ', 1)[0]} …"
 
 
@@ -37,9 +38,9 @@ def action_phrase(kind: str, params: Mapping[str, JsonValue]) -> str:
     """`rollback to 1.1`, `restart of replica 0`."""
     version, replicas, replica = params.get("version"), params.get("replicas"), params.get("replica")
     if kind == Kind.ROLLBACK:
-        return f"rollback to {version}" if version else "rollback"
+        return f"rollback to {abbreviated(str(version))}" if version else "rollback"
     if kind == Kind.DEPLOY and version:
-        return f"deploy of {version}"
+        return f"deploy of {abbreviated(str(version))}"
     if kind == Kind.SCALE:
         return "scaling" if replicas is None else f"scaling to {replicas}"
     name = kind.removesuffix("_service").replace("_", " ")

@@ -214,7 +214,7 @@ def linked(text: object, root: str | None = "") -> Markup:
 
     Record ids link to their pages below `root`, unless it is None.
     """
-    parts, end, text = [], 0, str(text)
+    parts, end, text = [], 0, abbreviated(str(text))
     for found in _MARKED.finditer(text):
         parts += [text[end : found.start()], _marked(found, root)]
         end = found.end()
@@ -244,7 +244,7 @@ def versions(service: core.Service) -> str:
     shown, declared = ", ".join(found) or running_versions(service), service["desired"]["version"]
     if shown and declared and declared not in (*found, shown):
         return f"{shown} (declared {declared})"
-    return shown or declared or ""
+    return abbreviated(shown or declared or "")
 
 
 def tone(state: str) -> str:
