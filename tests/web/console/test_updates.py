@@ -1,0 +1,60 @@
+"""The Updates page, and `fleetwarden updates`."""
+
+import json
+
+import pytest
+
+from tests.app.fleet.test_block_causes import served
+from tests.app.test_updates import ADMIN, Fleet
+from tests.cli.conftest import Shell
+from tests.registries import SOURCE, FakeRegistry
+from tests.web.console.world import User
+
+
+@pytest.fixture
+def fleet(tmp_path):
+    with FakeRegistry() as registry:
+        made = Fleet(tmp_path, registry)
+        yield made
+        made.stop()
+
+
+def token(fleet, role):
+    return fleet.plane.administration.create_token(ADMIN, name=role, roles=(role,), person="", for_s=None)["secret"]
+
+
+def signed_in(fleet, role):
+    user = User(fleet.plane)
+    user.shows(user.http.post("/login", data={"token": token(fleet, role)}))
+    return user
+
+
+def test_an_update_is_found_reviewed_and_approved_in_the_console(fleet):
+    fleet.policy(tier="approval_required")
+    fleet.start(interval_s=3600)
+    new, user, viewer = fleet.push("<b>2</b>"), signed_in(fleet, "admin"), signed_in(fleet, "viewer")
+    assert "Check now" not in viewer.follow("Updates")
+    user.follow("Updates")
+    user.press("Check now")
+    fleet.run(2)
+    assert f"Version <b>2</b> Source {SOURCE}" in user.open("/updates")
+    user.follow("Review the request")
+    user.press("Approve")
+    fleet.run(16)
+    assert (fleet.running(), "Review" in user.open("/updates")) == (new, False)
+
+
+def test_the_command_lists_the_same_with_and_without_a_plane(fleet, monkeypatch, capsys):
+    fleet.start(min_age_s=3600)
+    new = fleet.push("2")
+    fleet.run()
+    shell = Shell(monkeypatch, capsys, fleet.folder)
+    with monkeypatch.context() as patch, served(fleet.plane) as url:
+        patch.setenv("FLEET_URL", url)
+        patch.setenv("FLEET_TOKEN", token(fleet, "viewer"))
+        listed, body, check = shell("updates"), shell("updates", "--json"), shell("updates", "check")
+    assert "web: it is younger than min_age_s; until" in listed.out
+    assert (json.loads(body.out)["items"][0]["available"], check.code) == (new, 1)
+    fleet.stop()
+    shell.setenv("FLEET_DATA_DIR", str(fleet.folder))
+    assert json.loads(shell("updates", "--json", "--config", str(fleet.folder)).out) == json.loads(body.out)
