@@ -16,11 +16,12 @@ from dataclasses import dataclass
 from pathlib import Path
 
 CONDA = Path(sys.prefix) / "conda"  # one environment for each program that Debian lacks
+NPM = Path(sys.prefix) / "npm"
 
 
 @dataclass(frozen=True, slots=True)
 class Component:
-    """One component, its Debian or conda-forge packages, and how to detect it without starting it."""
+    """One component, its Debian, conda-forge or npm packages, and how to detect it without starting it."""
 
     name: str
     used_for: str
@@ -29,6 +30,8 @@ class Component:
     find: Callable[[], Path | None]
     usable: Callable[[], bool] = lambda: True  # false where installing the packages would not help
     conda: bool = False  # its packages come from conda-forge
+    npm: bool = False  # or from npm
+    deep: bool = False  # only the deep tier needs it, so the others neither install nor miss it
 
     @property
     def conda_command(self) -> list[str]:
@@ -36,10 +39,15 @@ class Component:
         return ["micromamba", "create", "-q", "-y", "-p", str(CONDA / self.name), "-c", "conda-forge", *self.packages]
 
     @property
+    def npm_command(self) -> list[str]:
+        """Return the command that installs it from npm."""
+        return ["npm", "install", "--silent", "--ignore-scripts", "--no-audit", "--prefix", str(NPM), *self.packages]
+
+    @property
     def how_to_get(self) -> str:
         """Return one line of install instructions."""
-        if self.conda:
-            return f"{' '.join(self.conda_command)}; or: {self.elsewhere}"
+        if self.conda or self.npm:
+            return f"{' '.join(self.conda_command if self.conda else self.npm_command)}; or: {self.elsewhere}"
         return f"apt-get install {' '.join(self.packages)} (Debian, Ubuntu); elsewhere: {self.elsewhere}"
 
 
@@ -197,6 +205,24 @@ COMPONENTS = {
             conda=True,
         ),
         Component(
+            name="glewlwyd",
+            used_for="single sign-on through a real identity provider",
+            packages=("dbconfig-sqlite3", "glewlwyd"),
+            elsewhere="not available; these tests need Debian's package",
+            find=lambda: _on_path("glewlwyd"),
+            deep=True,
+        ),
+        Component(
+            name="oidc-provider",
+            used_for="single sign-on through a second real identity provider",
+            packages=("oidc-provider@9.16.1",),
+            elsewhere="first install Node.js 20 or newer, with npm",
+            find=lambda: next(NPM.glob("node_modules/oidc-provider/lib/index.js"), None) if _on_path("node") else None,
+            usable=lambda: _on_path("npm") is not None,
+            npm=True,
+            deep=True,
+        ),
+        Component(
             name="debootstrap",
             used_for="the base image on which the deployment recipes are tested",
             packages=("debootstrap",),
@@ -235,8 +261,9 @@ def in_ci() -> bool:
 
 
 def missing() -> list[Component]:
-    """Return the components that this machine lacks."""
-    return [component for component in COMPONENTS.values() if component.find() is None]
+    """Return the components that this machine lacks for the chosen depth of tests."""
+    full = os.environ.get("FLEETWARDEN_TEST_DEPTH") == "full"
+    return [component for component in COMPONENTS.values() if (full or not component.deep) and component.find() is None]
 
 
 def may_install() -> bool:
@@ -248,9 +275,10 @@ def install(components: Iterable[Component]) -> None:
     """Install non-interactively. A failure shows up in the subsequent check."""
     packages: list[str] = []
     for component in components:
-        if component.conda:
-            print(f"Installing from conda-forge: {component.name}", flush=True)
-            subprocess.run(component.conda_command, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, check=False)
+        if component.conda or component.npm:
+            print(f"Installing from {'conda-forge' if component.conda else 'npm'}: {component.name}", flush=True)
+            command = component.conda_command if component.conda else component.npm_command
+            subprocess.run(command, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, check=False)
         else:
             packages += component.packages
     if not packages:

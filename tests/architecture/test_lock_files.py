@@ -51,6 +51,7 @@ def test_the_lock_files_satisfy_pyproject_and_agree_with_each_other() -> None:
             + extras["redis"]
             + extras["rabbitmq"]
             + extras["otel"]
+            + extras["oidc"]
         )
         - set(runtime)
         == set()

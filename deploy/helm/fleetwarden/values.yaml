@@ -22,6 +22,7 @@ config:
   signals: null
   events: null
   notify: null
+  sso: null      # single sign-on; its provider needs sso.clientSecret and settings.FLEET_PUBLIC_URL
 
 # See docs/reference/settings.md. Put secret ones in a Secret and list it under envFrom.
 settings:
@@ -36,6 +37,8 @@ shards: 12            # on PostgreSQL, the replicas divide the services; with 1,
 adminTokenSecret: ""  # Secret with the key `token`; default: generated. Set it under Argo CD, which would regenerate it.
 postgresql:
   urlSecret: ""       # Secret with the key `url`; default: SQLite on a volume
+sso:
+  clientSecret: ""    # Secret with the key `client-secret`
 persistence:          # the volume for SQLite; `helm uninstall` keeps it
   size: 2Gi
   storageClass: null

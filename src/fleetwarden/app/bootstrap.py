@@ -29,14 +29,16 @@ from fleetwarden.app.assembly.components import Components
 from fleetwarden.app.assembly.observe_only import OBSERVATION, ObserveOnlyMode
 from fleetwarden.app.assembly.options import executor_limits, fleet_id, least_workers, plane_facts, restore_last_good
 from fleetwarden.app.auth import initial_token
-from fleetwarden.app.auth.identity import Caller, authenticate, authenticate_digest
+from fleetwarden.app.auth.identity import Caller
 from fleetwarden.app.auth.sessions import Sessions
+from fleetwarden.app.auth.sso.service import SingleSignOn
 from fleetwarden.app.autoscaling.setup import Autoscaling, approval_validity_of, intent_limits
 from fleetwarden.app.cluster import cluster_peers_of, require_shardable
 from fleetwarden.app.config.selection import SelectedConfiguration
 from fleetwarden.app.context import ComponentContext
 from fleetwarden.app.diagnostics.checks import Diagnosis
 from fleetwarden.app.diagnostics.metrics import Metrics
+from fleetwarden.app.diagnostics.sso import examine_running
 from fleetwarden.app.fleet.circuit_breaker import condition_of
 from fleetwarden.app.fleet.explain import Explainer
 from fleetwarden.app.fleet.handover import HandoverOperations
@@ -163,6 +165,7 @@ class Plane:
                 self.configuration, self.clock, settings.client_variables, self.store, settings.fleet_host
             )
         self._admin_token = initial_token.watched(self.store, settings)
+        self.sso = SingleSignOn(self.clock, self.store, settings, inline=self._by_hand)
         self._join_cluster()
         self.push: ReconcileTrigger | None = None  # not available while the substrates are built
         self._fleet_id = fleet_id(settings, self.store, self.ids)
@@ -424,7 +427,10 @@ class Plane:
         parts = self.remedies
         files = (self.autoscaling.sources.file, parts.playbooks.file, parts.events.file, parts.telling.file)
         monitor = ConfigurationMonitor(
-            self.store, self.configuration, str(settings.fleet_registry_path.absolute()), files
+            self.store,
+            self.configuration,
+            str(settings.fleet_registry_path.absolute()),
+            (*files, self.sso.providers.file),
         )
         monitor.resume()
         every = [
@@ -532,6 +538,7 @@ class Plane:
         self.autoscaling.sources.file.refresh()
         for component in self.remedies.all:
             component.refresh()
+        self.sso.providers.refresh()
         changed = self.configuration.refresh()
         if changed:
             log.info("configuration changed")
@@ -542,9 +549,10 @@ class Plane:
         return changed
 
     def _supervise(self, _: LeaseFence | None) -> list[str]:
-        """Record configuration health, sample trends, trim the heap and run the watchdog, in every mode."""
+        """Record configuration health, sample trends, maintain sign-ins, trim the heap and run the watchdog."""
         self.supervision.configured(self.store.read(lambda tx: tx.now()), self.configuration.current())
         self.trends.sample()
+        self.sso.maintain()
         trim_heap()
         return self.loop.watch_over()
 
@@ -574,7 +582,11 @@ class Plane:
             self.loop.states,
             facts,
             self._substrates.unmanaged,
-            lambda: [warning for component in self.remedies.all for warning in component.warnings()] + silent(),
+            lambda: (
+                [warning for component in self.remedies.all for warning in component.warnings()]
+                + silent()
+                + self.sso.warnings()
+            ),
             scaling=self.autoscaling.views,
             shards=self.shards,
         )
@@ -600,6 +612,7 @@ class Plane:
             facts.fallbacks,
             silent,
             self.shards,
+            lambda tx: examine_running(tx, self.sso.providers),
         )
 
     def _build_operations(self) -> None:
@@ -609,7 +622,7 @@ class Plane:
         self.administration = Administration(
             self.store, self.recovery, self.configuration.freeze_file, lambda: self.configuration.current().fleet
         )
-        self.approving = ApprovalOperations(self.desk, self.store)
+        self.approving = ApprovalOperations(self.desk, self.store, self.sso.membership.withdraw_unconfirmed_votes)
         self.proposing = ProposalOperations(
             self.ids,
             self.store,
@@ -640,12 +653,12 @@ class Plane:
         return self.neighbours is None or self.neighbours.configuration.is_here(service)
 
     def authenticate(self, secret: str) -> Caller:
-        """The caller behind a token.  Raises Unauthenticated, StoreUnavailable."""
-        return authenticate(self.store, secret)
+        """The caller behind a stored token or a CI job's.  Raises Unauthenticated, Retryable."""
+        return self.sso.authenticate(secret)
 
     def recognise(self, digest: str) -> Caller:
-        """Authenticate by token digest, as kept in a browser session. Raises like `authenticate`."""
-        return authenticate_digest(self.store, digest)
+        """Authenticate by token digest or sign-in key, as kept in a browser session. Raises like `authenticate`."""
+        return self.sso.recognise(digest)
 
     def tick(self, name: str) -> object:
         """Run one pass manually: `fleet_reconciler`, `action_executor`, `worker`, …
@@ -661,6 +674,7 @@ class Plane:
             lambda tx: tx.journal.write(topic="plane", actor=self.holder, summary="the plane is up"),
         )
         self._take_over()
+        self.sso.resume()
         if self.neighbours is not None:
             self.neighbours.start(list(self.loop.states))
         self._started = True
@@ -698,6 +712,7 @@ class Plane:
         for component in self.remedies.all:
             component.close(wait=ended)
         self.trends.close()
+        self.sso.close()
         self._substrates.close()
         self.autoscaling.sources.close()
         if self.neighbours is not None:

@@ -28,6 +28,7 @@ KEPT = 5
 MASK = "***"
 _SECRET_KEY = re.compile(r"secret|password|passwd|authorization|cookie|(?:^|_)tokens?$", re.IGNORECASE)
 _TOKEN = re.compile(r"fw_[A-Za-z0-9_-]{8,}")
+_JWT = re.compile(r"(?<![\w-])eyJ[\w-]{8,}\.[\w-]+\.[\w-]*")
 _BEARER = re.compile(r"(?i)\b(bearer|basic)\s+[A-Za-z0-9._~+/=-]{8,}")
 _IN_ADDRESS = re.compile(r"(?P<scheme>[a-z][a-z0-9+.-]*://)(?P<user>[^\s/@:]*):(?P<password>[^\s/@]+)@", re.IGNORECASE)
 _DEPTH_MAX = 6
@@ -122,6 +123,6 @@ def masked(key: str, value: Any, depth: int = 0) -> Any:
 
 
 def _clean(text: str) -> str:
-    text = _TOKEN.sub(f"fw_{MASK}", text)
+    text = _TOKEN.sub(f"fw_{MASK}", _JWT.sub(MASK, text))
     text = _BEARER.sub(rf"\1 {MASK}", text)
     return _IN_ADDRESS.sub(rf"\g<scheme>\g<user>:{MASK}@", text)

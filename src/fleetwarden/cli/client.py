@@ -8,7 +8,7 @@ Authorization header.
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import quote, urlencode, urlsplit
 
@@ -55,9 +55,9 @@ def quoted(segment: str) -> str:
 
 
 class PlaneClient:
-    """Talks to one plane.  `url`: `http://host:port` or https; `token`: the secret, or "" for none."""
+    """Talks to one plane.  `url`: `http://host:port` or https; `token`: a secret, "", or a function for one."""
 
-    def __init__(self, url: str, token: str, *, timeout_s: float = TIMEOUT_S) -> None:
+    def __init__(self, url: str, token: str | Callable[[], str], *, timeout_s: float = TIMEOUT_S) -> None:
         parts = urlsplit(url if "//" in url else f"http://{url}")
         try:
             port = parts.port
@@ -95,8 +95,8 @@ class PlaneClient:
         wanted = {name: value for name, value in (query or {}).items() if value is not None}
         target = f"{self._path}{PREFIX}{path}" + (f"?{urlencode(wanted)}" if wanted else "")
         headers = {"Accept": "application/json"}
-        if self._token:
-            headers["Authorization"] = f"Bearer {self._token}"
+        if token := self._token if isinstance(self._token, str) else self._token():
+            headers["Authorization"] = f"Bearer {token}"
         sent = body if body is None or isinstance(body, bytes) else json.dumps(body).encode()
         if sent is not None:
             headers["Content-Type"] = "application/json"

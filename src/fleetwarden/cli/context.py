@@ -138,7 +138,12 @@ class Call:
     @property
     def has_token(self) -> bool:
         """Whether a token was given, as opposed to using the local admin token."""
-        return bool(self._token or os.environ.get("FLEET_TOKEN") or self._setting("fleet_token"))
+        return bool(
+            self._token
+            or os.environ.get("FLEET_TOKEN")
+            or self._setting("fleet_token")
+            or self._setting("fleet_oidc_audience")
+        )
 
     def remote_if_ready(self) -> PlaneClient | None:
         """As `remote`, with None also for a plane that has no address yet."""
@@ -159,23 +164,42 @@ class Call:
         value = getattr(self.settings, name)
         return None if value is None else str(getattr(value, "get_secret_value", lambda: value)())
 
-    def _token_for(self, url: str) -> str:
-        """Return the explicit token, or else the local admin token if `url` is the local plane."""
+    def _token_for(self, url: str) -> str | Callable[[], str]:
+        """Return the explicit token or the CI job's, or else the local admin token if `url` is the local plane."""
         given = self._token or os.environ.get("FLEET_TOKEN")
         if given:
             return given
         try:
             configured = self._setting("fleet_token")
             if configured:
-                return configured
-            running = self.running()
+                return self._renewed(configured)
+            audience = self._setting("fleet_oidc_audience")
+            running = None if audience else self.running()
         except Misconfigured:
             return ""  # no local token; the remote plane will report that one is required
+        if audience:
+            from fleetwarden.cli.job_token import ActionsToken
+
+            return ActionsToken(audience, os.environ)
         if running is None or _place(running.url) != _place(url):
             return ""
         from fleetwarden.app.storage.data_dir import kept_token
 
         return self._setting("fleet_admin_token") or kept_token(self.settings) or ""
+
+    def _renewed(self, token: str) -> Callable[[], str]:
+        """Read the token's file for each request, since a platform may replace a short-lived token."""
+        from fleetwarden.app.settings.secret_files import read_secret
+
+        file = self.settings.fleet_token_file
+
+        def current() -> str:
+            try:
+                return token if file is None else read_secret(file)
+            except ValueError:
+                return token
+
+        return current
 
     @contextmanager
     def authority(self, *, makes: bool = False) -> Iterator[Backend]:

@@ -8,7 +8,7 @@ from typing import Protocol, TypeAlias
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.records import Record
 
-__all__ = ["ChartSegment", "ChartSegments", "ConsoleSession", "ConsoleSessions", "Flash", "Sample"]
+__all__ = ["ChartSegment", "ChartSegments", "ConsoleSession", "ConsoleSessions", "Flash", "Sample", "SignIn"]
 
 Sample: TypeAlias = tuple[float, float | None]  # seconds since the epoch, and the value from then on; None is a gap
 
@@ -21,13 +21,35 @@ class Flash(Record):
     until: Micros
 
 
+class SignIn(Record):
+    """An account at the identity provider, and its mapped groups as of `confirmed_at`.
+
+    `refresh_token` is encrypted, or "" if none was issued. No other recheck may start before `claimed_until`.
+    """
+
+    issuer: str
+    client_id: str
+    subject: str
+    login: str
+    groups: tuple[str, ...]
+    confirmed_at: Micros
+    refresh_token: str = ""
+    claimed_until: Micros = 0
+    recheck_failed: bool = False
+
+
 class ConsoleSession(Record):
-    """A browser session. `digest` is that of its id."""
+    """A browser session. `digest` is that of its id.
+
+    A sign-in has an entry of its own, since votes depend on it after its session has ended. That entry's `digest` is a
+    key that matches no id, and is the session's `token_digest`.
+    """
 
     digest: str
     token_digest: str
     ends_at: Micros
     flash: Flash | None = None
+    sign_in: SignIn | None = None
 
 
 class ConsoleSessions(Protocol):
@@ -36,6 +58,9 @@ class ConsoleSessions(Protocol):
 
     def get(self, digest: str) -> ConsoleSession | None:
         """The session, even if it has ended."""
+
+    def active(self) -> Sequence[ConsoleSession]:
+        """The sessions that have not ended."""
 
     def update(self, session: ConsoleSession) -> None:
         """Replace a session, unless it was deleted."""

@@ -16,7 +16,7 @@ from fleetwarden.web.api.auth import caller_of
 from fleetwarden.web.api.context import BODY_LIMIT_BYTES, BODY_TIMEOUT_S, ServedPlane, Serving, root_of
 from fleetwarden.web.api.errors import answer_to_error, answer_to_http_exception, answer_to_invalid_parameter
 from fleetwarden.web.api.event_batcher import EventBatcher
-from fleetwarden.web.console import live, pages, routes
+from fleetwarden.web.console import live, pages, routes, sso
 from fleetwarden.web.openapi import document
 from fleetwarden.web.routes import (
     actions,
@@ -112,7 +112,7 @@ def create_app(
     app.include_router(external.gates, prefix=PREFIX)  # a body may carry the token
     app.include_router(probes.router)
     app.include_router(metrics.router)
-    for console in (routes, pages, live):
+    for console in (routes, pages, live, sso):
         app.include_router(console.router)
     app.add_exception_handler(FleetError, answer_to_error)
     app.add_exception_handler(HTTPException, answer_to_http_exception)

@@ -17,6 +17,15 @@
 {{- $_ := set $env "FLEET_HOST" .Release.Name }}
 {{- end }}
 {{- $env = merge $env (dict "FLEET_ADMIN_TOKEN_FILE" "/secrets/admin/token" "FLEET_TOKEN_FILE" "/secrets/admin/token") }}
+{{- with (.Values.sso | default dict).clientSecret }}
+{{- $_ := set $secrets "sso" . }}
+{{- $_ := set $env "FLEET_OIDC_CLIENT_SECRET_FILE" "/secrets/sso/client-secret" }}
+{{- end }}
+{{- $sso := .Values.config.sso | default dict }}
+{{- if kindIs "string" $sso }}{{ $sso = fromYaml $sso }}{{ end }}
+{{- if and $sso.provider (not .Values.envFrom) (not (and (hasKey $secrets "sso") .Values.settings.FLEET_PUBLIC_URL)) }}
+{{- fail "the provider in config.sso needs sso.clientSecret and settings.FLEET_PUBLIC_URL" }}
+{{- end }}
 {{- with $http.tlsSecret }}
 {{- $_ := set $secrets "tls" . }}
 {{- $env = merge $env (dict "FLEET_HTTP_HOST" "0.0.0.0" "FLEET_HTTP_TLS_CERT_FILE" "/secrets/tls/tls.crt" "FLEET_HTTP_TLS_KEY_FILE" "/secrets/tls/tls.key") }}

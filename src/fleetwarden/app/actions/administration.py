@@ -20,6 +20,7 @@ from fleetwarden.app.auth.identity import (
     secret_digest,
 )
 from fleetwarden.app.auth.rotation import live_admins, overlapping, rotate
+from fleetwarden.app.auth.sso.people import signed_in_as
 from fleetwarden.app.responses import core
 from fleetwarden.controllers.execution.recovery import Recovery
 from fleetwarden.controllers.state.votes import withdraw_votes_of
@@ -200,6 +201,8 @@ class Administration(FreezeOperations):
 def _refuse_other_spelling(tx: Tx, person: str) -> None:
     """Reject a variant spelling of a known person, which would be a second voter and allow self-approval."""
     known = {token.person for token in tx.tokens.all()}
+    if (login := signed_in_as(tx, person)) is not None:
+        known.add(login)
     alike = sorted(name for name in known if name.casefold().split() == person.casefold().split())
     if alike and person not in known:
         raise Conflict(

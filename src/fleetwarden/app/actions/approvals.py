@@ -5,6 +5,7 @@ The voter is always the token's owner, never a name in the request. A vote witho
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import cast
 
 from fleetwarden.app import serializers
@@ -14,6 +15,7 @@ from fleetwarden.app.responses import core
 from fleetwarden.controllers.approvals import ApprovalService, VoteResult
 from fleetwarden.domain.errors import Conflict, Misconfigured, NotFound
 from fleetwarden.domain.identifiers import parse_id
+from fleetwarden.domain.oidc import SIGN_IN_PREFIX
 from fleetwarden.ports.stores import Store
 
 __all__ = ["ApprovalOperations", "NotExecuted"]
@@ -28,7 +30,12 @@ class NotExecuted(Conflict):
 
 
 class ApprovalOperations:
-    def __init__(self, approvals: ApprovalService, store: Store) -> None:
+    """`before_grant` withdraws votes that must no longer count towards a quorum."""
+
+    def __init__(
+        self, approvals: ApprovalService, store: Store, before_grant: Callable[[], None] = lambda: None
+    ) -> None:
+        self._before_grant = before_grant
         self._store = store
         self._approvals = approvals
 
@@ -52,7 +59,8 @@ class ApprovalOperations:
         if reason is not None and (not isinstance(reason, str) or len(reason) > REASON_MAX):
             raise Misconfigured(f"a reason must be text of at most {REASON_MAX} characters")
         seq, reason_text = parse_id("A", job_id), str(reason or "")
-        require(caller, Role.APPROVER, self._approvals.show(seq).request.group)
+        pending = self._approvals.show(seq)
+        require(caller, Role.APPROVER, pending.request.group)
         if decision == "denied":
             rejected = self._approvals.reject(seq, by=caller.person, reason=reason_text, teams=caller.teams)
             return {
@@ -60,6 +68,8 @@ class ApprovalOperations:
                 "message": f"{rejected.id} is rejected",
                 **serializers.approval(rejected),
             }
+        if any(token.startswith(SIGN_IN_PREFIX) for token in pending.vote_tokens):
+            self._before_grant()
         result, approval, message = self._approvals.grant(
             seq, by=caller.person, reason=reason_text, teams=caller.teams, token=caller.token
         )

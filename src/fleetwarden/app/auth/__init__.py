@@ -1,1 +1,1 @@
-"""Authentication: tokens, roles and rotation."""
+"""Authentication: tokens, roles, rotation and single sign-on."""

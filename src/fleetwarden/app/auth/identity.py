@@ -22,10 +22,13 @@ __all__ = [
     "Caller",
     "Forbidden",
     "Role",
+    "SignInEnded",
     "Unauthenticated",
     "authenticate",
     "authenticate_digest",
+    "caller_of",
     "new_secret",
+    "read_roles",
     "require",
     "require_somewhere",
     "secret_digest",
@@ -56,6 +59,10 @@ class Unauthenticated(Refused):
     code = "unauthenticated"
 
 
+class SignInEnded(Unauthenticated):
+    """The identity provider no longer confirms a session. The message is a sentence for the sign-in page."""
+
+
 class Forbidden(Refused):
     code = "forbidden"
 
@@ -64,7 +71,10 @@ LIMITED = frozenset({Role.OPERATOR, Role.APPROVER})  # roles that can be limited
 
 
 class Caller(Record):
-    """An authenticated user or service account. `person` is the identity used in the ledger and for votes."""
+    """An authenticated user or service account. `person` is the identity used in the ledger and for votes.
+
+    `token` names the credential: a stored token, `sso:PERSON` for a sign-in, or `ci:NAME` for a job.
+    """
 
     person: str
     token: str

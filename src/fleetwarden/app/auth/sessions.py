@@ -45,12 +45,12 @@ class Sessions:
         # The planes of a fleet share a cookie. Other fleets on the same host do not overwrite it.
         self.cookie_name = f"fleetwarden_{hashlib.sha256(fleet_id.encode()).hexdigest()[:8]}"
 
-    def open(self, token_digest: str) -> str:
-        """Create a session and return its id, evicting the oldest at the limit."""
+    def open(self, token_digest: str, lifetime_s: int | None = None) -> str:
+        """Create a session for a token's digest or a sign-in's key and return its id. Evicts the oldest at the cap."""
         session_id = new_secret()
 
         def add(tx: Tx) -> None:
-            ends_at = tx.now() + LIFETIME_S * SECOND
+            ends_at = tx.now() + (lifetime_s or LIFETIME_S) * SECOND
             session = ConsoleSession(digest=secret_digest(session_id), token_digest=token_digest, ends_at=ends_at)
             tx.console_sessions.add(session, keep=SESSIONS_MAX)
 

@@ -6,6 +6,7 @@ They use what controllers have already reported and add no probes. Findings neve
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from typing import Literal, Protocol, TypeAlias, TypeVar
 
 from fleetwarden.app.auth.identity import Caller, Role, require
@@ -197,7 +198,7 @@ class Diagnosis:
     """Diagnoses a running plane.
 
     `leased` names the passes that need a lease, `ticks` holds each pass's last run, and `silent_hosts` describes the
-    other hosts that have services but are not reporting.
+    other hosts that have services but are not reporting. `further` adds checks that read the store.
     """
 
     def __init__(
@@ -210,7 +211,9 @@ class Diagnosis:
         warnings: Sequence[str],
         silent_hosts: Callable[[], Sequence[str]],
         shards: ShardMember | None = None,
+        further: Callable[[Tx], list[Finding]] = lambda _: [],
     ) -> None:
+        self._further = further
         self._store = store
         self._clock = clock
         self._health = health
@@ -228,6 +231,8 @@ class Diagnosis:
             for warning in self._warnings
         ]
         found = [*self._passes(), *self._held(), *self._dependencies(), *self._hosts(), *self._placement(), *settings]
+        with suppress(FleetError):  # the store check reports this
+            found += self._store.read(self._further)
         return plain([*examine_store(self._store, self._clock), *found, *of_services])
 
     def stalled(self) -> list[str]:

@@ -18,6 +18,7 @@ from fleetwarden.adapters.signal_sources.direct import library_problem
 from fleetwarden.app.config.check import check_notify, check_playbooks
 from fleetwarden.app.config.scaling_advice import scaling_advice
 from fleetwarden.app.config.selection import SelectedConfiguration
+from fleetwarden.app.diagnostics import sso
 from fleetwarden.app.diagnostics.checks import Finding, Level, examine_store, store_unreachable
 from fleetwarden.app.events.playbooks import with_installed
 from fleetwarden.app.offline import configuration_of
@@ -61,7 +62,9 @@ def examine_files(config_dir: Path | None, environ: Mapping[str, str], *, select
         found = [Finding(check="settings", level="error", told=problem, hint=hint) for problem in problems]
         return LocalExamination(found, None, None)
     found = [*_settings(settings), *_configuration(settings, select=select)]
-    found += [finding for check in (_signals, _events, _playbooks, _notify) for finding in check(settings)]
+    found += [
+        finding for check in (_signals, _events, _playbooks, _notify, sso.examine_file) for finding in check(settings)
+    ]
     return LocalExamination(found, settings, None)
 
 
@@ -79,6 +82,7 @@ def examine_here(config_dir: Path | None, environ: Mapping[str, str]) -> LocalEx
     found += [_plane(running), *_store(settings, running)]
     # A running plane reports the errors of its observers itself, from its own environment.
     found += [each for each in _substrates(settings, environ) if running is None or each.level == "warning"]
+    found += sso.examine_issuers(system_clock(), settings) if running is None else []
     return LocalExamination(found, settings, running)
 
 

@@ -35,6 +35,7 @@ from fleetwarden.app.settings.sections import (
     ExternalSettings,
     NotificationSettings,
     ScalingSettings,
+    SignOnSettings,
 )
 from fleetwarden.app.settings.validators import ACTUATORS, WEAK_TOKEN_CHARACTERS
 from fleetwarden.domain.errors import Misconfigured, Problem
@@ -73,7 +74,13 @@ WebUrl = Annotated[str, AfterValidator(validators.web_url)]
 
 
 class Settings(
-    ApprovalSettings, EventSettings, ExternalSettings, CircuitBreakerSettings, ScalingSettings, NotificationSettings
+    ApprovalSettings,
+    EventSettings,
+    ExternalSettings,
+    CircuitBreakerSettings,
+    ScalingSettings,
+    NotificationSettings,
+    SignOnSettings,
 ):
     """All settings of one plane or one command, valid and frozen.  Paths are absolute.
 
@@ -192,7 +199,7 @@ class Settings(
         description="Initial admin token. Use at least 16 characters. Default: generated into `admin.token`.",
     )
     fleet_token_file: Path | None = Field(
-        default=None, alias="FLEET_TOKEN_FILE", description="File with the CLI's token."
+        default=None, alias="FLEET_TOKEN_FILE", description="File with the CLI's token, read for each request."
     )
     fleet_admin_token_file: Path | None = Field(
         default=None,
@@ -349,7 +356,9 @@ class Settings(
 
 
 ALIASES: Mapping[str, str] = {str(field.alias): name for name, field in Settings.model_fields.items()}
-SECRETS = frozenset({"FLEET_STORE_URL", "FLEET_TOKEN", "FLEET_ADMIN_TOKEN", "FLEET_HEARTBEAT_URL"})
+SECRETS = frozenset(
+    {"FLEET_STORE_URL", "FLEET_TOKEN", "FLEET_ADMIN_TOKEN", "FLEET_HEARTBEAT_URL", "FLEET_OIDC_CLIENT_SECRET"}
+)
 PATHS = frozenset(
     {"FLEET_REGISTRY_PATH", "FLEET_DESIRED_STATE_PATH", "ACTION_POLICY_PATH", "FLEET_DATA_DIR"}
     | {name + FILE_SUFFIX for name in SECRETS}

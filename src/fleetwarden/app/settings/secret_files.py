@@ -16,7 +16,7 @@ from fleetwarden.domain.errors import FleetError
 __all__ = ["FILE_SUFFIX", "SECRET_BYTES_MAX", "AdminTokenFile", "StoreAddress", "read_secret"]
 
 FILE_SUFFIX = "_FILE"
-SECRET_BYTES_MAX = 4096
+SECRET_BYTES_MAX = 16_384  # a CI job's OIDC token can have several kilobytes
 log = structlog.get_logger(__name__)
 
 

@@ -1,4 +1,4 @@
-"""Sections of `Settings`: approvals, events, external actions, autoscaling, circuit breaker, notifications."""
+"""Sections of `Settings`: approvals, events, external actions, autoscaling, circuit breaker, notifications, sign-on."""
 
 from __future__ import annotations
 
@@ -16,6 +16,7 @@ __all__ = [
     "ExternalSettings",
     "NotificationSettings",
     "ScalingSettings",
+    "SignOnSettings",
 ]
 
 Finite = Annotated[float, Field(allow_inf_nan=False)]
@@ -196,6 +197,27 @@ class CircuitBreakerSettings(BaseModel):
     )
 
 
+class SignOnSettings(BaseModel):
+    """The rest of single sign-on is in `sso.yml`."""
+
+    fleet_oidc_client_secret: SecretStr | None = Field(
+        default=None,
+        alias="FLEET_OIDC_CLIENT_SECRET",
+        description="Client secret for [single sign-on](../how-to/single-sign-on.md). Changing it ends all sign-ins.",
+    )
+    fleet_oidc_client_secret_file: Path | None = Field(
+        default=None,
+        alias="FLEET_OIDC_CLIENT_SECRET_FILE",
+        description="File with the client secret, read again at each configuration poll.",
+    )
+    fleet_oidc_audience: str | None = Field(
+        default=None,
+        alias="FLEET_OIDC_AUDIENCE",
+        description="Makes the CLI in GitHub Actions authenticate with [the job's OIDC token]"
+        "(../how-to/single-sign-on.md#ci-jobs) for this audience, unless a token is given.",
+    )
+
+
 class NotificationSettings(BaseModel):
     """Times are in seconds."""
 
@@ -208,7 +230,9 @@ class NotificationSettings(BaseModel):
         "is notified at once, and a service with no ready replica after 60 s.",
     )
     fleet_public_url: WebUrl | None = Field(
-        default=None, alias="FLEET_PUBLIC_URL", description="The console's address, for links in notifications."
+        default=None,
+        alias="FLEET_PUBLIC_URL",
+        description="The console's address, for links in notifications and for single sign-on.",
     )
     fleet_heartbeat_url: Annotated[SecretStr, BeforeValidator(validators.web_url)] | None = Field(
         default=None, alias="FLEET_HEARTBEAT_URL", description="Requested while the plane is ready."

@@ -12,7 +12,7 @@ from fleetwarden.domain.lifecycles import OPEN_APPROVALS
 from fleetwarden.domain.policy.approvers import counted
 from fleetwarden.ports.stores import StoredToken, Tx
 
-__all__ = ["require_approvers", "withdraw_votes_of"]
+__all__ = ["require_approvers", "withdraw_votes", "withdraw_votes_of"]
 
 
 def withdraw_votes_of(tx: Tx, revoked: Sequence[StoredToken], by: str) -> None:
@@ -25,7 +25,7 @@ def withdraw_votes_of(tx: Tx, revoked: Sequence[StoredToken], by: str) -> None:
             if token in names or (not token and vote.by in persons)
         ]
         if voters:
-            _withdraw(tx, approval, voters, "its token was revoked", by)
+            withdraw_votes(tx, approval, voters, "its token was revoked", by)
 
 
 def require_approvers(tx: Tx, approval: ActionApproval, needed: Needed, *, self_approval: bool) -> ActionApproval:
@@ -36,10 +36,10 @@ def require_approvers(tx: Tx, approval: ActionApproval, needed: Needed, *, self_
         _note(tx, approval, "gate", f"{approval.id} now needs {needed.count} of {teams}: its approvers have changed")
     valid = counted(approval, needed, self_approval=self_approval)
     voters = [vote.by for vote in approval.votes if vote not in valid]
-    return _withdraw(tx, approval, voters, "the policy no longer accepts it", "gate") if voters else approval
+    return withdraw_votes(tx, approval, voters, "the policy no longer accepts it", "gate") if voters else approval
 
 
-def _withdraw(tx: Tx, approval: ActionApproval, voters: Collection[str], why: str, by: str) -> ActionApproval:
+def withdraw_votes(tx: Tx, approval: ActionApproval, voters: Collection[str], why: str, by: str) -> ActionApproval:
     for voter in voters:
         _note(tx, approval, by, f"the vote of {voter} on {approval.id} is withdrawn: {why}")
     return tx.approvals.amend(approval.seq, withdraw=voters)

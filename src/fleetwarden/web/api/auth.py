@@ -1,7 +1,7 @@
 """Bearer token authentication, checked on every request.
 
-A token is required even on loopback. Query string tokens are rejected because URLs end up in logs and histories. The
-console's session cookie is not accepted, which prevents CSRF against the API.
+A stored token or a CI job's OIDC token is required, even on loopback. Query string tokens are rejected because URLs end
+up in logs and histories. The console's session cookie is not accepted, which prevents CSRF against the API.
 """
 
 from __future__ import annotations
@@ -19,12 +19,12 @@ from fleetwarden.web.api.context import ServedPlane, plane_of
 
 __all__ = ["AnyCaller", "Plane", "basic_as_bearer", "caller_by", "caller_of"]
 
-SECRET_LENGTH_MAX = 512
+SECRET_LENGTH_MAX = 16_384  # a CI job's OIDC token can have several kilobytes
 _bearer = HTTPBearer(auto_error=False, scheme_name="token", description="A token: `Authorization: Bearer fw_…`")
 
 
 def caller_of(request: Request, given: Annotated[HTTPAuthorizationCredentials | None, Depends(_bearer)]) -> Caller:
-    """Authenticate the request. Raises Unauthenticated or StoreUnavailable."""
+    """Authenticate the request. Raises Unauthenticated or Retryable."""
     return _known(plane_of(request), "" if given is None else given.credentials.strip())
 
 

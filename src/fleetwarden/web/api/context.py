@@ -19,6 +19,7 @@ from fleetwarden.app.actions.proposals import ProposalOperations
 from fleetwarden.app.assembly.components import Components
 from fleetwarden.app.auth.identity import Caller
 from fleetwarden.app.auth.sessions import Sessions
+from fleetwarden.app.auth.sso.service import SingleSignOn
 from fleetwarden.app.autoscaling.intents import Lineages
 from fleetwarden.app.autoscaling.shadow import ShadowReports
 from fleetwarden.app.autoscaling.signals import Signals
@@ -63,6 +64,7 @@ class ServedPlane(Protocol):
     trends: Trends
     replicas: Replicas
     sessions: Sessions
+    sso: SingleSignOn
     public_url: str
     versions: VersionViews
     logs: ReplicaLogs

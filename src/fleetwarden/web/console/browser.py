@@ -33,7 +33,10 @@ _BELOW_ROOT = "_path"  # ends the name of a cookie that is limited to the public
 
 
 def render(request: Request, template: str, status: int = 200, /, **shown: Any) -> Response:
-    page = _TEMPLATES.get_template(template).render(root=root_of(plane_of(request)), **shown)
+    plane = plane_of(request)
+    if template == "login.html":
+        shown |= {"provider": plane.sso.provider_name, "public_url": plane.public_url.rstrip("/")}
+    page = _TEMPLATES.get_template(template).render(root=root_of(plane), **shown)
     return Response(page, status, media_type="text/html")
 
 
@@ -63,9 +66,12 @@ def require_same_origin(request: Request) -> None:
         )
 
 
-def set_cookie(request: Request, response: Response, session_id: str) -> None:
-    """Set the session's cookie, or delete it if `session_id` is "". Other paths of a shared proxy do not get it."""
-    plane, public = plane_of(request), _from_public_url(request)
+def set_cookie(request: Request, response: Response, session_id: str, *, public: bool = False) -> None:
+    """Set the session's cookie, or delete it if `session_id` is "". Other paths of a shared proxy do not get it.
+
+    `public` says that the request came by the public URL, although it names no origin.
+    """
+    plane, public = plane_of(request), public or _from_public_url(request)
     path = root_of(plane) if public else ""
     response.set_cookie(
         plane.sessions.cookie_name + (_BELOW_ROOT if path else ""),
@@ -86,7 +92,7 @@ def session_of(request: Request) -> Session | None:
 
 
 def caller_of(request: Request, session: Session) -> Caller:
-    """Re-authenticate the session's token. Raises Unauthenticated or StoreUnavailable."""
+    """Re-authenticate the session's token or sign-in. Raises Unauthenticated or StoreUnavailable."""
     return plane_of(request).recognise(session.stored.token_digest)
 
 

@@ -9,7 +9,7 @@ from urllib.parse import quote, urlencode
 
 from fastapi import APIRouter, Request, Response
 
-from fleetwarden.app.auth.identity import Caller, Role, Unauthenticated
+from fleetwarden.app.auth.identity import Caller, Role, SignInEnded, Unauthenticated
 from fleetwarden.app.fleet.trends import SPAN_S
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import FleetError, Misconfigured, NotFound
@@ -91,6 +91,8 @@ def _page(path: str, template: str = "") -> Callable[[Reader], Reader]:
                     return values
                 status = values.pop("status", None) or plane.fleet.overview(caller, limit=0)
                 breakers = plane.remedies.storms.status(caller)["open"]
+            except SignInEnded as error:
+                return render(request, "login.html", refusal=describe_error(error), back=back)
             except Unauthenticated:
                 refusal = "The token of this session has expired or was revoked."
                 return render(request, "login.html", refusal=refusal, back=back)

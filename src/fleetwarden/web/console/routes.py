@@ -14,7 +14,7 @@ from fastapi import APIRouter, Request
 from starlette.concurrency import run_in_threadpool
 from starlette.responses import Response
 
-from fleetwarden.app.auth.identity import Caller, Forbidden, Role, Unauthenticated, require, secret_digest
+from fleetwarden.app.auth.identity import Caller, Forbidden, Role, SignInEnded, Unauthenticated, require, secret_digest
 from fleetwarden.app.auth.sessions import Session
 from fleetwarden.domain.errors import FleetError, StoreUnavailable
 from fleetwarden.domain.parsing.durations import parse_duration
@@ -63,7 +63,7 @@ def _log_in(request: Request, form: Form) -> Response:
     try:
         if len(secret) > SECRET_LENGTH_MAX:
             raise Unauthenticated("no valid token")
-        require(plane_of(request).authenticate(secret), Role.VIEWER)
+        require(plane_of(request).recognise(secret_digest(secret)), Role.VIEWER)
         session_id = plane_of(request).sessions.open(secret_digest(secret))
     except Unauthenticated:
         return render(request, "login.html", 401, back=back, refusal="Invalid token.")
@@ -77,6 +77,7 @@ def _log_in(request: Request, form: Form) -> Response:
 def _log_out(request: Request, form: Form) -> Response:
     if (session := _session_of_form(request, form)) is not None:
         plane_of(request).sessions.end(session)
+        plane_of(request).sso.sign_out(session.stored.token_digest)
     response = redirect(request)
     set_cookie(request, response, "")
     return response
@@ -110,6 +111,8 @@ def _form(path: str) -> Callable[[Act], Act]:
                 return sign_in("Your session has ended")
             try:
                 message, good = act(request, caller_of(request, session), form), True
+            except SignInEnded as error:
+                return sign_in(error.message)
             except Unauthenticated:
                 return sign_in("The token has expired or was revoked")
             except FleetError as error:

@@ -21,7 +21,10 @@ _S, _C = schema.console_sessions, schema.chart_segments
 _THIS = _S.c.digest == param("of", str)
 _ADD_SESSION = Statement(write(_S))
 _SESSION = Statement(sa.select(_S.c.ends_at, _S.c.document).where(_THIS))
-_UPDATE = Statement(sa.update(_S).values(document=param("document", str)).where(_THIS).returning(_S.c.digest))
+_ACTIVE = Statement(sa.select(_S.c.ends_at, _S.c.document).where(_S.c.ends_at > param("now")))
+_UPDATE = Statement(
+    sa.update(_S).values(document=param("document", str), ends_at=param("ends_at")).where(_THIS).returning(_S.c.digest)
+)
 _DELETE = Statement(sa.delete(_S).where(_THIS).returning(_S.c.digest))
 _ENDED = Statement(sa.delete(_S).where(_S.c.ends_at <= param("now")).returning(_S.c.digest))
 _SURPLUS = Statement(sa.select(_S.c.digest).order_by(_S.c.ends_at.desc()).limit(param("limit")).offset(param("keep")))
@@ -65,8 +68,12 @@ class StoredConsoleSessions:
         row = self._session.row(_SESSION, of=digest)
         return None if row is None else _session(row)
 
+    def active(self) -> Sequence[ConsoleSession]:
+        return [_session(row) for row in self._session.rows(_ACTIVE, now=self._session.now())]
+
     def update(self, session: ConsoleSession) -> None:
-        self._session.change(_UPDATE, of=session.digest, document=document("console session", session))
+        body = document("console session", session)
+        self._session.change(_UPDATE, of=session.digest, ends_at=session.ends_at, document=body)
 
     def delete(self, digest: str) -> None:
         self._session.change(_DELETE, of=digest)

@@ -1,0 +1,1 @@
+"""OpenID Connect: discovery, signing keys and the authorization code flow. It needs the extra `oidc`."""

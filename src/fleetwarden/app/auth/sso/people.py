@@ -1,0 +1,64 @@
+"""Maps an account at the provider to one person, which is the name in the ledger and on votes.
+
+The first sign-in binds the account's `sub` to its login (by default a verified e-mail address), in both directions. An
+account that changes its address therefore stays the same voter, and one that takes over an address is refused.
+"""
+
+from __future__ import annotations
+
+from fleetwarden.domain.identifiers import digest
+from fleetwarden.domain.oidc import JOB_PREFIX, Claims, ProviderSpec, SignInRefused, SsoDocument, claim_at, fold
+from fleetwarden.ports.stores import Tx
+
+__all__ = ["bind", "login_in", "person_of", "signed_in_as"]
+
+LOGIN_MAX = 254
+
+
+def login_in(spec: ProviderSpec, claims: Claims) -> str:
+    """The value of the person claim. Raises SignInRefused."""
+    name, login = spec.person_claim, claim_at(claims, spec.person_claim)
+    if not isinstance(login, str) or not login:
+        raise SignInRefused(f"the identity provider sent no claim {name}", hint="check scopes in sso.yml")
+    malformed = len(login) > LOGIN_MAX or not login.isprintable() or " " in login or fold(login).startswith(JOB_PREFIX)
+    if malformed or (name == "email" and "@" not in login):
+        raise SignInRefused(f"the claim {name} is not a valid name for a person")
+    if name == "email" and not spec.trust_person_claim and claims.get("email_verified") not in (True, "true"):
+        raise SignInRefused(f"the e-mail address {login} is not verified", hint="verify it at the identity provider")
+    return login if name == "sub" else fold(login)
+
+
+def bind(tx: Tx, config: SsoDocument, spec: ProviderSpec, subject: str, login: str) -> str:
+    """Return the login that the account first signed in with. Raises SignInRefused if another account has it."""
+    account = f"sso.account.{digest([spec.issuer, spec.person_claim, subject])}"
+    if (first := tx.facts.get(account)) is not None:
+        return str(first)
+    owner = tx.facts.get(_login_fact(login))
+    if owner is not None and owner["issuer"] == spec.issuer and owner["subject"] != subject:
+        if subject in config.by_subject:
+            return login  # unbound, so that the account is refused again if its entry is removed
+        raise SignInRefused(
+            f"{login} belongs to another account at the identity provider",
+            hint=f"an administrator can list this account under people in sso.yml, with the subject {subject[:255]!r}",
+        )
+    tx.facts.put(account, login)
+    tx.facts.put(_login_fact(login), {"issuer": spec.issuer, "subject": subject, "login": login})
+    return login
+
+
+def person_of(tx: Tx, config: SsoDocument, subject: str, login: str) -> str:
+    """The entry under `people`, or else the login. If tokens spell it in another case, their spelling is used."""
+    name = config.by_subject.get(subject) or config.by_login.get(fold(login)) or login
+    if name == subject:  # subjects are case-sensitive
+        return name
+    return next((token.person for token in tx.tokens.all() if fold(token.person) == fold(name)), name)
+
+
+def signed_in_as(tx: Tx, person: str) -> str | None:
+    """The spelling under which this person has signed in, if they have."""
+    owner = tx.facts.get(_login_fact(person.strip()))
+    return None if owner is None else str(owner["login"])
+
+
+def _login_fact(login: str) -> str:
+    return f"sso.login.{digest(fold(login))}"

@@ -1,0 +1,81 @@
+"""The issuers that `sso.yml` names, and the encryption of what a sign-in leaves in cookies and in the store.
+
+Encryption keys are derived from the client secret. Every plane therefore has them, and no backup does.
+"""
+
+from __future__ import annotations
+
+import hmac
+from base64 import urlsafe_b64encode
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+from cryptography.fernet import Fernet, InvalidToken
+
+from fleetwarden.app.auth.sso.config import SsoFile
+from fleetwarden.app.settings import Settings
+from fleetwarden.app.settings.secret_files import read_secret
+from fleetwarden.domain.oidc import ProviderSpec, SignInRefused
+from fleetwarden.ports.system import Clock
+
+if TYPE_CHECKING:
+    from fleetwarden.adapters.oidc.client import Client
+    from fleetwarden.adapters.oidc.issuer import Issuer
+
+__all__ = ["Providers"]
+
+
+class Providers:
+    """The adapter is imported on first use, because its library is optional."""
+
+    def __init__(self, clock: Clock, settings: Settings, file: SsoFile) -> None:
+        self.file = file
+        self._clock = clock
+        self._secret_file = settings.fleet_oidc_client_secret_file
+        secret = settings.fleet_oidc_client_secret
+        self._secret = "" if secret is None else secret.get_secret_value()
+        self._issuers: dict[tuple[str, str], Issuer] = {}
+
+    def refresh(self) -> None:
+        """Reload the file and the client secret. An unreadable secret file keeps the last secret."""
+        self.file.refresh()
+        if self._secret_file is not None:
+            with suppress(ValueError):
+                self._secret = read_secret(self._secret_file)
+
+    def issuer(self, url: str, ca_file: str) -> Issuer:
+        from fleetwarden.adapters.oidc.issuer import Issuer
+
+        known = self._issuers.get((url, ca_file))
+        return known or self._issuers.setdefault((url, ca_file), Issuer(self._clock, url, ca_file))
+
+    def issuers(self) -> list[Issuer]:
+        """Every configured issuer."""
+        config = self.file.current()
+        named = [(each.issuer, each.ca_file) for each in (config.provider, *config.jobs) if each is not None]
+        return [self.issuer(*key) for key in dict.fromkeys(named)]
+
+    def spec(self) -> ProviderSpec:
+        """Raises SignInRefused."""
+        if (spec := self.file.current().provider) is None:
+            raise SignInRefused("single sign-on is not configured")
+        return spec
+
+    def client(self, spec: ProviderSpec) -> Client:
+        from fleetwarden.adapters.oidc.client import Client
+
+        return Client(self.issuer(spec.issuer, spec.ca_file), spec, self._secret)
+
+    def encrypt(self, spec: ProviderSpec, purpose: str, plain: bytes) -> str:
+        return self._cipher(spec, purpose).encrypt(plain).decode().rstrip("=")
+
+    def decrypt(self, spec: ProviderSpec, purpose: str, encrypted: str) -> bytes | None:
+        """None unless it was encrypted for this purpose, issuer, client and secret."""
+        try:
+            return self._cipher(spec, purpose).decrypt(encrypted + "=" * (-len(encrypted) % 4))
+        except (InvalidToken, ValueError):
+            return None
+
+    def _cipher(self, spec: ProviderSpec, purpose: str) -> Fernet:
+        context = f"fleetwarden\n{purpose}\n{spec.issuer}\n{spec.client_id}"
+        return Fernet(urlsafe_b64encode(hmac.digest(self._secret.encode(), context.encode(), "sha256")))

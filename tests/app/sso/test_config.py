@@ -1,0 +1,53 @@
+"""`sso.yml` refuses what is unsafe, with the file and line."""
+
+import re
+from pathlib import Path
+
+import pytest
+
+from fleetwarden.app.diagnostics.sso import examine_file
+from fleetwarden.app.settings import load_settings
+
+SETTINGS = {"FLEET_PUBLIC_URL": "https://fleet.example.com", "FLEET_OIDC_CLIENT_SECRET": "s" * 32}
+PROVIDER = "provider: {issuer: 'https://id.example.com', client_id: c%s}\ngroups: {sre: {roles: [approver]}}"
+JOB = "jobs: [{name: a, issuer: 'https://id.example.com', audience: c, claims: %s, roles: [%s]}]"
+
+
+def errors(folder, text, settings=SETTINGS):
+    (folder / "sso.yml").write_text(f"version: 1\n{text}")
+    return [each.told for each in examine_file(load_settings(folder, settings)) if each.level != "ok"]
+
+
+@pytest.mark.parametrize(
+    ("text", "reason"),
+    [
+        ((PROVIDER % "").replace("https", "http"), "only on loopback"),
+        (PROVIDER % ", person_claim: preferred_username", "could act as another person"),
+        (PROVIDER % ", parameters: {redirect_uri: x}", "controlled by the plane"),
+        (PROVIDER % ", group_claim: x", "did you mean 'groups_claim'"),
+        (PROVIDER % ", ca_file: absent.pem", "is not a file"),
+        (PROVIDER % "" + "\npeople: {a: {login: x}, b: {login: X}}", "already belongs to a"),
+        ((PROVIDER % "").replace("approver", "admin:web"), "cannot be limited"),
+        (PROVIDER % "" + "\n" + JOB % ("{sub: x}", "viewer"), "a person's ID token would match"),
+        ("groups: {sre: {roles: [viewer]}}", "needs a provider"),
+        ("provider: [1]", "must be a mapping"),
+        (JOB % ("{}", "viewer"), "would match every token"),
+        (JOB % ("{sub: [x, '*']}", "viewer"), "would match every token"),
+        (JOB % ("{sub: x}", "approver"), "only people vote"),
+    ],
+)
+def test_an_unsafe_or_invalid_file_is_rejected(tmp_path, text, reason):
+    assert any(reason in error and re.match(r"sso\.yml:\d", error) for error in errors(tmp_path, text))
+
+
+@pytest.mark.parametrize("name", SETTINGS)
+def test_a_provider_needs_its_settings(tmp_path, name):
+    [error] = errors(tmp_path, PROVIDER % "", SETTINGS | {name: ""})
+    assert name in error
+
+
+def test_the_examples_of_the_manual_are_valid(tmp_path):
+    page = (Path(__file__).parents[3] / "docs/how-to/single-sign-on.md").read_text()
+    blocks = re.findall(r"```yaml\n((?:version|people|jobs):.*?)```", page, re.DOTALL)
+    assert len(blocks) == 3
+    assert errors(tmp_path, "".join(blocks).removeprefix("version: 1\n")) == []

@@ -1,0 +1,167 @@
+"""Who can sign in, as whom, and where they land."""
+
+import time
+
+import pytest
+from cryptography.hazmat.primitives.asymmetric import ec
+
+from fleetwarden.app.auth.identity import Caller, local_admin
+from fleetwarden.app.auth.sso.sign_in import ATTEMPT_S
+from fleetwarden.domain.errors import Conflict
+from tests.identity_providers.mock import CLIENT, SECRET
+from tests.web.console.world import ORIGIN
+
+
+def assert_refused(user, reason):
+    assert (user.status in (403, 503), reason in user.text) == (True, True), user.text
+    assert [name for name in user.http.cookies if "_sso_" not in name] == []
+
+
+def test_an_invalid_id_token_is_refused(fleet):
+    other_key = ec.generate_private_key(ec.SECP256R1())
+    for reason, claims, signing in [
+        ("wrong issuer", {"iss": fleet.provider.url + "/other"}, {}),
+        ("wrong audience", {"aud": "other"}, {}),
+        ("wrong audience", {"aud": [CLIENT, "other"]}, {}),
+        ("wrong audience", {"azp": "other"}, {}),
+        ("wrong nonce", {"nonce": "other"}, {}),
+        ("wrong nonce", {"nonce": None}, {}),
+        ("has expired", {"exp": int(time.time()) - 60}, {}),
+        ("lacks the claim exp", {"exp": None}, {}),
+        ("not valid yet", {"nbf": int(time.time()) + 600}, {}),
+        ("wrong algorithm", {}, {"algorithm": "none", "key": None}),
+        ("wrong algorithm", {}, {"algorithm": "HS256", "key": SECRET}),
+        ("matches no key", {}, {"key": other_key}),
+    ]:
+        fleet.provider.overrides, fleet.provider.signing = claims, signing
+        assert_refused(fleet.sign_in("alice"), reason)
+    fleet.provider.signing = {}
+    assert fleet.caller(fleet.sign_in("alice")) == Caller(
+        person="alice@example.com", token="sso:alice@example.com", roles=("operator", "approver"), teams=("platform",)
+    )
+
+
+def test_a_callback_counts_only_for_its_own_browser_state_issuer_and_code(fleet):
+    user, other = fleet.visitor(), fleet.visitor()
+
+    def refused(who, url, reason):
+        who.text = who.open(url)
+        assert_refused(who, reason)
+
+    refused(other, fleet.callback_for(user, "alice"), "wrong state")
+    refused(user, fleet.callback_for(user, "alice") + "x", "wrong state")
+    refused(user, "/sso/callback?code=1", "wrong state")
+    refused(user, fleet.callback_for(user, "alice") + "&iss=other", "wrong issuer")
+    refused(user, fleet.callback_for(user, "alice") + "&error=access_denied", "access_denied")
+    stolen, own = fleet.callback_for(other, "bob"), fleet.callback_for(user, "alice")
+    refused(user, f"{stolen.partition('&')[0]}&{own.partition('&')[2]}", "invalid_grant")
+    late = fleet.callback_for(user, "alice")
+    fleet.clock.advance(ATTEMPT_S + 1)
+    refused(user, late, "took more than 15 minutes")
+    first, *_ = [fleet.callback_for(other, "bob") for _ in range(3)]  # several tabs
+    assert "bob@example.com" in other.open(first)
+    assert "wrong state" in other.open(first)
+
+
+def test_no_redirect_to_another_site_is_followed(fleet):
+    for back in (
+        "https://other.example/",
+        "//other.example",
+        "/\\other.example",
+        "/\t/other.example",
+        "/" + "x" * 5000,
+    ):
+        user = fleet.visitor()
+        response = user.http.get(fleet.callback_for(user, "alice", back), follow_redirects=False)
+        assert response.headers["location"] == "/"
+    fleet.provider.redirects = True
+    assert_refused(fleet.sign_in("alice"), "status 307")
+    assert "/elsewhere" not in fleet.provider.requests
+
+
+def test_discovery_must_name_the_issuer_and_safe_endpoints(fleet):
+    for discovery, reason in [
+        ({"issuer": fleet.provider.url + "/other"}, "wrong issuer"),
+        ({"authorization_endpoint": "javascript:alert(1)"}, "invalid authorization_endpoint"),
+    ]:
+        fleet.provider.discovery = discovery
+        fleet.wait(30)
+        assert reason in fleet.visitor().open("/sso/start")
+
+
+def test_a_deep_link_survives_a_sub_path_and_a_callback_on_another_plane(fleet):
+    fleet.environment["FLEET_PUBLIC_URL"] = f"{ORIGIN}/ops"
+    fleet.restart()
+    user = fleet.visitor()
+    user.open("/ops/activity?topic=watches")
+    assert f'href="{ORIGIN}/ops/sso/start?back=%2Factivity%3Ftopic%3Dwatches"' in user.page
+    callback = fleet.callback_for(user, "alice", "/activity?topic=watches")
+    fleet.restart()
+    returning = fleet.visitor()
+    returning.http.cookies = user.http.cookies
+    assert "alice@example.com" in returning.open(callback)
+    assert returning.url == f"{ORIGIN}/ops/activity?topic=watches"
+    assert {cookie.path for cookie in returning.http.cookies.jar} == {"/ops"}
+
+
+def test_only_mapped_groups_grant_access_from_the_token_or_userinfo(fleet):
+    fleet.provider.account("carol", "sales", "admin")
+    assert_refused(fleet.sign_in("carol"), "in no group that has access")
+    fleet.provider.account("carol", realm_access={"roles": ["shop", "staff"]})
+    fleet.configure({"groups_claim": "realm_access.roles"})
+    for fleet.provider.in_id_token in (True, False):
+        assert fleet.caller(fleet.sign_in("carol")).roles == ("approver:shop", "viewer")
+    fleet.provider.userinfo = {"sub": "alice"}
+    assert_refused(fleet.sign_in("carol"), "another subject")
+
+
+def test_nobody_becomes_another_person_by_editing_an_address(fleet):
+    fleet.provider.account("carol", "sre", email="alice@example.com", email_verified=False)
+    assert_refused(fleet.sign_in("carol"), "is not verified")
+    fleet.sign_in("alice").press("Sign out")
+    fleet.provider.account("carol", "sre", email="Alice@example.com")
+    assert_refused(fleet.sign_in("carol"), "belongs to another account")
+    fleet.provider.account("alice", "sre", email="second@example.com")
+    assert fleet.caller(fleet.sign_in("alice")).person == "alice@example.com"
+    fleet.configure(people={"carol": {"subject": "carol"}})
+    assert fleet.caller(fleet.sign_in("carol")).person == "carol"
+
+
+def test_one_person_is_one_voter_by_token_and_by_sign_in(fleet):
+    fleet.configure(people={"alice": {"login": "Alice@example.com"}})
+    fleet.propose("restart")
+    job = fleet.pending()[0].job_id
+    for subject, person in (("alice", "alice"), ("bob", "Bob@Example.com")):
+        by_token = fleet.plane.authenticate(fleet.token_of(person))
+        assert fleet.caller(fleet.sign_in(subject)).person == by_token.person
+    fleet.approve_as(fleet.sign_in("bob"))
+    with pytest.raises(Conflict, match="already"):
+        fleet.plane.approving.answer(by_token, job, decision="approved", reason="")
+    fleet.provider.account("carol", "sre")
+    fleet.sign_in("carol")
+    with pytest.raises(Conflict, match="only in case"):
+        fleet.token_of("Carol@example.com")
+    fleet.token_of("dave")
+    findings = fleet.plane.diagnosis.examine(local_admin())["findings"]
+    assert [each["told"][-6:] for each in findings if (each["check"], each["level"]) == ("sso", "warning")] == [
+        ": dave"
+    ]
+
+
+def test_keys_rotate_and_the_secret_may_be_posted(fleet):
+    fleet.provider.discovery = {"token_endpoint_auth_methods_supported": ["client_secret_post"]}
+    assert fleet.sign_in("alice").status == 200
+    fleet.provider.rotate()
+    assert fleet.sign_in("alice").status == 200
+
+
+def test_no_secret_reaches_the_store_the_log_or_a_page(fleet, capsys, caplog):
+    user = fleet.sign_in("alice")
+    fleet.wait(90)
+    shown = user.open("/activity")
+    fleet.provider.overrides = {"aud": "other"}
+    shown += fleet.sign_in("bob").text + str(capsys.readouterr()) + caplog.text
+    stored = b"".join(file.read_bytes() for file in fleet.folder.rglob("*") if file.is_file())
+    assert b"alice@example.com signed in" in stored
+    secrets = [SECRET, *fleet.provider.issued, *user.http.cookies.values()]
+    assert [secret for secret in secrets if secret in shown or secret.encode() in stored] == []
