@@ -127,10 +127,19 @@ def test_reconciling_replicas_on_postgresql_are_sharded(kubernetes_cluster, valu
     assert f'{{name: FLEET_SHARDS, value: "{shards}"}}' in rendered
 
 
+def test_single_sign_on_gets_its_file_and_reads_its_secret_from_a_volume(kubernetes_cluster):
+    values = "config.sso.provider.client_id=a,sso.clientSecret=oidc,settings.FLEET_PUBLIC_URL=https://fleet.example.com"
+    rendered = render("--set", values)
+    assert '{name: FLEET_OIDC_CLIENT_SECRET_FILE, value: "/secrets/sso/client-secret"}' in rendered
+    assert "secretName: oidc" in rendered
+    assert "sso.yml:" in rendered
+
+
 @pytest.mark.parametrize(
     ("values", "message"),
     [
         ("replicas=2", "set postgresql.urlSecret"),
+        ("config.sso.provider.client_id=a", "needs sso.clientSecret"),
         ("shards=65", "shards"),
         ("rbac.mode=write", "observe"),
         ("rbac.namespace=shop", "not allowed"),

@@ -123,8 +123,11 @@ def test_nobody_becomes_another_person_by_editing_an_address(fleet):
     assert_refused(fleet.sign_in("carol"), "belongs to another account")
     fleet.provider.account("alice", "sre", email="second@example.com")
     assert fleet.caller(fleet.sign_in("alice")).person == "alice@example.com"
-    fleet.configure(people={"carol": {"subject": "carol"}})
-    assert fleet.caller(fleet.sign_in("carol")).person == "carol"
+    fleet.configure(people={"caroline": {"subject": "carol"}})
+    user = fleet.sign_in("carol")
+    assert fleet.caller(user).person == "caroline"
+    fleet.configure()
+    assert fleet.caller(user).person == "carol"
 
 
 def test_one_person_is_one_voter_by_token_and_by_sign_in(fleet):

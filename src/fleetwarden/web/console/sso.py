@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import re
 
 import structlog
 from fastapi import APIRouter, Request
@@ -28,10 +29,9 @@ def start(request: Request) -> Response:
     except FleetError as error:
         return _refusal(request, error, back)
     response = RedirectResponse(url, 303)
-    earlier = [name for name in request.cookies if name.startswith(_prefix(request)) and name[-8:].isalnum()]
+    earlier = [name for name in request.cookies if re.fullmatch(_prefix(request) + "[0-9a-f]{8}", name)]
     for name in earlier[: 1 - ATTEMPTS_MAX]:
-        if len(name) == len(_cookie_name(request, "")) and name.isascii():
-            _set_attempt(request, response, name, "")
+        _set_attempt(request, response, name, "")
     _set_attempt(request, response, _cookie_name(request, state), cookie)
     return response
 

@@ -36,7 +36,7 @@ def bind(tx: Tx, config: SsoDocument, spec: ProviderSpec, subject: str, login: s
     owner = tx.facts.get(_login_fact(login))
     if owner is not None and owner["issuer"] == spec.issuer and owner["subject"] != subject:
         if subject in config.by_subject:
-            return login  # unbound, so that the account is refused again if its entry is removed
+            return subject  # never the other account's login, even if the entry is removed later
         raise SignInRefused(
             f"{login} belongs to another account at the identity provider",
             hint=f"an administrator can list this account under people in sso.yml, with the subject {subject[:255]!r}",

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import threading
+from collections.abc import Callable
 
 import structlog
 
@@ -34,7 +35,8 @@ class SingleSignOn:
         self.membership = Membership(clock, store, self.providers)
         self._store = store
         self._inline = inline
-        self._threads: dict[str, threading.Thread] = {}
+        self._threads: dict[object, threading.Thread] = {}
+        self._had_provider = bool(self.provider_name)
 
     @property
     def provider_name(self) -> str:
@@ -68,7 +70,7 @@ class SingleSignOn:
 
     def maintain(self) -> None:
         """Start the key reloads and rechecks that are due, and withdraw unconfirmed votes. It waits for no provider."""
-        tasks = {issuer.url: issuer.maintain for issuer in self.providers.issuers()}
+        tasks: dict[object, Callable[[], None]] = {issuer: issuer.maintain for issuer in self.providers.issuers()}
         if self.provider_name:
             tasks["voters"] = self._recheck_voters
         for name, task in tasks.items():
@@ -78,7 +80,9 @@ class SingleSignOn:
                 thread = threading.Thread(target=task, name="sso", daemon=True)
                 thread.start()
                 self._threads[name] = thread
-        self.membership.withdraw_unconfirmed_votes()
+        if "voters" in tasks or self._had_provider:  # once more after the provider is removed
+            self.membership.withdraw_unconfirmed_votes()
+        self._had_provider = "voters" in tasks
 
     def warnings(self) -> list[str]:
         """Problems of the file and of the issuers, for `status`."""
