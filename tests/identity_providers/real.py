@@ -69,7 +69,9 @@ class OidcProvider:
         self.config["parameters"] = {"prompt": "consent"}
         self.set_groups("sre")
         script, library = Path(__file__).with_name("server.mjs"), COMPONENTS["oidc-provider"].find()
-        with serving([shutil.which("node"), script, library, str(port), redirect_uri, SECRET, self.groups], folder, issuer):
+        with serving(
+            [shutil.which("node"), script, library, str(port), redirect_uri, SECRET, self.groups], folder, issuer
+        ):
             yield self
 
     def set_groups(self, *groups):
@@ -121,6 +123,7 @@ class Glewlwyd:
             "jwt-key-size": "256",
             "key": key.private_bytes(pem, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()).decode(),
             "cert": key.public_key().public_bytes(pem, serialization.PublicFormat.SubjectPublicKeyInfo).decode(),
+            "access-token-duration": 3600,
             "email-claim": "mandatory",
             "claims": [{"name": "groups", "user-property": "groups", "type": "string", "mandatory": True}],
             **dict.fromkeys(("auth-type-code-enabled", "auth-type-refresh-enabled", "jwks-show"), True),
@@ -140,11 +143,13 @@ class Glewlwyd:
             token_endpoint_auth_method=["client_secret_basic"],
             scope=[],
         )
-        self.send("POST", "/user/", username="alice", password=[PASSWORD], scope=[])
+        self.send("POST", "/user/", username="alice", password=PASSWORD, scope=[])
         self.set_groups("sre")
 
     def set_groups(self, *groups):
-        self.send("PUT", "/user/alice", email="alice@example.com", scope=["openid", "fleet"], groups=groups, enabled=True)
+        self.send(
+            "PUT", "/user/alice", email="alice@example.com", scope=["openid", "fleet"], groups=groups, enabled=True
+        )
 
     def sign_in(self, page):
         page.locator("#username").fill("alice")

@@ -88,7 +88,7 @@ QUERIES = {
     "newest change of version": lambda tx: tx.watches.newest_change("web"),
     "tally": lambda tx: tx.watches.tally(Tally(seqs=(1, 2), usable=True, healthy=True)),
     "next steps": lambda tx: tx.work.again_each({1: 2}, not_before=5),
-    "console session": lambda tx: tx.console_sessions.get("d"),
+    "console session": lambda tx: (tx.console_sessions.get("d"), tx.console_sessions.active()),
     "chart segments": lambda tx: (tx.charts.of("web", 5), tx.charts.prune(5)),
     "notices": lambda tx: tx.journal.after(FeedMark(seq=5), topic="notice", limit=3),
 }

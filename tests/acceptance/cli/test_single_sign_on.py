@@ -1,7 +1,9 @@
 """Single sign-on with real identity providers in Chromium, and a CI job through the CLI."""
 
 import json
+from functools import partial
 
+import httpx2
 import pytest
 from playwright.sync_api import expect
 
@@ -17,6 +19,15 @@ REGISTRY = json.dumps({"version": 1, "services": SERVICES})
 POLICY = AUTO + "  - {kind: restart_service, target: shop, tier: approval_required}\n"
 POLICY += "  - {kind: restart_service, target: bank, tier: approval_required, approvers: {count: 2}}\n"
 FIVE_MINUTES_MS = 300_000
+
+
+def propose_restart(plane, name):
+    body, headers = (
+        {"kind": "restart_service", "target": name, "reason": "test"},
+        {"Authorization": f"Bearer {plane.token}"},
+    )
+    response = httpx2.post(f"{plane.url}/api/fleet/actions", json=body, headers=headers, trust_env=False, timeout=120)
+    return response.json().get("approval_id")
 
 
 @pytest.mark.parametrize(
@@ -37,7 +48,7 @@ def test_a_person_signs_in_and_approves_until_removed_from_the_group(world, tmp_
         plane = world.up(FLEET_HTTP_PORT=str(port), FLEET_PUBLIC_URL=console, FLEET_OIDC_CLIENT_SECRET=SECRET)
         world.wait_until_up("shop", "bank")
         for name in ("shop", "bank"):
-            world.run("action", "propose", "restart", name, "--reason", "test")
+            eventually(partial(propose_restart, plane, name))
         ids = {each["target"]: each["short_id"] for each in world.ask("/approvals?state=pending")["items"]}
 
         def voters(name):
@@ -45,7 +56,7 @@ def test_a_person_signs_in_and_approves_until_removed_from_the_group(world, tmp_
 
         with chromium_page(plane.url, **PHONE) as page:
             page.goto(f"{console}/approvals?from=phone")
-            check_layout(page, "sso-sign-in")
+            check_layout(page, "sso-sign-in", audit=kind is Glewlwyd)
             tap(page, "Sign in with single sign-on", role="link")
             provider.sign_in(page)
             expect(page).to_have_url(f"{console}/approvals?from=phone")
@@ -53,7 +64,6 @@ def test_a_person_signs_in_and_approves_until_removed_from_the_group(world, tmp_
                 page.get_by_role("button", name=f"Approve {ids[name]}").click()
                 expect(page.locator("#flash")).to_contain_text(ids[name])
                 assert voters(name) == ["alice@example.com"]
-            page.screenshot(path=world.folder / "approved.png")
             eventually(lambda: world.ask(f"/approvals/{ids['shop']}")["status"] == "closed")
             form = {"form_secret": page.locator("[name=form_secret]").first.input_value(), "decision": "approved"}
 
@@ -77,7 +87,10 @@ def test_a_ci_job_proposes_through_the_cli(world):
         world.write("policy.yml", POLICY)
         world.up()
         world.wait_until_up("shop", "bank")
-        runner = {"ACTIONS_ID_TOKEN_REQUEST_URL": f"{provider.url}/runner", "ACTIONS_ID_TOKEN_REQUEST_TOKEN": "runner-secret"}
+        runner = {
+            "ACTIONS_ID_TOKEN_REQUEST_URL": f"{provider.url}/runner",
+            "ACTIONS_ID_TOKEN_REQUEST_TOKEN": "runner-secret",
+        }
         world.run("action", "propose", "restart", "shop", "--reason", "test", FLEET_OIDC_AUDIENCE="plane", **runner)
         file = world.folder / "job.token"
         file.write_text(provider.sign(sub="job", aud="plane", repository="acme/shop", padding="x" * 5000))

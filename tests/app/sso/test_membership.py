@@ -7,6 +7,7 @@ import pytest
 
 from fleetwarden.app.auth.identity import local_admin
 from fleetwarden.app.auth.sso.membership import RECHECK_S
+from tests.app.site import PASSES
 from tests.prometheus import eventually
 
 
@@ -45,8 +46,8 @@ def test_a_grant_does_not_run_after_a_restart_if_a_voter_was_removed(fleet):
     fleet.clock.advance(300)
     fleet.plane.sso.resume()
     assert fleet.voters() == ["bob@example.com"]
-    fleet.run()
-    assert fleet.calls() == []
+    fleet.run(passes=(*PASSES, "supervision"))
+    assert (fleet.calls(), len(fleet.pending())) == ([], 1)
 
 
 def test_the_vote_of_a_member_outlasts_their_session_and_a_short_outage(fleet):
@@ -58,7 +59,7 @@ def test_the_vote_of_a_member_outlasts_their_session_and_a_short_outage(fleet):
     for fleet.provider.down in (False, True, False):
         fleet.wait(150)
     assert "is granted" in fleet.approve_as(fleet.sign_in("bob"))
-    fleet.run()
+    fleet.run(passes=(*PASSES, "supervision"))
     assert fleet.calls() == ["restart"]
 
 

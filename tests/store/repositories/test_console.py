@@ -19,6 +19,17 @@ def test_sessions_are_replaced_in_place_and_the_oldest_is_evicted(store):
     assert [session and session.flash.text for session in store.transact("sessions", run)] == [None, "done", None]
 
 
+def test_a_session_whose_end_was_moved_to_the_past_is_not_active(store):
+    def run(tx):
+        made = [ConsoleSession(digest=f"d{n}", token_digest="t", ends_at=tx.now() + 60 * SECOND) for n in (1, 2)]
+        for session in made:
+            tx.console_sessions.add(session, keep=2)
+        tx.console_sessions.update(replace(made[0], ends_at=1))
+        return [session.digest for session in tx.console_sessions.active()]
+
+    assert store.transact("sessions", run) == ["d2"]
+
+
 def test_a_segment_is_never_overwritten_and_old_ones_are_pruned(store):
     def run(tx):
         for starts_at, value in ((1, 1), (5, 2), (5, 3), (9, None)):

@@ -8,7 +8,6 @@ tokens may be single-use, so a plane claims a recheck in the store before it cal
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
 from threading import Event
 
 import structlog
@@ -184,8 +183,6 @@ class Membership:
             tx.journal.write(topic="token", actor="plane", subject=SIGN_IN_PREFIX + person, summary=summary)
 
         self._store.transact("sign_in_end", write)
-        with suppress(Retryable):  # the next pass repeats it
-            self.withdraw_unconfirmed_votes()
 
 
 def _is_current(sign_in: SignIn, now: Micros) -> bool:
