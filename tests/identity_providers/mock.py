@@ -108,9 +108,11 @@ class Handler(BaseHTTPRequestHandler):
 
 
 @contextmanager
-def mock_provider():
+def mock_provider(tls=None):
     with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
-        server.provider = MockProvider(f"http://127.0.0.1:{server.server_port}")
+        if tls is not None:
+            server.socket = tls.wrap_socket(server.socket, server_side=True)
+        server.provider = MockProvider(f"{'https' if tls else 'http'}://127.0.0.1:{server.server_port}")
         threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
         try:
             yield server.provider

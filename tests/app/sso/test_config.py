@@ -1,12 +1,17 @@
 """`sso.yml` refuses what is unsafe, with the file and line."""
 
 import re
+import ssl
+import subprocess
 from pathlib import Path
 
 import pytest
 
-from fleetwarden.app.diagnostics.sso import examine_file
+from fleetwarden.adapters.system import SystemClock
+from fleetwarden.app.diagnostics.sso import examine_file, examine_issuers
+from fleetwarden.app.logs import masked
 from fleetwarden.app.settings import load_settings
+from tests.identity_providers.mock import MockProvider, mock_provider
 
 SETTINGS = {"FLEET_PUBLIC_URL": "https://fleet.example.com", "FLEET_OIDC_CLIENT_SECRET": "s" * 32}
 PROVIDER = "provider: {issuer: 'https://id.example.com', client_id: c%s}\ngroups: {sre: {roles: [approver]}}"
@@ -44,6 +49,24 @@ def test_an_unsafe_or_invalid_file_is_rejected(tmp_path, text, reason):
 def test_a_provider_needs_its_settings(tmp_path, name):
     [error] = errors(tmp_path, PROVIDER % "", SETTINGS | {name: ""})
     assert name in error
+
+
+def test_doctor_reaches_a_provider_with_a_private_ca_only_through_ca_file(tmp_path):
+    command = "openssl req -x509 -newkey ed25519 -nodes -subj /CN=test -addext subjectAltName=IP:127.0.0.1"
+    subprocess.run(
+        [*command.split(), "-keyout", "key", "-out", "ca.pem"], cwd=tmp_path, check=True, capture_output=True
+    )
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(tmp_path / "ca.pem", tmp_path / "key")
+    with mock_provider(tls) as provider:
+        for extra, message in (("", "set ca_file"), (", ca_file: ca.pem", "no known problem")):
+            assert errors(tmp_path, (PROVIDER % extra).replace("https://id.example.com", provider.url)) == []
+            [finding] = examine_issuers(SystemClock(), load_settings(tmp_path, SETTINGS))
+            assert message in finding.told
+
+
+def test_the_log_masks_an_oidc_token():
+    assert masked("reason", f"got {MockProvider('issuer').sign(sub='job')} back") == "got *** back"
 
 
 def test_the_examples_of_the_manual_are_valid(tmp_path):

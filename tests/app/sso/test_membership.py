@@ -77,6 +77,17 @@ def test_a_session_resumes_after_days_and_follows_the_file_at_once(fleet):
     assert "None of your groups has access" in user.open("/")
 
 
+def test_a_new_client_secret_is_read_from_its_file_and_ends_sign_ins(fleet):
+    fleet.write("secret", fleet.environment.pop("FLEET_OIDC_CLIENT_SECRET"))
+    fleet.environment["FLEET_OIDC_CLIENT_SECRET_FILE"] = str(fleet.folder / "secret")
+    fleet.restart()
+    user = fleet.sign_in("alice")
+    fleet.write("secret", "another-secret-0123456789")
+    fleet.run(90, step=90, passes=["configuration"])
+    assert "the client secret has changed" in user.open("/")
+    assert "check client_id and FLEET_OIDC_CLIENT_SECRET" in fleet.sign_in("alice").text
+
+
 def test_a_slow_provider_gets_one_recheck_and_delays_no_other_request(fleet):
     user, token = fleet.sign_in("alice"), fleet.token("viewer")
     fleet.clock.advance(RECHECK_S + 1)
