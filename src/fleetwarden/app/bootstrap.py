@@ -165,7 +165,6 @@ class Plane:
                 self.configuration, self.clock, settings.client_variables, self.store, settings.fleet_host
             )
         self._admin_token = initial_token.watched(self.store, settings)
-        self.sso = SingleSignOn(self.clock, self.store, settings, inline=self._by_hand)
         self._join_cluster()
         self.push: ReconcileTrigger | None = None  # not available while the substrates are built
         self._fleet_id = fleet_id(settings, self.store, self.ids)
@@ -226,6 +225,7 @@ class Plane:
         age = max(2.0 * settings.fleet_reconciler_interval, 30.0)
         self.supervision = DependencyHealthMonitor(store, max_age_s=age, envelope=self._health)
         self.supervision.configured(store.read(lambda tx: tx.now()), files.current())
+        self.sso = SingleSignOn(self.clock, store, settings, inline=self._by_hand)
         self.readiness = Readiness(self.supervision, files)
         shared = self.neighbours
         host = "" if shared is None else shared.host

@@ -178,9 +178,10 @@ class Call:
         except Misconfigured:
             return ""  # no local token; the remote plane will report that one is required
         if audience:
+            from fleetwarden.app.storage.data_dir import system_clock
             from fleetwarden.cli.job_token import ActionsToken
 
-            return ActionsToken(audience, os.environ)
+            return ActionsToken(system_clock(), audience, os.environ)
         if running is None or _place(running.url) != _place(url):
             return ""
         from fleetwarden.app.storage.data_dir import kept_token

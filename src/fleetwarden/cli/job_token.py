@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import json
-import time
 from collections.abc import Mapping
 from http.client import HTTPException
 from urllib.parse import urlencode
 
 from fleetwarden.domain.errors import Misconfigured, Retryable
+from fleetwarden.ports.system import Clock
 
 __all__ = ["ActionsToken"]
 
@@ -21,7 +21,7 @@ _URL, _SECRET = "ACTIONS_ID_TOKEN_REQUEST_URL", "ACTIONS_ID_TOKEN_REQUEST_TOKEN"
 class ActionsToken:
     """Requests the job's token from a GitHub Actions runner. Raises Misconfigured or Retryable."""
 
-    def __init__(self, audience: str, environ: Mapping[str, str]) -> None:
+    def __init__(self, clock: Clock, audience: str, environ: Mapping[str, str]) -> None:
         url, self._secret = environ.get(_URL, ""), environ.get(_SECRET, "")
         if not url.startswith(("https://", "http://")) or not self._secret:
             raise Misconfigured(
@@ -30,11 +30,12 @@ class ActionsToken:
                 "FLEET_TOKEN or FLEET_TOKEN_FILE",
             )
         self._url = f"{url}{'&' if '?' in url else '?'}{urlencode({'audience': audience})}"
+        self._clock = clock
         self._token, self._renew_at = "", float("-inf")
 
     def __call__(self) -> str:
-        if time.monotonic() >= self._renew_at:
-            self._token, self._renew_at = self._request(), time.monotonic() + RENEW_S
+        if self._clock.monotonic() >= self._renew_at:
+            self._token, self._renew_at = self._request(), self._clock.monotonic() + RENEW_S
         return self._token
 
     def _request(self) -> str:

@@ -63,11 +63,13 @@ def test_keys_are_cached_reloaded_sparingly_and_dropped_when_withdrawn(fleet, pr
         fleet.plane.authenticate(token)
 
 
-def test_the_cli_requests_and_renews_the_token_of_an_actions_job(fleet, provider, monkeypatch):
+def test_the_cli_requests_and_renews_the_token_of_an_actions_job(fleet, provider):
     runner = {"ACTIONS_ID_TOKEN_REQUEST_URL": f"{provider.url}/runner?v=2"}
     with pytest.raises(Misconfigured, match="id-token: write"):
-        job_token.ActionsToken("plane", runner)
-    monkeypatch.setattr(job_token, "RENEW_S", 0)
-    token = job_token.ActionsToken("plane", runner | {"ACTIONS_ID_TOKEN_REQUEST_TOKEN": "runner-secret"})
+        job_token.ActionsToken(fleet.clock, "plane", runner)
+    token = job_token.ActionsToken(fleet.clock, "plane", runner | {"ACTIONS_ID_TOKEN_REQUEST_TOKEN": "runner-secret"})
     assert fleet.plane.authenticate(token()).person == "ci:shop"
-    assert token() != token()
+    first = token()
+    assert token() == first
+    fleet.clock.advance(job_token.RENEW_S + 1)
+    assert token() != first

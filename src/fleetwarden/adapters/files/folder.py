@@ -32,7 +32,7 @@ from fleetwarden.ports.system import Clock
 __all__ = ["FREEZE", "ConfigurationFolder"]
 
 POLICY, FREEZE = "policy.yml", "FREEZE"
-BESIDES = ("events.yml", "notify.yml", "playbooks.yml", "signals.yml")  # loaded separately
+BESIDES = ("events.yml", "notify.yml", "playbooks.yml", "signals.yml", "sso.yml")  # loaded separately
 SETTLE_S = 0.2  # debounce: how long a change must be stable
 SETTLE_TRIES_MAX = 10
 MISSING_GRACE_S = 60.0

@@ -10,8 +10,6 @@ from base64 import urlsafe_b64encode
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from cryptography.fernet import Fernet, InvalidToken
-
 from fleetwarden.app.auth.sso.config import SsoFile
 from fleetwarden.app.settings import Settings
 from fleetwarden.app.settings.secret_files import read_secret
@@ -19,6 +17,8 @@ from fleetwarden.domain.oidc import ProviderSpec, SignInRefused
 from fleetwarden.ports.system import Clock
 
 if TYPE_CHECKING:
+    from cryptography.fernet import Fernet
+
     from fleetwarden.adapters.oidc.client import Client
     from fleetwarden.adapters.oidc.issuer import Issuer
 
@@ -26,7 +26,7 @@ __all__ = ["Providers"]
 
 
 class Providers:
-    """The adapter is imported on first use, because its library is optional."""
+    """Libraries are imported on first use, so that a plane without single sign-on does not load them."""
 
     def __init__(self, clock: Clock, settings: Settings, file: SsoFile) -> None:
         self.file = file
@@ -71,11 +71,15 @@ class Providers:
 
     def decrypt(self, spec: ProviderSpec, purpose: str, encrypted: str) -> bytes | None:
         """None unless it was encrypted for this purpose, issuer, client and secret."""
+        from cryptography.fernet import InvalidToken
+
         try:
             return self._cipher(spec, purpose).decrypt(encrypted + "=" * (-len(encrypted) % 4))
         except (InvalidToken, ValueError):
             return None
 
     def _cipher(self, spec: ProviderSpec, purpose: str) -> Fernet:
+        from cryptography.fernet import Fernet
+
         context = f"fleetwarden\n{purpose}\n{spec.issuer}\n{spec.client_id}"
         return Fernet(urlsafe_b64encode(hmac.digest(self._secret.encode(), context.encode(), "sha256")))
