@@ -51,6 +51,7 @@ def test_a_provider_needs_its_settings(tmp_path, name):
     assert name in error
 
 
+@pytest.mark.deep
 def test_doctor_reaches_a_provider_with_a_private_ca_only_through_ca_file(tmp_path):
     command = "openssl req -x509 -newkey ed25519 -nodes -subj /CN=test -addext subjectAltName=IP:127.0.0.1"
     subprocess.run(

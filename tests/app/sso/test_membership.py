@@ -77,6 +77,7 @@ def test_a_session_resumes_after_days_and_follows_the_file_at_once(fleet):
     assert "None of your groups has access" in user.open("/")
 
 
+@pytest.mark.deep
 def test_a_new_client_secret_is_read_from_its_file_and_ends_sign_ins(fleet):
     fleet.write("secret", fleet.environment.pop("FLEET_OIDC_CLIENT_SECRET"))
     fleet.environment["FLEET_OIDC_CLIENT_SECRET_FILE"] = str(fleet.folder / "secret")

@@ -89,6 +89,7 @@ def test_discovery_must_name_the_issuer_and_safe_endpoints(fleet):
         assert reason in fleet.visitor().open("/sso/start")
 
 
+@pytest.mark.deep
 def test_a_deep_link_survives_a_sub_path_and_a_callback_on_another_plane(fleet):
     fleet.environment["FLEET_PUBLIC_URL"] = f"{ORIGIN}/ops"
     fleet.restart()

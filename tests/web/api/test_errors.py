@@ -8,7 +8,7 @@ import pytest
 
 from fleetwarden.app.actions.approvals import NotExecuted
 from fleetwarden.app.auth.identity import Forbidden, Unauthenticated
-from fleetwarden.domain import errors
+from fleetwarden.domain import errors, oidc
 from fleetwarden.domain.errors import FleetError, Misconfigured, Problem
 from fleetwarden.web.api.errors import BodyTimeout, BodyTooLarge, Malformed, answer_to_unexpected, problem, status_of
 
@@ -28,6 +28,9 @@ EXPECTED = {
     errors.Retryable("later"): 503,
     errors.StoreUnavailable("gone"): 503,
     errors.OutcomeUnknown("who knows"): 503,
+    oidc.ProviderUnavailable("down"): 503,
+    oidc.SignInRefused("no"): 409,  # the console and job authentication translate these two
+    oidc.InvalidToken("expired"): 409,
     Misconfigured("wrong"): 400,
     Malformed("wrong"): 400,
     BodyTooLarge("long"): 413,
