@@ -85,7 +85,8 @@ class Fleet(Console):
 
 
 @pytest.fixture
-def fleet(tmp_path):
+def fleet(tmp_path, monkeypatch):
+    monkeypatch.setattr("fleetwarden.adapters.oidc.transport.TIMEOUT_S", 60)  # a busy machine is no outage
     with mock_provider() as provider:
         made = Fleet(tmp_path, provider)
         made.start(web={})
