@@ -39,14 +39,16 @@ def described(kind, content):
     return {"mediaType": f"{OCI}.{kind}", "digest": sha256(data), "size": len(data)}, data
 
 
-def image_objects(version, architecture="amd64", layer=b"", command=SERVES):
+def image_objects(version, architecture="amd64", layer=b"", command=SERVES, built="2026-01-01"):
     """The layer, configuration and manifest of one image. `layer` is a tar archive."""
     platform = {"os": "linux", "architecture": architecture}
     labels = {"org.opencontainers.image.version": version, "org.opencontainers.image.source": SOURCE}
     settings = {"Env": ["PATH=/bin", f"VERSION={version}"], "Cmd": ["sh", "-c", command], "Labels": labels}
     packed = described("layer.v1.tar+gzip", gzip.compress(layer, 1, mtime=0))
     rootfs = {"type": "layers", "diff_ids": [sha256(layer)]}
-    config = described("config.v1+json", {**platform, "config": settings, "rootfs": rootfs})
+    config = described(
+        "config.v1+json", {**platform, "created": f"{built}T00:00:00Z", "config": settings, "rootfs": rootfs}
+    )
     manifest = described("manifest.v1+json", {"schemaVersion": 2, "config": config[0], "layers": [packed[0]]})
     return packed, config, (manifest[0] | {"platform": platform}, manifest[1])
 
@@ -74,9 +76,9 @@ class FakeRegistry(ThreadingHTTPServer):
         self.objects, self.tags, self.requests = {}, defaultdict(dict), []
         self.fault, self.page_max, self.generation = lambda path: None, 1000, 0
 
-    def push(self, name, tag, version=None, **versions):
+    def push(self, name, tag, version=None, built="2026-01-01", **versions):
         """An index with an amd64 image, or with one image for each `architecture=version`. Returns its digest."""
-        built = [image_objects(each, cpu) for cpu, each in (versions or {"amd64": version or tag}).items()]
+        built = [image_objects(each, cpu, built=built) for cpu, each in (versions or {"amd64": version or tag}).items()]
         index = index_of([objects[-1] for objects in built])
         for descriptor, data in (*(each for objects in built for each in objects), index):
             self.objects[descriptor["digest"]] = descriptor["mediaType"], data

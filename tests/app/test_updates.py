@@ -2,12 +2,14 @@
 
 import json
 from collections import Counter
+from functools import partial
 
 import pytest
 from msgspec.structs import replace
 
 from fleetwarden.app.auth.identity import local_admin
 from fleetwarden.domain.images import RunningImage, digest_in
+from fleetwarden.domain.specs import follow
 from fleetwarden.ports.stores import Page
 from fleetwarden.testing import FakeSubstrate
 from tests.app.site import PASSES, Site
@@ -42,11 +44,11 @@ class Fleet(Site):
         rules = [{"kind": "deploy_service", "target": "*", **rule} for rule in rules]
         self.write("policy.yml", json.dumps({"version": 1, "defaults": {"tier": tier, **LIMITS}, "rules": rules}))
 
-    def start(self, *names, tag="latest", track="digest", entries=None, **follow):
+    def start(self, *names, tag="latest", track="digest", entries=None, **settings):
         self.substrate.pulled[f"{self.image}:{tag}"] = self.registry.push("shop", tag, "first")
-        follow = {"track": track, "interval_s": 4, **follow}
+        block = {"track": track, "interval_s": 4, **settings}
         services = [
-            {"name": name, "docker": {"container": name}, "follow": follow, "watch": WATCH}
+            {"name": name, "docker": {"container": name}, "follow": block, "watch": WATCH}
             | (entries or {}).get(name, {})
             for name in names or ("web",)
         ]
@@ -195,6 +197,40 @@ def test_versions_are_followed_through_ten_thousand_tags(fleet):
     newest, *_ = (fleet.push(tag, tag) for tag in ("1.10.0-alpine", "1.9.0-alpine", "2.0.0-alpine", "1.11.0"))
     fleet.run()
     assert fleet.running() == newest
+
+
+def test_higher_tags_of_an_earlier_numbering_are_passed_over(fleet):
+    fleet.start(tag="4.6.5", track="major")
+    for stray in ("20.04.1", "14.3.9", "14.3.8", "4.8.1259"):
+        fleet.push(stray, stray, built="2021-01-01")
+    fleet.run()
+    assert fleet.state() == ("current", "")
+    newest = fleet.push("5", "5.0.1", built="2025-12-01")
+    fleet.run(8)
+    assert fleet.running() == newest
+    assert not any("14.3.8" in request for request in fleet.registry.requests)
+
+
+@pytest.mark.parametrize("of_selector", [True, False])
+def test_a_pin_of_the_user_is_followed_only_on_request(fleet, monkeypatch, of_selector):
+    monkeypatch.setattr(follow, "FollowBlock", partial(follow.FollowBlock, of_selector=of_selector))
+    fleet.start("a", "b")
+    fleet.substrate.deployed("a", fleet.push("first"))
+    for version in "23":
+        new = fleet.push(version)
+        fleet.run(30)
+        assert (fleet.running("a") == new, fleet.running("b")) == (not of_selector, new)
+
+
+def test_a_refusal_that_passes_only_delays_an_update(fleet):
+    fleet.start()
+    fleet.substrate.refusal = lambda *_: "not_ready: it has not answered yet"
+    fleet.push("2")
+    fleet.run()
+    assert (fleet.state(), fleet.pending(), fleet.notices()) == (("waiting", "it has not answered yet"), [], [])
+    del fleet.substrate.refusal
+    fleet.run(30, step=5)
+    assert fleet.deployed() == ["web"]
 
 
 def test_a_rebuild_for_another_platform_restarts_nothing(fleet):

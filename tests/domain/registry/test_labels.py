@@ -85,6 +85,11 @@ def test_the_file_wins_and_says_so():
     assert "fleet.yml:3 declares it" in warnings
 
 
+def test_follow_is_the_selectors_unless_the_workload_has_it_too():
+    fleets = (labelled(labels, selector=", follow: digest")[0] for labels in ({}, {"follow": "digest"}))
+    assert [fleet.services["web"].follow.of_selector for fleet in fleets] == [True, False]
+
+
 def test_only_our_prefix_is_read():
     labels = {"fleetwarden/follow": "a", "fleetwarden.job": "true", "fleetwarden": "true", "other.follow": "b"}
     assert settings_among(labels, frozenset({"fleetwarden.job"})) == {"follow": "a"}

@@ -7,13 +7,14 @@ from hypothesis import strategies as st
 from fleetwarden.domain.images import abbreviated, parse_reference, unpinned
 from fleetwarden.domain.specs.follow import Track
 from fleetwarden.domain.updates.model import Image
-from fleetwarden.domain.updates.tags import is_version, newest_tag
+from fleetwarden.domain.updates.tags import is_version, left_out, newest_tag
 
 DIGEST = "sha256:" + "ab" * 32
 WORDS = """
 latest 1 2 3 20240101 1.2 1.3 1.10 2.0 1.2.3 1.2.4 1.2.10 1.3.0 1.10.1 2.0.0 2.1.0-rc1 1.2.11-beta.2 1.2.12rc1 v9.0.0
 v1.2.5 1.2.5-alpine 1.4.0-alpine 1.5.0-alpine3.20 1.6.0-rc1-alpine 1.2.3-ls9 1.2.3-ls10 2.14.2-pg15 2.15.0-pg16
 2.14.3-pg15 8.0.1-debian-12-r5 8.0.2-debian-12-r0 8.0.3-debian-13-r0 sha-9f8e7d6 9123456abc
+17.2-35-bookworm 17.4-2-bookworm 4.6.7-r0-ls350 4.6.7-r1-ls352 v1.30.4-k3s2 1.41.0.89-f2c27da23-ls238
 """
 TAGS = WORDS.split()
 
@@ -33,6 +34,10 @@ TAGS = WORDS.split()
         ("2.14.2-pg15", "major", "2.14.3-pg15"),
         ("8.0.1-debian-12-r5", "patch", "8.0.2-debian-12-r0"),
         ("2.0.0-rc3", "minor", "2.0.0"),
+        ("17.2-30-bookworm", "minor", "17.4-2-bookworm"),
+        ("4.6.5-r0-ls334", "patch", "4.6.7-r1-ls352"),
+        ("v1.30.2-k3s1", "patch", "v1.30.4-k3s2"),
+        ("1.40.2.83-c67dce28e-ls217", "minor", "1.41.0.89-f2c27da23-ls238"),
         ("3.0.0", "major", "3.0.0"),
     ],
 )
@@ -43,6 +48,12 @@ def test_the_newest_tag_of_a_track(current, track, newest):
 @pytest.mark.parametrize("tag", ["latest", "stable-alpine", "sha-9f8e7d6", "9123456abc", "main-1a2b3c4"])
 def test_a_name_or_a_commit_is_not_a_version(tag):
     assert not is_version(tag)
+
+
+def test_a_higher_version_that_is_left_out_is_named():
+    assert left_out("2024.12.5", ["2024.12.5", "2025.1.4"], ()) == "2025.1.4 is outside its track"
+    assert "no other tag has the form" in left_out("RELEASE.2024-06-13T22Z", ["RELEASE.2025-04-22T22Z"], ())
+    assert left_out("1.0.0", ["1.0.0", "latest", "1"], ()) == ""
 
 
 NUMBERS = st.tuples(*[st.integers(0, 12)] * 3)

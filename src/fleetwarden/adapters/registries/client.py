@@ -6,6 +6,7 @@ import hashlib
 import time
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
+from datetime import datetime
 from pathlib import Path
 from threading import Lock
 from typing import TypeVar
@@ -14,6 +15,7 @@ import msgspec
 
 from fleetwarden.adapters.registries.logins import Logins
 from fleetwarden.adapters.registries.session import RegistrySession
+from fleetwarden.domain.identifiers import Micros, instant
 from fleetwarden.domain.images import DIGEST, TAG, Reference
 from fleetwarden.domain.updates.model import Image
 from fleetwarden.ports.updates import RegistryError
@@ -26,6 +28,7 @@ TAGS_MAX = 200_000
 LISTING_S = 120.0
 PLATFORMS_MAX = 32
 LABEL_MAX = 200
+FIRST_YEAR = 2013
 CERTIFICATES = Path("/etc/docker/certs.d")
 _MANIFESTS = (
     "application/vnd.oci.image.index.v1+json, application/vnd.docker.distribution.manifest.list.v2+json, "
@@ -62,6 +65,7 @@ class _Settings(msgspec.Struct, rename="pascal"):
 
 class _Config(_Platform):
     config: _Settings | None = None
+    created: str | None = None
 
 
 class _Tags(msgspec.Struct):
@@ -118,15 +122,19 @@ class RegistryClient:
             runnable = (each for each in manifest.manifests if each.platform and each.platform.os != "unknown")
             listed = [(str(each.platform), each.digest) for each in runnable if DIGEST.fullmatch(each.digest)]
             platforms, config = dict(reversed(listed[:PLATFORMS_MAX])), _Config()
-            with suppress(RegistryError):  # the labels are only shown
-                if listed and not _label(labels, "version"):
+            try:
+                if listed:
                     config = self._config(repository, self._fetch(repository, "manifests", listed[0][1], _Manifest))
+            except RegistryError as error:  # a mirror may have only some of the platforms
+                if error.transient:
+                    raise
         labels = {**((config.config and config.config.labels) or {}), **labels}
         return Image(
             digest=digest,
             platforms=dict(sorted(platforms.items())),
             version=_label(labels, "version"),
             source=_label(labels, "source"),
+            built_at=_built_at(config.created or ""),
         )
 
     def close(self) -> None:
@@ -167,6 +175,13 @@ def _decoded(body: bytes, model: type[T], repository: Reference) -> T:
     except (msgspec.DecodeError, RecursionError, UnicodeError) as error:
         message = f"{repository.registry} does not answer like a registry: {str(error)[:100]}"
         raise RegistryError(message, status=502) from error
+
+
+def _built_at(created: str) -> Micros:
+    """Reproducible builds have a fixed early date, which says nothing."""
+    with suppress(ValueError):
+        return instant(built) if (built := datetime.fromisoformat(created)).year >= FIRST_YEAR else 0
+    return 0
 
 
 def _sha256(body: bytes) -> str:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
@@ -39,8 +40,15 @@ __all__ = ["CADENCE", "REQUESTED_AT", "UpdateController"]
 CADENCE = "updates"
 REQUESTED_AT = "updates_requested_at"  # a fact: when somebody last asked for a check
 OBSERVED_WITHIN: Micros = 120 * SECOND  # older observations, as of other planes' shards, are renewed
-REFUSED_FOR: Micros = 60 * SECOND
+REFUSED_FOR: Micros = 20 * SECOND
+REFUSALS_MAX = 3  # after this many in a row, an update is held, and tried less often
 ABSENT_FOR: Micros = 600 * SECOND  # a repository keeps its images' ages while its services are recreated or unobserved
+
+
+class _Refusal(NamedTuple):
+    at: Micros
+    reason: str
+    times: int
 
 
 class UpdateController:
@@ -63,7 +71,7 @@ class UpdateController:
         self._ids, self._store, self._configuration, self._observations = ids, store, configuration, observations
         self._gate, self._deferrals, self._poller = gate, deferrals, poller
         self._readiness, self._refusal, self._acting = readiness, refusal, acting
-        self._refused: dict[str, tuple[Micros, str]] = {}  # by service: when and why
+        self._refused: dict[str, _Refusal] = {}  # by service
         self._idle = False  # nothing follows a registry, and nothing is stored
 
     def run(self, fence: LeaseFence) -> int:
@@ -91,9 +99,7 @@ class UpdateController:
             by_repository[follower.reference.repository].append(follower)
         polled = self._poller.run(by_repository, repositories, failed, now=now, requested_at=requested_at)
         repositories |= {each.name: each for each in polled}
-        self._refused = {
-            name: each for name, each in self._refused.items() if each[0] > max(now - REFUSED_FOR, requested_at)
-        }
+        self._refused = {name: each for name, each in self._refused.items() if name in found}
 
         updates, requests = self._plan(found, repositories, before, requested_at)
         if requests:  # only a fresh observation of each service is evidence for its proposal
@@ -104,9 +110,11 @@ class UpdateController:
             ]
             for request in requests:
                 if (refusal := self._refusal(request, chosen[request.target])) is None:
+                    self._refused.pop(request.target, None)
                     self._admit(request, fence)
                 else:
-                    self._refused[request.target] = now, refusal
+                    count = self._refused[request.target].times + 1 if request.target in self._refused else 1
+                    self._refused[request.target] = _Refusal(now, refusal.split(": ", 1)[-1], count)
             updates = self._plan(found, repositories, before, requested_at)[0]
         unused = [
             name
@@ -139,10 +147,14 @@ class UpdateController:
         requested_at: Micros,
     ) -> tuple[list[Update], list[ActionRequest]]:
         inputs, unready = PolicyInputs(self._configuration), self._readiness.for_all()
-        refused = {name: reason for name, (_, reason) in self._refused.items()}
 
         def plan(tx: Tx) -> tuple[list[Update], list[ActionRequest]]:
             context = inputs.open(tx, list(found))
+            refused = {
+                name: (UpdateState.HELD if times >= REFUSALS_MAX else UpdateState.WAITING, reason)
+                for name, (at, reason, times) in self._refused.items()
+                if requested_at <= at > tx.now() - min(times, REFUSALS_MAX) * REFUSED_FOR
+            }
             planner = UpdatePlanner(context, self._deferrals, self._request, unready, refused, requested_at)
             return planner.plan(_followers(found), repositories, before)
 

@@ -16,6 +16,7 @@ from fleetwarden.controllers.admission.context import PolicyContext
 from fleetwarden.controllers.admission.gate import precheck
 from fleetwarden.controllers.reconciler.backoff import ProposalFilter
 from fleetwarden.controllers.state.image_verdicts import quarantined_digests
+from fleetwarden.controllers.state.versions import HISTORY_MAX, as_it_ran
 from fleetwarden.controllers.updates.history import Attempt, Stage, attempt_of, change_in_progress
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, Source, Verdict
 from fleetwarden.domain.blocks import Block, Cause
@@ -57,7 +58,7 @@ class _Member:
 class UpdatePlanner:
     """`request_of` builds a follower's request. `unready` says why a service has to wait for the plane, or None.
 
-    `refused` has, by service, why its actuator has lately refused an update.
+    `refused` has, by service, the state and reason after its actuator has lately refused an update.
     """
 
     def __init__(
@@ -66,7 +67,7 @@ class UpdatePlanner:
         deferrals: ProposalFilter,
         request_of: Callable[[Follower, Update], ActionRequest],
         unready: Callable[[str], str | None],
-        refused: Mapping[str, str],
+        refused: Mapping[str, tuple[UpdateState, str]],
         requested_at: Micros,
     ) -> None:
         self._context, self._tx, self._deferrals = context, context.tx, deferrals
@@ -161,6 +162,9 @@ class UpdatePlanner:
             member.set(UpdateState.HELD, attempt.reason, until=attempt.until, command=member.by_hand)
         elif member.update.state is not UpdateState.AVAILABLE:
             return False
+        elif self._is_pinned(member.follower):
+            reason = "its image is pinned to a digest: remove that, or set follow on the service itself"
+            member.set(UpdateState.HELD, reason)
         elif observed.presence is not Presence.STARTED or service.desired is DesiredState.STOPPED or not observed.total:
             member.set(UpdateState.HELD, "it is not running")
         elif (reason := change_in_progress(self._tx, member.name)[1]) or observed.rolling_out:
@@ -174,6 +178,18 @@ class UpdatePlanner:
             return True
         return False
 
+    def _is_pinned(self, follower: Follower) -> bool:
+        """A digest that no action of the plane has set is the user's choice, which a whole selector does not undo."""
+        if not (follower.block.of_selector and follower.reference.digest):
+            return False
+        history = self._tx.versions.of_service(follower.service.name, HISTORY_MAX)
+        running = follower.observed.version
+        deploys = [each for each in history if each.kind == Kind.DEPLOY]
+        restored = (
+            as_it_ran(self._tx, follower.service.name, each.before) for each in deploys if "@" not in each.before
+        )
+        return all(each.version != running for each in deploys) and running not in restored
+
     def _is_permitted(self, member: _Member) -> bool:
         """Whether policy would allow the update or ask for approval. Nothing is written for one that it would deny."""
         service, request = member.follower.service, self._request_of(member.follower, member.update)
@@ -181,8 +197,11 @@ class UpdatePlanner:
             reason = f"its mode is {service.mode}" if service.mode != "live" else "FLEET_ACTUATOR leaves it out"
             member.set(UpdateState.AVAILABLE, f"{reason}, so it is not deployed")
             return False
-        if reason := self._refused.get(member.name) or self._unready(member.name) or "":
-            member.set(UpdateState.HELD if member.name in self._refused else UpdateState.WAITING, reason)
+        if member.name in self._refused:
+            member.set(*self._refused[member.name])
+            return False
+        if (reason := self._unready(member.name)) is not None:
+            member.set(UpdateState.WAITING, reason)
             return False
         deferral = self._deferrals.one(self._tx, request, self._fleet.services, {})
         subject, block = precheck(self._context, request)

@@ -18,7 +18,7 @@ from fleetwarden.domain.images import Reference
 from fleetwarden.domain.specs.follow import Track
 from fleetwarden.domain.updates.candidates import Follower
 from fleetwarden.domain.updates.model import Image, Offer, Repository
-from fleetwarden.domain.updates.tags import is_exact, newest_tag
+from fleetwarden.domain.updates.tags import is_exact, left_out, newest_tag
 from fleetwarden.ports.system import Clock
 from fleetwarden.ports.updates import ImageRegistry, RegistryError
 
@@ -26,6 +26,8 @@ __all__ = ["RepositoryPoller"]
 
 log = structlog.get_logger(__name__)
 THREADS = 2  # for each registry
+STRAY_AGE: Micros = 180 * 86_400 * SECOND  # a higher version may predate a patch of a lower one, but not by this much
+STRAYS_MAX = 20
 BACKOFF_S = 60.0  # after the first transient failure; it doubles up to the interval
 
 
@@ -91,7 +93,7 @@ class RepositoryPoller:
         wait_s = until - self._clock.monotonic()
         if error is None or wait_s <= 0:
             try:
-                return _polled(self._registry, before, group, failed, now)
+                return _Poll(self._registry, group[0].reference, before).result(group, failed, now)
             except RegistryError as failure:
                 error = failure
             except Exception as failure:
@@ -124,47 +126,64 @@ def _is_answered(follower: Follower, known: Repository) -> bool:
     return offer is not None and (not offer.digest or offer.digest in (*follower.image.digests, *known.images))
 
 
-def _polled(
-    registry: ImageRegistry, before: Repository, group: Sequence[Follower], failed: Collection[str], now: Micros
-) -> Repository:
-    """An image is described only once, and only if a service does not run it yet."""
-    repository = group[0].reference
-    tags, digest_of = cache(partial(registry.tags, repository)), cache(partial(registry.digest, repository))
-    offers = {key: _offer(each, tags, digest_of) for key, each in {each.key: each for each in group}.items()}
-    offered = {offer.digest for offer in offers.values()}
-    running = {digest for each in group for digest in each.image.digests}
-    images = {digest: image for digest, image in before.images.items() if digest in (*offered, *running, *failed)}
-    for follower in group:
-        new = offers[follower.key].digest
-        if not new or new in follower.image.digests:
-            continue
-        if new not in images:
-            images[new] = registry.image(repository, new)
-        if not images[new].seen_at:
-            images[new] = replace(images[new], seen_at=now)
-        for digest in (each for each in follower.image.digests if each not in images):
-            images[digest] = _described(registry, repository, digest)
-    return Repository(name=before.name, offers=offers, images=images, checked_at=now)
+class _Poll:
+    """One poll, which asks for nothing twice. An image is described only if a service does not run it yet."""
 
+    def __init__(self, registry: ImageRegistry, repository: Reference, before: Repository) -> None:
+        self._registry, self._repository, self._before = registry, repository, before
+        self._tags = cache(partial(registry.tags, repository))
+        self._digest = cache(partial(registry.digest, repository))
+        self._images = dict(before.images)
 
-def _offer(follower: Follower, tags: Callable[[], Sequence[str]], digest_of: Callable[[str], str]) -> Offer:
-    reference, track = follower.reference, follower.block.track
-    tag = reference.tag if track is Track.DIGEST else newest_tag(reference.tag, tags(), track)
-    try:
-        if track is Track.DIGEST or tag != reference.tag or not is_exact(tag) or tag not in tags():
-            return Offer(tag=tag, digest=digest_of(tag))
-    except RegistryError as error:
-        if error.status != 404:
-            raise
-        return Offer(tag=tag, problem=f"{reference.name}:{tag} is not in the registry (HTTP 404): it may be deleted")
-    return Offer(tag=tag)
+    def result(self, group: Sequence[Follower], failed: Collection[str], now: Micros) -> Repository:
+        offers = {key: self._offer(each) for key, each in {each.key: each for each in group}.items()}
+        for follower in group:
+            if (new := offers[follower.key].digest) and new not in follower.image.digests:
+                self._images[new] = replace(image := self._image(new), seen_at=image.seen_at or now)
+                self._running(follower)
+        kept = {*failed, *(each.digest for each in offers.values()), *(d for each in group for d in each.image.digests)}
+        images = {digest: image for digest, image in self._images.items() if digest in kept}
+        return Repository(name=self._before.name, offers=offers, images=images, checked_at=now)
 
+    def _offer(self, follower: Follower) -> Offer:
+        current, track = follower.reference.tag, follower.block.track
+        if track is Track.DIGEST:
+            return self._resolved(follower, Offer(tag=current))
+        strays = self._before.offers.get(follower.key, Offer()).strays
+        while (tag := newest_tag(current, self._tags(), track, strays)) != current:
+            offer = self._resolved(follower, Offer(tag=tag, strays=strays))
+            if offer.problem or not self._is_stray(offer.digest, follower):
+                return offer
+            if len(strays := (*strays, tag)) > STRAYS_MAX:
+                return Offer(tag=tag, strays=strays[:-1], problem=f"its higher tags, such as {tag}, name older images")
+        offer = Offer(tag=current, note=left_out(current, self._tags(), strays), strays=strays)
+        return offer if is_exact(current) and current in self._tags() else self._resolved(follower, offer)
 
-def _described(registry: ImageRegistry, repository: Reference, digest: str) -> Image:
-    """The registry may have deleted an image that still runs."""
-    try:
-        return registry.image(repository, digest)
-    except RegistryError as error:
-        if error.transient:
-            raise
-        return Image(digest=digest)
+    def _resolved(self, follower: Follower, offer: Offer) -> Offer:
+        try:
+            return replace(offer, digest=self._digest(offer.tag))
+        except RegistryError as error:
+            if error.status != 404:
+                raise
+        problem = f"{follower.reference.name}:{offer.tag} is not in the registry (HTTP 404): it may be deleted"
+        return replace(offer, problem=problem)
+
+    def _is_stray(self, digest: str, follower: Follower) -> bool:
+        running = max(each.built_at for each in self._running(follower))
+        return 0 < self._image(digest).built_at < running - STRAY_AGE
+
+    def _image(self, digest: str) -> Image:
+        if digest not in self._images:
+            self._images[digest] = self._registry.image(self._repository, digest)
+        return self._images[digest]
+
+    def _running(self, follower: Follower) -> list[Image]:
+        """The registry may have deleted an image that still runs."""
+        for digest in follower.image.digests:
+            try:
+                self._image(digest)
+            except RegistryError as error:
+                if error.transient:
+                    raise
+                self._images[digest] = Image(digest=digest)
+        return [self._images[digest] for digest in follower.image.digests]

@@ -190,6 +190,8 @@ def _build(
         return None, f"{error.field}: {error.reason}".removeprefix(": ")
     if settings and (invalid := parsers[service.substrate].validate([service])):
         return None, invalid[0].reason
+    if service.follow is not None and "follow" in selector.settings and "follow" not in values.get(LABELS, ()):
+        service = msgspec.structs.replace(service, follow=msgspec.structs.replace(service.follow, of_selector=True))
     return msgspec.structs.replace(service, **{key: getattr(selector.template, key) for key in _INHERITED}), ""
 
 

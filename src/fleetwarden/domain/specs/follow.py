@@ -23,11 +23,12 @@ class Track(StrEnum):
 
 
 class FollowBlock(Record):
-    """`min_age_s` counts from when the plane first saw a digest."""
+    """`min_age_s` counts from when the plane first saw a digest. `of_selector`: it is set for a whole selector."""
 
     track: Track
     interval_s: float = 3_600.0
     min_age_s: float = 0.0
+    of_selector: bool = False
 
 
 def read_follow(findings: Findings, node: Node) -> FollowBlock | None:

@@ -88,11 +88,11 @@ def compared(follower: Follower, repository: Repository | None, now: Micros) -> 
     if repository is None or offer is None or now > repository.checked_at + interval + POLL_SLACK:
         return replace(update, state=UpdateState.WAITING, reason="its registry is being asked"), None
     if not offer.digest or offer.digest in follower.image.digests:
-        return update, None
+        return replace(update, reason=offer.note), None
     if (image := repository.images.get(offer.digest)) is None:
         return replace(update, state=UpdateState.WAITING, reason="its registry is being asked"), None
     if same_image(image, follower.image.digests, follower, repository):
-        return update, None
+        return replace(update, reason=offer.note), None
     update = replace(
         update,
         state=UpdateState.AVAILABLE,

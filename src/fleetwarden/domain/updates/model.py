@@ -15,13 +15,15 @@ __all__ = ["Image", "Offer", "Repository", "Update", "UpdateState", "offer_key"]
 class Image(Record):
     """A manifest or an index. `platforms` has the digest of each platform's manifest.
 
-    `version` and `source` are the image's own labels. `seen_at` is when a followed tag first named it.
+    `version` and `source` are the image's own labels, and `built_at` its own date or 0.
+    `seen_at` is when a followed tag first named it.
     """
 
     digest: str
     platforms: Mapping[str, str] = {}
     version: str = ""
     source: str = ""
+    built_at: Micros = 0
     seen_at: Micros = 0
 
     def manifest_for(self, platform: str) -> str:
@@ -49,11 +51,16 @@ def offer_key(tag: str, track: Track) -> str:
 
 
 class Offer(Record):
-    """The newest image for one running tag and track. `digest` is "" if that is the exact version that runs."""
+    """The newest image for one running tag and track. `digest` is "" if that is the exact version that runs.
+
+    `strays` are higher tags that were passed over, since their images are much older than the running one.
+    """
 
     tag: str = ""
     digest: str = ""
     problem: str = ""
+    note: str = ""
+    strays: tuple[str, ...] = ()
 
 
 class Repository(Record):

@@ -7,18 +7,20 @@ such as `-alpine`, and leaves out pre-releases, whose suffix differs.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from typing import NamedTuple
 
 from fleetwarden.domain.specs.follow import Track
 
-__all__ = ["is_exact", "is_version", "newest_tag"]
+__all__ = ["is_exact", "is_version", "left_out", "newest_tag"]
 
 _VERSION = re.compile(r"(?P<numbers>\d+(?:\.\d+)*)(?P<suffix>(?:[-_.]?[A-Za-z]|[-_]).*)?")
 _PRERELEASE = re.compile(
     r"[-_.]?(?:(?:alpha|beta|rc|pre|preview|dev|snapshot|nightly)[-_.]?\d*|[ab]\d+)(?=$|-)", re.IGNORECASE
 )
-_REBUILD = re.compile(r"(?:(?<=-r)|(?<=-ls))\d+$")  # counts builds of one version, unlike the number in -pg16
+# These count builds of one version, unlike the numbers in -pg16 and -debian-12.
+_REBUILD = re.compile(r"(?:^-|(?<=-r)|(?<=-ls)|(?<=-k3s))(\d+)(?=$|-)")
+_HASH = re.compile(r"-(?=\d*[a-f])[0-9a-f]{7,}(?=$|-)")
 _COMMIT = re.compile(r"(?:^|[-_])(?=\d*[a-f])[0-9a-f]{7,}$")
 _FIXED = {Track.PATCH: 2, Track.MINOR: 1, Track.MAJOR: 0}  # how many leading parts may not change
 
@@ -27,19 +29,20 @@ class _Version(NamedTuple):
     shape: tuple[str, int, str]
     numbers: tuple[int, ...]
     released: bool
-    rebuild: int
+    rebuilds: tuple[int, ...]
 
 
 def _parse(tag: str) -> _Version | None:
     prefix = re.match(r"\D*", tag)
     assert prefix is not None
-    found = None if _COMMIT.search(tag) else _VERSION.fullmatch(tag[prefix.end() :])
-    if found is None:
+    found = _VERSION.fullmatch(tag[prefix.end() :])
+    if found is None or ("." not in found["numbers"] and _COMMIT.search(tag)):
         return None
     numbers, suffix = tuple(map(int, found["numbers"].split("."))), found["suffix"] or ""
-    early, rebuild = _PRERELEASE.match(suffix), _REBUILD.search(suffix)
-    variant = _REBUILD.sub("", suffix[early.end() :] if early else suffix)
-    return _Version((prefix[0], len(numbers), variant), numbers, early is None, int(rebuild[0]) if rebuild else 0)
+    early = _PRERELEASE.match(suffix)
+    variant = _HASH.sub("-#", suffix[early.end() :] if early else suffix)
+    shape = prefix[0], len(numbers), _REBUILD.sub("#", variant)
+    return _Version(shape, numbers, early is None, tuple(map(int, _REBUILD.findall(variant))))
 
 
 def is_version(tag: str) -> bool:
@@ -51,17 +54,40 @@ def is_exact(tag: str) -> bool:
     return (version := _parse(tag)) is not None and len(version.numbers) >= 3
 
 
-def newest_tag(current: str, tags: Iterable[str], track: Track) -> str:
-    """`current`, which must be a version, unless the track allows a higher one."""
+def newest_tag(current: str, tags: Iterable[str], track: Track, strays: Iterable[str] = ()) -> str:
+    """`current`, which must be a version, unless the track allows a higher one.
+
+    `strays` are older than their numbers suggest, as from an earlier way of numbering. So are the others of their line.
+    """
     base = _parse(current)
     assert base is not None
     fixed, best, chosen = _FIXED[track], base, current
     digits_max = len(str(base.numbers[0])) + 1  # a date or a build number is not the next major version
+    lines = [_line(stray.numbers, base.numbers) for stray in filter(None, map(_parse, strays))]
     for tag in tags:
         version = _parse(tag)
         if version is None or version.shape != base.shape or not version.released:
             continue
         allowed = version.numbers[:fixed] == base.numbers[:fixed] and len(str(version.numbers[0])) <= digits_max
-        if allowed and version[1:] > best[1:]:
+        if allowed and version[1:] > best[1:] and _line(version.numbers, base.numbers) not in lines:
             best, chosen = version, tag
     return chosen
+
+
+def _line(numbers: tuple[int, ...], base: tuple[int, ...]) -> tuple[int, ...]:
+    """The numbers up to the first that differs from the running version's."""
+    same = next((place for place, pair in enumerate(zip(numbers, base, strict=True)) if pair[0] != pair[1]), len(base))
+    return numbers[: same + 1]
+
+
+def left_out(current: str, tags: Collection[str], strays: Iterable[str]) -> str:
+    """For a service that its track offers nothing: a note on a higher version, or ""."""
+    if (highest := newest_tag(current, tags, Track.MAJOR, strays)) != current:
+        return f"{highest} is outside its track"
+    base, others = _parse(current), {tag: each for tag in tags if tag != current and (each := _parse(tag))}
+    assert base is not None
+    if any(each.shape == base.shape for each in others.values()):
+        return ""
+    alike = (tag for tag, each in others.items() if each.shape[:2] == base.shape[:2] and each.numbers >= base.numbers)
+    higher = max((tag for tag in alike if tag > current), default="")
+    return higher and f"no other tag has the form of {current}, so {higher} is not followed"

@@ -12,6 +12,7 @@ import subprocess
 import time
 from collections.abc import Mapping
 from pathlib import Path, PurePosixPath
+from threading import Event, Thread
 from typing import Any
 
 from fleetwarden.adapters.substrates.docker.container import Container
@@ -21,7 +22,9 @@ from fleetwarden.domain.records import Record
 
 __all__ = ["ComposeFiles", "Declared", "Hook", "files_of", "may_declare_extras"]
 
-RUN_S = 4.0
+RUN_S = 4.0  # for a command within a step
+WAIT_S = 6.0  # for a resolution, which then goes on in the background
+RESOLVE_S = 60.0
 RETRY_S = 10.0
 KNOWN_MAX = 2_000
 _NO_CLI = "the plane has no docker compose command, or one that is too old"
@@ -43,6 +46,7 @@ class Declared(Record):
     """`problem` says why the files do not count. What they declare is then still kept in a clone, but no hook runs."""
 
     problem: str = ""
+    pending: bool = False  # the files are still being resolved
     settings: frozenset[str] = frozenset()  # by the engine's names
     environment: frozenset[str] = frozenset()
     labels: frozenset[str] = frozenset()
@@ -57,6 +61,7 @@ class Declared(Record):
 
 
 _PLAIN = Declared(problem="Compose did not create it")
+_PENDING = Declared(problem="docker compose config has not answered yet (try again)", pending=True)
 
 
 def files_of(container: Container) -> list[str]:
@@ -84,6 +89,7 @@ class ComposeFiles:
     def __init__(self, environment: Mapping[str, str]) -> None:
         self._environment = {name: environment[name] for name in _INHERITED if name in environment}
         self._known: dict[tuple[str, ...], tuple[float, Declared]] = {}
+        self._resolving: dict[tuple[str, ...], Event] = {}
 
     def known(self, container: Container) -> Declared | None:
         """The latest result, without I/O."""
@@ -92,11 +98,23 @@ class ComposeFiles:
     def declared(self, container: Container) -> Declared:
         if NUMBER not in container.labels:
             return _PLAIN
-        at, found = self._known.get(_key(container.labels), (0.0, None))
-        if found is None or (found.problem and time.monotonic() - at > RETRY_S):
-            found = self._resolve(container)
-            self._remember(_key(container.labels), found)
-        return found
+        key = _key(container.labels)
+        at, found = self._known.get(key, (0.0, None))
+        if found is None or (found.problem and not found.pending and time.monotonic() - at > RETRY_S):
+            self._remember(key, found or _PENDING)
+            self._resolving[key] = done = Event()
+            Thread(target=self._resolve_and_remember, args=(container, done), name="compose", daemon=True).start()
+        if (resolving := self._resolving.get(key)) is not None:
+            resolving.wait(max(0.0, self._known.get(key, (0.0,))[0] + WAIT_S - time.monotonic()))
+        return self.known(container) or _PENDING
+
+    def _resolve_and_remember(self, container: Container, done: Event) -> None:
+        key = _key(container.labels)
+        try:
+            self._remember(key, self._resolve(container))
+        finally:
+            self._resolving.pop(key, None)
+            done.set()
 
     def hash_with(self, container: Container, version: str) -> str:
         """The hash of the service with this image, so that `compose up` keeps it once the files name that image."""
@@ -118,10 +136,10 @@ class ComposeFiles:
     def _resolve(self, container: Container) -> Declared:
         name = container.labels.get(f"{COMPOSE}service", "")
         try:
-            project = json.loads(self._config(container, None, "--format", "json", name))
+            project = json.loads(self._config(container, None, RESOLVE_S, "--format", "json", name))
             service = project["services"][name]
             overlay = _overlay(container, service)
-            same = self._matches(container, overlay)
+            same = self._matches(container, overlay, RESOLVE_S)
             problem = "" if same else "its Compose files or their variables have changed since it was created"
             if service.get("pre_start"):
                 problem = "it has a pre_start hook, which only Compose runs"
@@ -131,16 +149,18 @@ class ComposeFiles:
         except (ValueError, KeyError, TypeError, AttributeError):
             return Declared(problem="the output of docker compose config cannot be read; update Compose")
 
-    def _matches(self, container: Container, overlay: Mapping[str, Any]) -> bool:
+    def _matches(self, container: Container, overlay: Mapping[str, Any], limit_s: float = RUN_S) -> bool:
         images = dict.fromkeys((unpinned(container.version), container.version))
         candidates = (*({**overlay, "image": image} for image in images), overlay)
-        return any(self._hash(container, each) == container.labels.get(CONFIG_HASH) for each in candidates)
+        return any(self._hash(container, each, limit_s) == container.labels.get(CONFIG_HASH) for each in candidates)
 
-    def _hash(self, container: Container, overlay: Mapping[str, Any]) -> str:
-        words = self._config(container, overlay, "--hash", container.labels.get(f"{COMPOSE}service", "")).split()
+    def _hash(self, container: Container, overlay: Mapping[str, Any], limit_s: float = RUN_S) -> str:
+        words = self._config(
+            container, overlay, limit_s, "--hash", container.labels.get(f"{COMPOSE}service", "")
+        ).split()
         return words[-1] if words else ""
 
-    def _config(self, container: Container, overlay: Mapping[str, Any] | None, *words: str) -> str:
+    def _config(self, container: Container, overlay: Mapping[str, Any] | None, limit_s: float, *words: str) -> str:
         labels, files = container.labels, files_of(container)
         if missing := next(
             (file for file in files or ["-"] if not Path(file).is_absolute() or not _exists(file)), None
@@ -174,11 +194,11 @@ class ComposeFiles:
                 capture_output=True,
                 text=True,
                 env=self._environment,
-                timeout=RUN_S,
+                timeout=limit_s,
                 check=False,
             )
         except subprocess.TimeoutExpired as error:
-            raise _Unresolved(f"docker compose config took more than {RUN_S:g} s (try again)") from error
+            raise _Unresolved(f"docker compose config took more than {limit_s:g} s (try again)") from error
         except (OSError, ValueError) as error:
             raise _Unresolved(f"docker compose config could not run ({type(error).__name__})") from error
         if done.returncode and re.search("unknown (command|flag)|not a docker command", done.stderr):

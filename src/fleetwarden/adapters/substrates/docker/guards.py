@@ -12,7 +12,7 @@ from fleetwarden.adapters.substrates.docker.labels import replica_name
 from fleetwarden.adapters.substrates.docker.replicas import Replica
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec, spec_of
 from fleetwarden.adapters.substrates.docker.swarm import SwarmService, image_of
-from fleetwarden.domain.actions import ActionRequest, Kind, Revision
+from fleetwarden.domain.actions import ActionRequest, Kind, Revision, Source
 from fleetwarden.domain.blocks import ON_REQUEST_ONLY
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.fleet import Service
@@ -80,6 +80,8 @@ def _check_replaceable(
         raise Refused(f"cannot start a new container of {spec.selector} first: {reason}", code="start_first_unsafe")
     users = (entry.name for entry in endpoint.listed for each in replicas if entry.uses_network_of(each.container))
     sharer = next(users, endpoint.sharers.get(spec.selector, ""))
+    if request.source == Source.FOLLOW and declared is not None and declared.pending:  # it need not ask for approval
+        raise Refused("docker compose config has not answered yet", code="not_ready")
     if sharer and (request.kind in ROLLOUTS or order.starts_first(service, first, declared)):
         edit = f"put {request.params.get('version')} into the file, and " * (request.kind in ROLLOUTS)
         reason = (
