@@ -237,6 +237,19 @@ def test_a_storm_does_not_take_the_cause_of_an_older_failure_that_sent_no_page(f
     assert [summary[:36] for _, summary in fleet.messages()] == ["Storm: 10 services are failing (app0"]
 
 
+def test_a_storm_pages_with_its_own_services_after_a_frozen_one_has_just_failed(fleet):
+    fleet.start(old={}, **{name: {} for name in DEPENDANTS})
+    fleet.plane.administration.freeze(ADMIN, reason="audit", for_s=None, scope="service", value="old")
+    fleet.substrate.crash("old", 0)
+    fleet.run(50, step=10)
+    for name in DEPENDANTS:
+        fleet.substrate.crash(name, 0)
+    fleet.run(2, passes=["fleet_reconciler", "incidents"])
+    fleet.run(10)
+    [page] = fleet.notices()
+    assert (page.summary[:31], "old" in page.detail["cause"]) == ("Storm: 11 services are failing ", False)
+
+
 def test_a_storm_that_ends_in_a_lost_engine_names_it_as_the_cause(fleet):
     def fail(*_):
         raise Retryable("cannot reach Docker")

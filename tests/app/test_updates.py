@@ -152,6 +152,17 @@ def test_a_rejected_image_is_not_requested_again_for_any_service(fleet):
     assert len(fleet.pending()) == 1
 
 
+def test_an_approval_that_policy_no_longer_requires_is_withdrawn(fleet):
+    fleet.policy(tier="approval_required")
+    fleet.start()
+    fleet.push("2")
+    fleet.run()
+    assert fleet.pending()
+    fleet.policy()
+    fleet.run()
+    assert (fleet.deployed(), fleet.pending()) == (["web"], [])
+
+
 def test_a_service_that_needs_no_approval_goes_first(fleet):
     fleet.policy({"target": "a", "tier": "approval_required"})
     fleet.start("a", "b")

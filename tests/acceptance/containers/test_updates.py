@@ -1,6 +1,8 @@
 """The shipped program follows Debian's registry, which requires a login."""
 
 import json
+import shutil
+import textwrap
 from contextlib import closing
 from pathlib import Path
 
@@ -9,6 +11,7 @@ import yaml
 
 from tests.acceptance.cli.world import eventually
 from tests.acceptance.containers.test_revisions import finished
+from tests.docker_rig import ROOT
 from tests.registries import SERVES, login_file, real_registry
 from tests.trial.arms import proxied
 from tests.trial.load import Load
@@ -16,9 +19,10 @@ from tests.trial.shapes import COMPOSE, Service, Shape
 from tests.trial.sites import docker_site
 from tests.trial.waiting import wait_for
 
-pytestmark = [pytest.mark.needs("docker"), pytest.mark.needs("registry")]
+pytestmark = [pytest.mark.needs("docker"), pytest.mark.needs("registry"), pytest.mark.deep]
 LIMITS = {"rate_limit": {"max": 50, "window_s": 3600}, "blast_radius": {"max_targets": 50, "window_s": 3600}}
 WATCH = {"window_s": 6, "poll_s": 1, "grace_s": 1}
+WATCHTOWER = "com.centurylinklabs.watchtower"
 CRASHES = "echo bad image; exit 3"
 
 
@@ -78,7 +82,6 @@ def versions_on_engine(rig, registry):
     return sorted(each["Config"]["Labels"]["org.opencontainers.image.version"] for each in own)
 
 
-@pytest.mark.deep
 @pytest.mark.needs("traefik")
 def test_one_label_a_push_and_an_approval_lose_no_request(world, rig, registry, tmp_path, monkeypatch):
     project = yaml.safe_load(proxied.recipe("pre_stop"))
@@ -115,7 +118,6 @@ def test_an_update_survives_compose_up(world, rig, registry, tmp_path):
     assert (rig.inspect(".Id", "shop-web-1"), rig.version("shop-web-1")) == (before, "2")
 
 
-@pytest.mark.deep
 def test_old_updates_are_removed_except_the_rollback_target(world, rig, registry, tmp_path):
     registry.push("shop", "1.0.0", "1.0.0")
     compose(rig, tmp_path, f"{registry.shop}:1.0.0", follow="minor")
@@ -129,7 +131,6 @@ def test_old_updates_are_removed_except_the_rollback_target(world, rig, registry
     assert rig.version("shop-web-1") == "1.2.0"
 
 
-@pytest.mark.deep
 def test_a_broken_image_reaches_one_of_twenty(world, rig, registry, tmp_path):
     registry.push("shop", "latest", "1")
     compose(rig, tmp_path, registry.shop, [f"s{number}" for number in range(20)])
@@ -147,7 +148,6 @@ def test_a_broken_image_reaches_one_of_twenty(world, rig, registry, tmp_path):
     assert len(world.ask("/incidents")["items"]) == 1
 
 
-@pytest.mark.deep
 def test_a_swarm_service_is_updated_and_rolled_back(world, rig, registry):
     registry.push("shop", "latest", "1")
     flags = ["--label=fleetwarden.follow=digest", "--with-registry-auth", "--no-resolve-image=false"]
@@ -162,7 +162,6 @@ def test_a_swarm_service_is_updated_and_rolled_back(world, rig, registry):
     assert [rig.version(task) for task in rig.tasks("web")] == ["2"]
 
 
-@pytest.mark.deep
 def test_a_manual_deploy_of_a_moving_tag_asks_the_registry_and_spares_a_local_build(world, rig, registry, tmp_path):
     def deploy():
         count = len(finished(world, "deploy_service"))
@@ -185,7 +184,6 @@ def test_a_manual_deploy_of_a_moving_tag_asks_the_registry_and_spares_a_local_bu
     assert [deploy()[0], deploy()[0]] == ["local", "local"]
 
 
-@pytest.mark.deep
 def test_labels_of_the_image_itself_are_not_settings(world, rig):
     image = rig.build("localhost/labelled:1", "LABEL fleetwarden.follow=major")
     rig.compose("shop", replicas=1, probe=False, image=image)
@@ -193,3 +191,46 @@ def test_labels_of_the_image_itself_are_not_settings(world, rig):
     world.up()
     world.wait_until_up("shop-web")
     assert world.json("updates", "check")["items"] == []
+
+
+def test_the_how_to_honours_watchtowers_labels_and_a_migration(world, rig, registry, tmp_path):
+    page = (ROOT / "docs/how-to/move-from-watchtower.md").read_text()
+    for name in ("fleet.yml", "policy.yml"):
+        world.write(name, textwrap.dedent(page.partition(f"    # {name}\n")[2].partition("\n\n")[0]))
+    images = {"told": "a", "left": "a", "taken": "b", "migrate": "c", "web": "c", "worker": "c"}
+    labels = {"told": {"enable": "true", "monitor-only": "True"}, "left": {"enable": "False"}, "migrate": {}}
+    services = {
+        name: {
+            "image": f"{registry.host}/{image}",
+            "network_mode": "none",
+            "labels": {f"{WATCHTOWER}.{key}": value for key, value in labels.get(name, {"enable": "1"}).items()},
+        }
+        for name, image in images.items()
+    }
+    services["migrate"]["command"] = "true"
+    services["web"]["depends_on"] = {"migrate": {"condition": "service_completed_successfully"}}
+    (tmp_path / "compose.yml").write_text(json.dumps({"services": services}))
+    for image in "abc":
+        registry.push(image, "latest", f"{image}1")
+    rig.docker("compose", "-p", "shop", "-f", str(tmp_path / "compose.yml"), "up", "-d")
+    world.up()
+    await_states(world, "current")
+    for image in "abc":
+        registry.push(image, "latest", f"{image}2")
+    check(world)
+    [approval] = wait_for(lambda: world.ask("/approvals")["items"], lambda: world.run("updates").out)
+    eventually(lambda: finished(world, "deploy_service"))
+    running = {name: rig.version(f"shop-{name}-1") for name in images.keys() - {"migrate"}}
+    assert running == {"told": "a1", "left": "a1", "taken": "b2", "web": "c1", "worker": "c1"}
+    assert "shop-migrate-1 has the same image" in str(approval)
+
+
+def test_a_slow_compose_delays_an_update_and_asks_nobody(world, rig, registry, tmp_path):
+    registry.push("shop", "latest", "1")
+    compose(rig, tmp_path, registry.shop)
+    (slow := tmp_path / "docker").write_text(f'#!/bin/sh\nsleep 5\nexec {shutil.which("docker")} "$@"\n')
+    slow.chmod(0o755)
+    world.env["PATH"] = f"{tmp_path}:{world.env['PATH']}"
+    manage(world)
+    update(world, registry, "2")
+    assert (rig.version("shop-web-1"), world.ask("/approvals")["items"]) == ("2", [])

@@ -98,6 +98,20 @@ def test_repairs_of_a_failed_release_wait_for_its_rollback_back_off_and_do_not_h
     assert site.progress()["state"] == "failed"
 
 
+@pytest.mark.parametrize(("block", "restarted"), [({"swarm": "web"}, False), ({"container": "web"}, True)])
+def test_a_swarm_service_is_not_restarted_while_its_rollback_waits(site, block, restarted):
+    """The restart would become the previous specification, to which `docker service rollback` returns."""
+    site.write("policy.yml", POLICY)
+    site.declare("web", docker=block | ({"self_healing_s": 1} if "swarm" in block else {}))
+    site.substrate.behaviours["app:brief"] = Behaviour(crash_s=20)
+    compose_up(site, "app:brief")
+    site.until(site.pending, step=3)
+    site.run(10)
+    before = len(site.records())
+    site.run(120, step=10)
+    assert (len(site.records()) > before) == restarted
+
+
 def test_a_rollback_whose_pull_fails_is_proposed_again(site, monkeypatch):
     site.declare("web", rollout={"roll_back_external": True})
     with monkeypatch.context() as registry_down:

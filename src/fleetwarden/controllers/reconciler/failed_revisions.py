@@ -42,8 +42,8 @@ def rollback_before(
     until = (watch.ended_at or 0) + ROLLBACK_FIRST
     undecided = watch.follow_up == PENDING and tx.now() < until
     revision = revisions.to_run(repair, service)
-    never_ready = watch.source == EXTERNAL and _never_ready(tx.releases.of(service.name), revision, seen)
-    condemned = never_ready or (revision is not None and service.quarantine_of(revision))
+    useless = watch.source == EXTERNAL and _cures_nothing(tx.releases.of(service.name), revision, service, seen)
+    condemned = useless or (revision is not None and service.quarantine_of(revision))
     if not (undecided or condemned):
         return None
     target, params = rollback_after(tx, watch, service, seen)
@@ -65,7 +65,7 @@ def rollback_before(
     for approval in context.ahead.open_approvals(service.name) or ():
         if approval.request.kind == Kind.ROLLBACK:
             ready = [known.revision for known in revisions.known_from(repair.evidence.facts) if known.ready]
-            futile = never_ready or (bool(ready) and revision not in ready)
+            futile = useless or _rewrites(service) or (bool(ready) and revision not in ready)
             block = blocked(Cause.APPROVAL, f"waits for approval {approval.id}", ref=approval.id)
             if approval.status is not ApprovalState.PENDING:
                 block = blocked(Cause.ROLLBACK, f"is approved ({approval.id})", ref=approval.id)
@@ -79,7 +79,14 @@ def rollback_before(
     return NeededRollback(block=block, first=first, until=retry_at)
 
 
-def _never_ready(known: Releases, revision: Revision | None, seen: ObservedService) -> bool:
-    """Whether a repair would only restart another tool's release that has failed without ever being ready."""
+def _rewrites(service: Service) -> bool:
+    """Whether a restart updates the whole service, as on Swarm, whose own rollback would then undo only that."""
+    return service.capabilities.async_rollout and not service.capabilities.replica_restart
+
+
+def _cures_nothing(known: Releases, revision: Revision | None, service: Service, seen: ObservedService) -> bool:
+    """Whether a repair would only restart another tool's failed release. One that was ready may work again."""
+    if _rewrites(service):
+        return running_revisions(seen) == [known.current] and known.current in known.failed
     restarted = running_revisions(seen) if revision is None else [revision]
     return restarted == [known.current] and known.current in known.failed and known.current not in known.ready

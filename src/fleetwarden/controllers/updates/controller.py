@@ -25,7 +25,6 @@ from fleetwarden.controllers.updates.poller import RepositoryPoller
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, LeaseFence, Source
 from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, Micros
-from fleetwarden.domain.images import abbreviated
 from fleetwarden.domain.lifecycles import ApprovalState
 from fleetwarden.domain.reconciliation.planner import PlannedAction
 from fleetwarden.domain.rollouts.releases import REPLACES
@@ -162,8 +161,9 @@ class UpdateController:
         return [*updates, *(each for each in found.values() if isinstance(each, Update))], requests
 
     def _request(self, follower: Follower, update: Update) -> ActionRequest:
-        label = f" (version {update.version_label})" if update.version_label else ""
-        reason = f"the registry has a newer image than {abbreviated(update.running)}{label}"
+        reason = "its registry has another image" + f", labelled version {update.version_label}" * bool(
+            update.version_label
+        )
         need = PlannedAction(kind=Kind.DEPLOY, params={"version": update.available}, reason=reason)
         request = request_for(
             need,

@@ -56,7 +56,9 @@ def attempt_of(tx: Tx, follower: Follower, digests: Collection[str], requested_a
     for approval in tx.approvals.open_of(name, Kind.DEPLOY):
         if _names(approval, digests):
             if approval.status is ApprovalState.PENDING:
-                return Attempt(stage=Stage.APPROVAL, reason="it requires approval", approval=approval.id)
+                why = approval.request.evidence.facts.get("unconfirmed")
+                reason = f"it requires approval: {why}" if why else "it requires approval"
+                return Attempt(stage=Stage.APPROVAL, reason=reason, approval=approval.id)
             return Attempt(stage=Stage.IN_PROGRESS, reason="it is approved", approval=approval.id)
     if any(each in digests for each in follower.image.digests):
         return _running(tx, name, digests)

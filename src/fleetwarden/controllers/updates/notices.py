@@ -30,7 +30,11 @@ def notify_of_repository(tx: Tx, repository: Repository) -> None:
 
 
 def _write(tx: Tx, service: str, severity: str, summary: str) -> None:
-    detail = {**NoticeKind.UPDATE.detail(), "link": "/updates", "command": "fleetwarden updates"}
     tx.journal.write(
-        topic="notice", actor=Source.FOLLOW, subject=service, severity=severity, summary=summary, detail=detail
+        topic="notice",
+        actor=Source.FOLLOW,
+        subject=service,
+        severity=severity,
+        summary=summary,
+        detail={**NoticeKind.UPDATE.detail(), "link": "/updates", "command": "fleetwarden updates"},
     )

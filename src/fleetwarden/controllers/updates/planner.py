@@ -126,6 +126,9 @@ class UpdatePlanner:
     def _cohort(self, digest: str, cohort: Sequence[_Member], running: Collection[_Member]) -> None:
         for member in (*cohort, *running):
             member.attempt = attempt_of(self._tx, member.follower, {digest}, self._requested_at)
+        for member in cohort:
+            if member.attempt.stage is Stage.APPROVAL and self._is_allowed_now(member):
+                member.attempt = Attempt()  # the gate withdraws the approval
         first = {member.attempt.stage: member for member in reversed((*cohort, *running))}
         ready = [member for member in cohort if self._is_open(member)]
         trial = None if Stage.PASSED in first else first.get(Stage.IN_PROGRESS) or first.get(Stage.APPROVAL)
@@ -142,6 +145,10 @@ class UpdatePlanner:
                 member.set(UpdateState.WAITING, f"{trial.name} takes it first")
             elif self._choose(member) and Stage.PASSED not in first:
                 trial = member
+
+    def _is_allowed_now(self, member: _Member) -> bool:
+        """Whether the cause of its approval has gone, as after an edit of the policy."""
+        return precheck(self._context, self._request_of(member.follower, member.update))[1] is None
 
     def _runs_no_failed_image(self, member: _Member) -> bool:
         return member.follower.observed.version not in member.follower.service.aside
@@ -239,5 +246,5 @@ class UpdatePlanner:
 
 
 def _outdated(approval: ActionApproval) -> bool:
-    """Whether it is for an earlier image, and is about to be withdrawn."""
+    """Whether it is for an earlier image, or no longer required, and so is about to be withdrawn."""
     return approval.request.source == Source.FOLLOW and approval.status is ApprovalState.PENDING

@@ -21,6 +21,7 @@ __all__ = ["CRITICAL", "REMIND_AFTER", "advanced", "merged", "notified", "resolv
 CRITICAL, ERROR = "critical", "error"
 GATHER: Micros = 3 * SECOND  # without a new service, before the first notification
 GATHER_MAX: Micros = 30 * SECOND
+ONSET: Micros = 15 * SECOND  # a failure this close to the opening of a breaker stands for its storm
 UPDATE_AFTER: Micros = 60 * SECOND
 PAGE_AGAIN_AFTER: Micros = 900 * SECOND  # an earlier update is only an error: the person is still awake
 REMIND_AFTER: Micros = 4 * 3600 * SECOND
@@ -106,6 +107,10 @@ def _with_cause(incident: Incident, group: Group) -> Incident:
         kind, output = incident.kind if worst else root.kind, root.output or incident.output
         kind = kind if root.failed_version is None else IncidentKind.FAILED_RELEASE
         return replace(incident, subject=root.service, kind=kind, cause=root.cause, output=output, release=root.release)
+    if group.storms and incident.paged_at is None:  # an earlier failure may have joined it first
+        onset = min(breaker.since for breaker in group.storms.values()) - ONSET
+        roots = [fault for fault in roots if fault.since >= onset] or roots
+        root, incident = roots[0], replace(incident, cause="", output=None)
     awaited = {fault.waits_for for fault in roots}
     cause = incident.cause if incident.seq and not incident.subject else ""
     cause = next((fault.cause for fault in roots if fault.observer), cause)  # a lost engine explains the rest
@@ -123,7 +128,8 @@ def _title(incident: Incident, group: Group, failing: Sequence[Fault], leading: 
     if group.storms:
         breaker = next(iter(group.storms.values()))
         state = f"{_services(len(failing))} failing ({names})" if failing else "its services have recovered"
-        if not incident.services:  # they are not recorded yet, or have incidents of their own
+        if 2 * len(incident.services) < min(breaker.sick, SERVICES_MAX) and incident.failing == len(incident.services):
+            # The others are not recorded yet, or have incidents of their own.
             state = f"{breaker.sick} services have failed ({listed(breaker.names, breaker.sick)})"
         return f"Storm: {state}, and the circuit breaker is open"
     if len(leading) == 1:
@@ -196,7 +202,9 @@ def severity_due(incident: Incident, group: Group, now: Micros) -> str:
     if incident.notified_at is None:
         unexplained = all(fault.waits_for for fault in _roots(group.faults)) and not group.storms
         gathering = now - incident.grew_at < GATHER or unexplained
-        return "" if gathering and now - incident.opened_at < GATHER_MAX else severity
+        began_at = max([incident.opened_at, *(breaker.since for breaker in group.storms.values())])
+        gathering = gathering or now - began_at < GATHER * bool(group.storms)
+        return "" if gathering and now - began_at < GATHER_MAX else severity
     if severity == CRITICAL and incident.paged_at is None:
         # A repair that was announced gets its time, also if a change of leader hides its outcome for a moment.
         repairing = wide and not group.storms and now - incident.notified_at < UPDATE_AFTER

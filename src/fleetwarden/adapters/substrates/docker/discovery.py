@@ -22,6 +22,8 @@ from fleetwarden.ports.substrates import Discovery
 __all__ = ["discover"]
 
 _TERM = re.compile(r"[\w./-]+(!?=(?!=).*)?")
+_WATCHTOWER = "com.centurylinklabs.watchtower."  # it accepts several spellings of true and false
+_BOOLEANS = dict.fromkeys(("1", "t", "true"), "true") | dict.fromkeys(("0", "f", "false"), "false")
 _Candidate = tuple[DockerSpec, Mapping[str, str], str]  # with its labels, and the reason to skip it or ""
 
 
@@ -134,9 +136,11 @@ def _connection(endpoint: str, environment: Mapping[str, str]) -> dict[str, str]
 
 def _matches(term: str, found: Mapping[str, str]) -> bool:
     key, equals, value = term.partition("=")
-    if key.endswith("!"):
-        return found.get(key[:-1]) != value
-    return found.get(key) == value if equals else key in found
+    name = key.removesuffix("!")
+    actual = found.get(name)
+    if name.startswith(_WATCHTOWER) and value in _BOOLEANS.values() and actual is not None:
+        actual = _BOOLEANS.get(actual.lower(), actual)
+    return (actual == value) == (name == key) if equals else key in found
 
 
 def _block(spec: DockerSpec) -> Json:

@@ -21,6 +21,7 @@ from fleetwarden.adapters.substrates.docker.state import EndpointState
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.fleet import InstanceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros
+from fleetwarden.domain.images import same_tag
 from fleetwarden.ports.system import Clock
 
 __all__ = ["Endpoint"]
@@ -245,12 +246,24 @@ class Endpoint:
         return filter(None, map(self.inventory.details, others))
 
     def jobs_with_image_of(self, container: Container) -> list[str]:
-        """The jobs that it awaits and that run its image, such as a migration. Compose would run them again first."""
-        awaited = (
-            spec for spec, condition in labels.dependencies(container.labels).items() if condition == labels.COMPLETED
+        """The jobs of its project that a service awaits and that run its image, such as a migration.
+
+        Compose would run them again first.
+        """
+        project = container.labels.get(f"{labels.COMPOSE}project")
+        own = (
+            each.labels
+            for each in self.listed
+            if each.labels and each.labels.get(f"{labels.COMPOSE}project") == project
         )
-        jobs = (each for spec in awaited for each in self._containers_of(spec))
-        return [each.name for each in jobs if container.version == each.version or container.image_id == each.image_id]
+        needs = (need for found in own for need in labels.dependencies(found).items()) if project else ()
+        awaited = {spec for spec, condition in needs if condition == labels.COMPLETED}
+        jobs = (each for spec in awaited for each in self._containers_of(spec) if each.id != container.id)
+        return sorted(
+            each.name
+            for each in jobs
+            if same_tag(container.version, each.version) or container.image_id == each.image_id
+        )
 
     def _containers_of(self, spec: DockerSpec) -> list[Container]:
         service = f"{labels.COMPOSE}service"
