@@ -19,6 +19,7 @@ MAY_ASK: dict[str, set[str]] = {
     Source.AUTOSCALER: {"scale_service"},
     Source.PLAYBOOK: {"restart_service", "investigate_resource_pressure", "failure_gap"},
     Source.DEPLOY_WATCH: {"rollback_service", "scale_service"},
+    Source.FOLLOW: {"deploy_service"},
     Source.OPERATOR: set(KNOWN_KINDS),
     Source.API: set(KNOWN_KINDS),
 }
