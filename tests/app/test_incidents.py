@@ -6,12 +6,14 @@ import pytest
 from msgspec.structs import replace
 
 from fleetwarden.app.auth.identity import local_admin
+from fleetwarden.controllers.admission.gate import withdraw
 from fleetwarden.controllers.incidents import controller
 from fleetwarden.domain.errors import FleetError, Retryable
 from fleetwarden.domain.fleet import ServiceStatus
 from fleetwarden.domain.incidents.lifecycle import REMIND_AFTER
 from fleetwarden.ports.stores import Page
 from fleetwarden.presentation.postmortem import markdown
+from fleetwarden.testing import FakeSubstrate
 from fleetwarden.testing.substrate import Delivery
 from tests.app.site import PASSES, Site
 
@@ -552,6 +554,37 @@ def test_the_approval_of_a_removed_workload_ends(fleet, answered):
     assert (fleet.pending(), fleet.calls()) == ([], [])
     assert "web was removed" in fleet.plane.store.read(lambda tx: tx.approvals.get(approval.seq)).note
     assert fleet.messages()[1:] == [("info", "Resolved: web was removed outside fleetwarden")]
+
+
+def test_a_stack_that_is_removed_in_an_outage_has_not_recovered(fleet):
+    fleet.policy(restart="approval_required")
+    fleet.start(db={}, web={"depends_on": ["db"]})
+    for name in ("db", "web"):
+        fleet.substrate.crash(name, 0)
+    fleet.run(10)
+    observe, gone = fleet.substrate.observe, {"status": ServiceStatus.UNKNOWN, "instances": (), "missing": True}
+    fleet.substrate.observe = lambda *args: {name: replace(seen, **gone) for name, seen in observe(*args).items()}
+    fleet.run(12)
+    assert fleet.messages()[1:] == [("info", "Resolved: db and web were stopped or removed")]
+
+
+def test_a_container_that_somebody_stops_opens_no_incident(fleet):
+    fleet.substrate = FakeSubstrate(fleet.clock, "docker")
+    fleet.services(web={"docker": {"container": "web"}})
+    fleet.substrate.boot("web", 1)
+    fleet.restart(actuators={"docker": fleet.substrate})
+    fleet.substrate.stopped("web")
+    fleet.run(400, step=20)
+    assert (fleet.incidents(), fleet.calls()) == ([], [])
+
+
+def test_a_rollback_whose_approval_expires_is_notified_once(fleet):
+    fleet.release(rollback="approval_required")
+    before = len(fleet.messages())
+    fleet.run(80, step=10)
+    fleet.plane.store.transact("expire", lambda tx: withdraw(tx, tx.approvals.get(1), "as if expired", None))
+    fleet.run(200, step=10)
+    assert [summary.rpartition(". ")[2] for _, summary in fleet.messages()[before:]] == ["Roll back to 1.1"]
 
 
 def test_the_timeline_has_the_warning_of_a_rollback(fleet):

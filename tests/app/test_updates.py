@@ -8,6 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from fleetwarden.app.auth.identity import local_admin
+from fleetwarden.domain.actions import Outcome
 from fleetwarden.domain.images import RunningImage, digest_in
 from fleetwarden.domain.specs import follow
 from fleetwarden.ports.stores import Page
@@ -200,6 +201,7 @@ def test_age_counts_from_first_sight_across_a_restart_and_an_outage(fleet):
     assert fleet.deployed() == ["web"]
 
 
+@pytest.mark.deep
 def test_versions_are_followed_through_ten_thousand_tags(fleet):
     fleet.start(tag="1.2.0-alpine", track="minor")
     fleet.registry.tags["shop"] |= {f"0.{number}.0-alpine": "" for number in range(10_000)}
@@ -310,6 +312,33 @@ def test_an_update_that_was_taken_back_is_not_deployed_again(fleet, by_hand):
         fleet.substrate.deployed("web", f"{fleet.image}:latest")
     fleet.run(30)
     assert (fleet.deployed(), fleet.running(), fleet.state()[0]) == (["web"], f"{fleet.image}:latest", "held")
+
+
+def test_an_update_that_is_undone_during_its_watch_is_repeated_once(fleet):
+    fleet.start(entries={"web": {"watch": WATCH | {"window_s": 14}}})
+    new = fleet.push("2")
+    for _ in range(2):
+        assert any(fleet.run(2) or fleet.running() == new for _ in range(30))
+        fleet.run(2)
+        fleet.substrate.deployed("web", f"{fleet.image}:latest")
+    fleet.run(40, step=4)
+    assert (fleet.deployed(), fleet.state()[0]) == (["web", "web"], "held")
+
+
+def test_a_failed_pull_is_an_error_that_pages_nobody_and_is_retried_later(fleet):
+    def fail(call):
+        pulls.append(call.request.target)
+        return Outcome(ok=False, code="image_missing", detail="it cannot be pulled (HTTP 429)")
+
+    pulls, fleet.substrate.actuate = [], fail
+    fleet.start("a", "b")
+    fleet.push("2")
+    fleet.run(20, step=4)
+    assert (pulls, fleet.state("b")) == (["a"], ("error", "a could not pull it: HTTP 429"))
+    for _ in range(2):
+        fleet.clock.advance(1800)
+        fleet.run(8)
+    assert (len(pulls), fleet.plane.remedies.incidents.views.page(ADMIN, Page())["items"]) == (3, [])
 
 
 def test_a_cleared_quarantine_lets_the_image_be_tried_again(fleet):

@@ -30,6 +30,7 @@ class AffectedService(TypedDict):
     total: int
     version: str
     failing: bool
+    withdrawn: bool
 
 
 class LastOutput(TypedDict):

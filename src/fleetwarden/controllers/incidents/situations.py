@@ -146,6 +146,7 @@ def _failed_release(
         action=watch.action_seq,
         runs=runs,
         accepted=kept and observed.status is ServiceStatus.UP and tx.outbox.rollout_of(service.name) is None,
+        rejected=rejected,
         undecided=watch.follow_up == PENDING,
         quarantined=quarantined,
         follow_up=watch.follow_up.removeprefix(NO_ACTION) if watch.follow_up.startswith(NO_ACTION) else "",

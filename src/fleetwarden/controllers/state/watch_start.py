@@ -18,7 +18,7 @@ from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
 from fleetwarden.domain.rollout_state import CheckState, Rollout
 from fleetwarden.domain.rollouts.releases import EXTERNAL
 from fleetwarden.domain.rollouts.revisions import DEFINITION, releases_edit
-from fleetwarden.domain.rollouts.versions import ROLLOUTS, SHARED_OUTAGE, SUPERSEDED, failed_by, not_up
+from fleetwarden.domain.rollouts.versions import IMAGE_MISSING, ROLLOUTS, SHARED_OUTAGE, SUPERSEDED, failed_by, not_up
 from fleetwarden.domain.rollouts.watch import (
     CRASHES_MAX,
     DeployWatch,
@@ -285,7 +285,7 @@ def had_no_effect(record: OutboxRecord) -> bool:
 
 
 def _pull_failed(record: OutboxRecord) -> bool:
-    return record.outcome is not None and record.outcome.code == "image_missing"
+    return record.outcome is not None and record.outcome.code == IMAGE_MISSING
 
 
 def key_of_attempt(tx: Tx, watch: DeployWatch) -> str | None:

@@ -8,9 +8,10 @@ from enum import Enum, auto
 from fleetwarden.controllers.state.image_verdicts import has_passed
 from fleetwarden.domain.actions import ActionApproval, Kind, Source
 from fleetwarden.domain.identifiers import SECOND, Micros
-from fleetwarden.domain.images import digest_in
+from fleetwarden.domain.images import digest_in, same_tag
 from fleetwarden.domain.lifecycles import ApprovalState
 from fleetwarden.domain.records import Record
+from fleetwarden.domain.rollouts.versions import IMAGE_MISSING
 from fleetwarden.domain.rollouts.watch import WatchStatus
 from fleetwarden.domain.updates.candidates import Follower
 from fleetwarden.ports.stores import Tx
@@ -18,6 +19,7 @@ from fleetwarden.ports.stores import Tx
 __all__ = ["Attempt", "Stage", "attempt_of", "change_in_progress"]
 
 ASK_AGAIN: Micros = 86_400 * SECOND  # after an approval has expired
+PULL_AGAIN: Micros = 1_800 * SECOND  # so that retries use up no rate limit of the registry or the policy
 
 
 class Stage(Enum):
@@ -28,6 +30,7 @@ class Stage(Enum):
     DECLINED = auto()  # a person rejected it or rolled it back, or it failed in a release by another tool
     UNDONE = auto()  # another tool has replaced it
     EXPIRED = auto()
+    NOT_PULLED = auto()
 
 
 class Attempt(Record):
@@ -98,16 +101,33 @@ def _left(tx: Tx, follower: Follower, digests: Collection[str]) -> Attempt | Non
             return None
         elif rolled_back:
             return Attempt(stage=Stage.DECLINED, reason=f"it was rolled back on {name}")
-        elif ran.complete:
-            reason = "it was deployed, and another tool has replaced it: update the file that names the image"
+        elif ran.complete and not _lost_by_accident(tx, follower, ran.version):
+            reason = (
+                "it was deployed, and another tool has replaced it: pull it there, or update the file that names it"
+            )
             return Attempt(stage=Stage.UNDONE, reason=reason)
         else:
             return None
     return None
 
 
+def _lost_by_accident(tx: Tx, follower: Follower, version: str) -> bool:
+    """Until an update has passed, its tag names the old image on the engine, which any `compose up` returns to."""
+    service, running = follower.service, follower.observed.version
+    if not service.capabilities.stepped or digest_in(running) or not same_tag(running, version):
+        return False
+    deploys = sum(each.version == version for each in tx.versions.of_service(service.name, 10))
+    return deploys == 1 and not has_passed(tx, service.name, {digest_in(version)})
+
+
 def _answered(tx: Tx, name: str, digests: Collection[str], requested_at: Micros) -> Attempt | None:
     decision = tx.decisions.latest(Kind.DEPLOY, name, Source.FOLLOW)
+    record = tx.outbox.last_called(name)
+    if record is not None and record.outcome is not None and record.outcome.code == IMAGE_MISSING:
+        ended_at, version = record.finished_at or 0, str(record.request.params.get("version"))
+        if digest_in(version) in digests and requested_at < ended_at > tx.now() - PULL_AGAIN:
+            reason = f"{name} could not pull it: {record.outcome.detail.rpartition(' (')[2].rstrip(')')[:300]}"
+            return Attempt(stage=Stage.NOT_PULLED, reason=reason, until=ended_at + PULL_AGAIN)
     approval = None if decision is None or decision.approval_seq is None else tx.approvals.get(decision.approval_seq)
     if approval is None or not _names(approval, digests):
         return None

@@ -50,6 +50,12 @@ class _Member:
     def set(self, state: UpdateState, reason: str, *, until: Micros | None = None, command: str = "") -> None:
         self.update = replace(self.update, state=state, reason=reason, until=until, command=command)
 
+    def stop_at(self, attempt: Attempt) -> None:
+        if attempt.stage is Stage.NOT_PULLED:
+            self.set(UpdateState.ERROR, attempt.reason, until=attempt.until, command="fleetwarden updates check")
+        else:
+            self.set(UpdateState.HELD, attempt.reason, until=attempt.until, command=self.by_hand)
+
     @property
     def by_hand(self) -> str:
         return f"fleetwarden deploy {self.name} --version {self.update.available} --reason …"
@@ -133,9 +139,10 @@ class UpdatePlanner:
         ready = [member for member in cohort if self._is_open(member)]
         trial = None if Stage.PASSED in first else first.get(Stage.IN_PROGRESS) or first.get(Stage.APPROVAL)
         objection = None if Stage.PASSED in first else first.get(Stage.DECLINED) or first.get(Stage.EXPIRED)
+        objection = objection or (None if Stage.PASSED in first else first.get(Stage.NOT_PULLED))
         if trial is None and objection is not None:
             for member in ready:
-                member.set(UpdateState.HELD, objection.attempt.reason, command=member.by_hand)
+                member.stop_at(objection.attempt)
             return
         if trial is None:
             ready = [member for member in ready if self._is_permitted(member)]
@@ -166,7 +173,7 @@ class UpdatePlanner:
             member.set(UpdateState.WAITING, attempt.reason, command=f"fleetwarden approvals grant {attempt.approval}")
             member.update = replace(member.update, approval=attempt.approval)
         elif attempt.stage is not Stage.NONE:
-            member.set(UpdateState.HELD, attempt.reason, until=attempt.until, command=member.by_hand)
+            member.stop_at(attempt)
         elif member.update.state is not UpdateState.AVAILABLE:
             return False
         elif self._is_pinned(member.follower):

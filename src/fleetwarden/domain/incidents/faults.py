@@ -85,6 +85,7 @@ class FailedRelease(Record):
     action: int | None = None
     runs: bool = False
     accepted: bool = False
+    rejected: bool = False  # its rollback was
     undecided: bool = False
     quarantined: bool = False
     follow_up: str = ""
@@ -136,7 +137,8 @@ def is_failing(observed: ObservedService) -> bool:
 def assess(known: Fault | None, situation: Situation, delays: Delays) -> Fault | None:
     """The service's fault after this observation, or None if it has none."""
     service, observed, now = situation.service, situation.observed, situation.now
-    drifted = situation.block is not None and situation.block.cause is Cause.DRIFT  # a stop that nobody has adopted
+    # A stop that nobody has adopted contradicts the files only if they declare a count.
+    drifted = situation.block is not None and situation.block.cause is Cause.DRIFT and not service.count_as_found
     if (reason := _excused(service, observed)) and not drifted and not (situation.escalation and service.wanted):
         return None if known is None else ended(known, f"{service.name} {reason}", now)
     idle = known is None or known.observer or known.healthy_since is not None
@@ -183,7 +185,7 @@ def _assess_observed(
 def ended(fault: Fault, title: str, now: Micros) -> Fault | None:
     """A fault that ends without a recovery."""
     if fault.title != title or fault.healthy_since is None:
-        return _healthy(fault, title, now)
+        return replace(_healthy(fault, title, now), withdrawn=True)
     return None if now - fault.healthy_since >= SHOWN_MIN else fault
 
 
@@ -300,6 +302,8 @@ def _failing(
         was_down=fault.was_down or not observed.ready,
         relapsed=fault.relapsed or fault.healthy_since is not None,
         healthy_since=None,
+        withdrawn=False,
+        declined=release is not None and release.rejected,
         **_plan(situation, observed, release),
     )
 
@@ -316,7 +320,7 @@ def _title(fault: Fault, observed: ObservedService, release: FailedRelease | Non
     elif fault.escalation == REPEATED_FAILURE or (fault.escalation and fault.relapsed):
         state = "keeps failing"
     elif fault.relapsed or fault.healthy_since is not None:
-        state = "has failed again"
+        state = "is failing repeatedly"
     elif 0 < fault.total <= fault.ready:
         state = "has a failing replica"
     else:

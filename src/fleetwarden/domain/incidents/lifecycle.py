@@ -79,6 +79,7 @@ def _with_services(incident: Incident, group: Group, now: Micros) -> Incident:
             total=fault.total,
             version=fault.version,
             failing=fault.healthy_since is None,
+            withdrawn=fault.withdrawn,
         )
     affected = max(incident.affected, len(services))
     scopes = {scope.partition(":")[2] for scope in group.storms}
@@ -149,6 +150,8 @@ def _title(incident: Incident, group: Group, failing: Sequence[Fault], leading: 
 def _recovered(incident: Incident) -> str:
     if incident.affected <= 1:
         return f"{incident.subject} no longer fails" if incident.subject else "The storm is over"
+    if all(each.withdrawn for each in incident.services):
+        return f"{listed([each.name for each in incident.services], incident.affected)} were stopped or removed"
     others = sum(each.name != incident.subject for each in incident.services)
     if incident.subject and incident.kind is not IncidentKind.STORM:
         return f"{incident.subject} and its {f'{others} dependants' if others > 1 else 'dependant'} no longer fail"
@@ -202,7 +205,8 @@ def severity_due(incident: Incident, group: Group, now: Micros) -> str:
     if incident.notified_at is None:
         unexplained = all(fault.waits_for for fault in _roots(group.faults)) and not group.storms
         gathering = now - incident.grew_at < GATHER or unexplained
-        began_at = max([incident.opened_at, *(breaker.since for breaker in group.storms.values())])
+        opened_at = min((fault.opens_at for fault in group.faults if fault.opens_at <= now), default=0)
+        began_at = max([incident.opened_at, opened_at, *(breaker.since for breaker in group.storms.values())])
         gathering = gathering or now - began_at < GATHER * bool(group.storms)
         return "" if gathering and now - began_at < GATHER_MAX else severity
     if severity == CRITICAL and incident.paged_at is None:
@@ -211,7 +215,10 @@ def severity_due(incident: Incident, group: Group, now: Micros) -> str:
         return "" if repairing else severity
     if now - incident.notified_at >= REMIND_AFTER and (incident.failing or incident.storms):
         return severity
-    news = _asks(incident.steps) not in ("", incident.notified_of) and incident.steps[0].action not in _OWN_CHOICE
+    news = _asks(incident.steps) not in ("", incident.notified_of)
+    unanswered = incident.notified_of.startswith(Remedy.APPROVE) and not any(fault.declined for fault in group.faults)
+    expired = news and unanswered and incident.steps[0].action is Remedy.ROLL_BACK and not incident.progress
+    news = news and (expired or incident.steps[0].action not in _OWN_CHOICE)
     news = news and (incident.steps[0].action is not Remedy.CLEAR_BREAKER or bool(group.storms))
     news = news and not any(fault.requested == incident.steps[0].ref != "" for fault in group.faults)
     if not news or now - incident.notified_at < UPDATE_AFTER:

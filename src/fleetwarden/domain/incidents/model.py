@@ -78,7 +78,8 @@ class Fault(Record):
     - `requested`: the approval among its steps that a person has requested, or "". It is no news to them.
     - `escalation`: after what the plane has handed it to people, at `escalated_at`.
     - `healthy_since`: set while it recovers, by the observation at `observed_at`.
-    - `relapsed`: it has failed again after a recovery.
+    - `relapsed`: it has failed again after a recovery. `withdrawn`: it has ended because it was stopped or removed.
+    - `declined`: a person has rejected the rollback of its release.
     """
 
     service: str
@@ -112,6 +113,8 @@ class Fault(Record):
     healthy_since: Micros | None = None
     observed_at: Micros = 0
     relapsed: bool = False
+    withdrawn: bool = False
+    declined: bool = False
 
 
 class Affected(Record):
@@ -123,6 +126,7 @@ class Affected(Record):
     total: int = 0
     version: str = ""
     failing: bool = True
+    withdrawn: bool = False  # stopped or removed, and not recovered
 
 
 class Entry(Record):

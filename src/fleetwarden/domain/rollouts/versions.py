@@ -14,6 +14,7 @@ from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedS
 __all__ = [
     "ABORTED",
     "CHECK_FAILED",
+    "IMAGE_MISSING",
     "NOT_UP",
     "ROLLOUTS",
     "SHARED_OUTAGE",
@@ -35,6 +36,7 @@ ROLLOUTS = frozenset({Kind.DEPLOY, Kind.ROLLBACK})
 # Among the codes in `evidence["failures"]` of a rollout's outcome. The first three count against its revision.
 NOT_UP, CHECK_FAILED, ABORTED = "not_up", "check_failed", "aborted"
 SUPERSEDED, SHARED_OUTAGE = "superseded", "shared_outage"
+IMAGE_MISSING = "image_missing"  # the code of a rollout that could not pull its image, and so changed nothing
 
 
 def runnable(service: Service, version: str) -> bool:

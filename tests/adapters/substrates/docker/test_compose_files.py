@@ -273,3 +273,13 @@ def test_a_requested_deploy_of_a_job_succeeds_when_it_completes(bench, rig, tmp_
     call = bench.call(Kind.DEPLOY, service, version=NEXT_IMAGE)
     succeeds(bench.actuator.actuate(replace(call, request=replace(call.request, source="operator"))))
     assert (rig.names(), rig.inspect(".State.ExitCode", "web-web-1")) == (["web-web-1"], ["0"])
+
+
+@pytest.mark.parametrize("policy", ["always", "no"])
+def test_a_failed_deploy_restarts_an_old_container_that_looks_like_a_job_once_it_is_stopped(
+    bench, rig, tmp_path, policy
+):
+    other = {"image": IMAGE, "network_mode": "none", "restart": "always", "stop_grace_period": "1s"}
+    up(rig, tmp_path, {"restart": policy}, services={"other": other})
+    assert not bench.act(Kind.DEPLOY, bench.service(), version=rig.broken_image()).ok
+    assert rig.version("web-web-1") == "1"

@@ -100,7 +100,9 @@ class Endpoint:
     def replica(self, container: Container, leftover: Container | None = None, *, acting: bool = False) -> Replica:
         cause = self.state.exit_cause(container, self.clock.now())
         job = any(spec in self._jobs for spec in labels.specs_of(container.name, container.labels))
-        job = job or (container.ended_like_a_job and self._others_restart(container))
+        # A replacement suspends the old container's restart policy and stops it, which does not make that a job.
+        by_itself = cause is not ExitCause.INTERRUPTED and not (leftover is not None and leftover.restarts)
+        job = job or (by_itself and container.ended_like_a_job and self._others_restart(container))
         status, detail = container.status(cause, job=job)
         lost, cannot_start = followers.shared_namespaces(container, self._owners(container))
         on_request_only, restart_due = container.on_request_only(cause, job=job), ""
