@@ -341,6 +341,15 @@ def test_a_failed_pull_is_an_error_that_pages_nobody_and_is_retried_later(fleet)
     assert (len(pulls), fleet.plane.remedies.incidents.views.page(ADMIN, Page())["items"]) == (3, [])
 
 
+def test_a_failed_image_that_another_tool_has_released_is_listed_as_failed(fleet):
+    fleet.start("a", "b")
+    broken = fleet.push("2", broken=True)
+    fleet.run(16)
+    fleet.substrate.pulled[f"{fleet.image}:latest"] = digest_in(broken)
+    fleet.run(4)
+    assert fleet.state("b")[1].startswith("it runs an image that has failed on a")
+
+
 def test_a_cleared_quarantine_lets_the_image_be_tried_again(fleet):
     fleet.start()
     new = fleet.push("2", broken=True)

@@ -234,3 +234,17 @@ def test_a_slow_compose_delays_an_update_and_asks_nobody(world, rig, registry, t
     manage(world)
     update(world, registry, "2")
     assert (rig.version("shop-web-1"), world.ask("/approvals")["items"]) == ("2", [])
+
+
+def test_a_release_by_compose_on_staging_verifies_its_digest(world, rig, registry, tmp_path):
+    registry.push("shop", "latest", "1")
+    compose(rig, tmp_path, registry.shop, ["staging", "web"])
+    manage(world)
+    rules = [{"kind": "deploy_service", "target": "*", "tier": "auto", "verified_on": {"target": "*-staging"}}]
+    world.write("policy.yml", json.dumps({"version": 1, "rules": rules}))
+    registry.push("shop", "latest", "2")
+    eventually(lambda: "verified_on" in str(world.ask("/policy")))
+    assert "has not passed its watch on *-staging" in check(world)
+    rig.docker("compose", "-p", "shop", "-f", str(tmp_path / "compose.yml"), "up", "-d", "--pull=always", "staging")
+    eventually(lambda: finished(world, "deploy_service") == ["succeeded"])
+    assert rig.version("shop-web-1") == "2"

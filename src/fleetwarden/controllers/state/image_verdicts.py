@@ -40,7 +40,8 @@ def unverified(tx: Tx, required: VerifiedOn, service: Service, version: str, fle
     if not name:
         return f"{version} names no digest, so it cannot be shown to have passed on {required}: deploy IMAGE:TAG@DIGEST"
     others = [each.name for each in fleet if each.name != service.name and required.matches(each.name, each.group)]
-    if any(has_passed(tx, other, {name}) for other in others):
+    by_tag = {each.service for each in tx.updates.all().values() if name in each.verified}
+    if any(other in by_tag or has_passed(tx, other, {name}) for other in others):
         return ""
     absent = "" if others else ", which matches no other service"
     return f"{abbreviated(version)} has not passed its watch on {required}{absent}"

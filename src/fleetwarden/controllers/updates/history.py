@@ -6,17 +6,18 @@ from collections.abc import Collection
 from enum import Enum, auto
 
 from fleetwarden.controllers.state.image_verdicts import has_passed
-from fleetwarden.domain.actions import ActionApproval, Kind, Source
+from fleetwarden.domain.actions import ActionApproval, Kind, Revision, Source
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.images import digest_in, same_tag
 from fleetwarden.domain.lifecycles import ApprovalState
 from fleetwarden.domain.records import Record
+from fleetwarden.domain.rollouts.releases import running_revisions
 from fleetwarden.domain.rollouts.versions import IMAGE_MISSING
-from fleetwarden.domain.rollouts.watch import WatchStatus
+from fleetwarden.domain.rollouts.watch import DeployWatch, WatchStatus
 from fleetwarden.domain.updates.candidates import Follower
 from fleetwarden.ports.stores import Tx
 
-__all__ = ["Attempt", "Stage", "attempt_of", "change_in_progress"]
+__all__ = ["Attempt", "Stage", "attempt_of", "change_in_progress", "watch_of_tag"]
 
 ASK_AGAIN: Micros = 86_400 * SECOND  # after an approval has expired
 PULL_AGAIN: Micros = 1_800 * SECOND  # so that retries use up no rate limit of the registry or the policy
@@ -64,7 +65,7 @@ def attempt_of(tx: Tx, follower: Follower, digests: Collection[str], requested_a
                 return Attempt(stage=Stage.APPROVAL, reason=reason, approval=approval.id)
             return Attempt(stage=Stage.IN_PROGRESS, reason="it is approved", approval=approval.id)
     if any(each in digests for each in follower.image.digests):
-        return _running(tx, name, digests)
+        return _running(tx, follower, digests)
     return _left(tx, follower, digests) or _answered(tx, name, digests, requested_at) or Attempt()
 
 
@@ -72,15 +73,23 @@ def _names(approval: ActionApproval, digests: Collection[str]) -> bool:
     return digest_in(str(approval.request.params.get("version", ""))) in digests
 
 
-def _running(tx: Tx, name: str, digests: Collection[str]) -> Attempt:
-    """The latest change of a service that runs the image is what brought it, also if that named only a tag."""
-    watch = tx.watches.newest_change(name)
-    if has_passed(tx, name, digests) or (watch is not None and watch.proven and not digest_in(watch.version)):
+def watch_of_tag(tx: Tx, follower: Follower) -> DeployWatch | None:
+    """The watch of a release that named only a tag, if its revision shows that it judged the running image."""
+    watch = tx.watches.newest_change(follower.service.name)
+    if watch is None or digest_in(watch.version) or not follower.service.capabilities.resolves_tags:
+        return None
+    watched = Revision(version=watch.version, definition=watch.definition)
+    return watch if running_revisions(follower.observed) == [watched] else None
+
+
+def _running(tx: Tx, follower: Follower, digests: Collection[str]) -> Attempt:
+    name, watch = follower.service.name, watch_of_tag(tx, follower)
+    if has_passed(tx, name, digests) or (watch is not None and watch.proven):
         return Attempt(stage=Stage.PASSED)
     if watch is not None and watch.status is WatchStatus.RUNNING:
         return Attempt(stage=Stage.IN_PROGRESS, reason="it is being watched")
-    if watch is not None and watch.status is WatchStatus.FAILED and not digest_in(watch.version):
-        return Attempt(stage=Stage.DECLINED, reason=f"it failed on {name}, in a release outside fleetwarden")
+    if watch is not None and watch.status is WatchStatus.FAILED:
+        return Attempt(stage=Stage.DECLINED, reason=f"it failed on {name}, where it was released by its tag")
     return Attempt()
 
 

@@ -17,7 +17,7 @@ from fleetwarden.controllers.admission.gate import precheck
 from fleetwarden.controllers.reconciler.backoff import ProposalFilter
 from fleetwarden.controllers.state.image_verdicts import quarantined_digests
 from fleetwarden.controllers.state.versions import HISTORY_MAX, as_it_ran
-from fleetwarden.controllers.updates.history import Attempt, Stage, attempt_of, change_in_progress
+from fleetwarden.controllers.updates.history import Attempt, Stage, attempt_of, change_in_progress, watch_of_tag
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, Source, Verdict
 from fleetwarden.domain.blocks import Block, Cause
 from fleetwarden.domain.fleet import DesiredState, Presence, ServiceStatus
@@ -104,7 +104,11 @@ class UpdatePlanner:
                 continue
             for digest in follower.image.digests:
                 running[digest].append(member)
-            if (known := before.get(member.name)) is None or known.state is not UpdateState.CURRENT or known != update:
+            known = before.get(member.name)
+            settled = known is not None and replace(known, verified=()) == update and not self._quarantined(follower)
+            if known is not None and settled and known.verified == follower.image.digests:
+                member.update = known
+            elif not (settled and follower.reference.digest):
                 self._after_update(member)
         for digest, cohort in cohorts.items():
             self._cohort(digest, cohort, running.get(digest, ()))
@@ -121,13 +125,19 @@ class UpdatePlanner:
     def _after_update(self, member: _Member) -> None:
         """A service that runs the newest image may still be watched, or wait for its rollback."""
         follower = member.follower
-        if (row := self._quarantines.get(follower.reference.digest)) is not None and row.service == member.name:
-            command = f"fleetwarden explain {member.name}"
-            member.set(UpdateState.FAILED, f"it still runs the image that failed: {row.reason[:200]}", command=command)
-        elif follower.reference.digest and member.update.state is not UpdateState.ERROR:
+        if (row := self._quarantined(follower)) is not None:
+            reason = f"it runs an image that has failed on {row.service}: {row.reason[:200]}"
+            member.set(UpdateState.FAILED, reason, command=f"fleetwarden explain {member.name}")
+        elif not follower.reference.digest:
+            if (watch := watch_of_tag(self._tx, follower)) is not None and watch.proven:
+                member.update = replace(member.update, verified=follower.image.digests)
+        elif member.update.state is not UpdateState.ERROR:
             version, reason = change_in_progress(self._tx, member.name)
             if digest_in(version) == follower.reference.digest:
                 member.set(UpdateState.UPDATING, reason)
+
+    def _quarantined(self, follower: Follower) -> Quarantine | None:
+        return next(filter(None, map(self._quarantines.get, follower.image.digests)), None)
 
     def _cohort(self, digest: str, cohort: Sequence[_Member], running: Collection[_Member]) -> None:
         for member in (*cohort, *running):

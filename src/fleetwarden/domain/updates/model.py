@@ -96,6 +96,7 @@ class Update(Record):
     """The state of one service. `available` is the pinned reference of the new image, or "".
 
     `until` is when a wait ends, `approval` the one that it waits for, and `command` what a person can do.
+    `verified` are the digests of the running image if that has passed the watch of a release that named only its tag.
     """
 
     service: str
@@ -112,3 +113,4 @@ class Update(Record):
     until: Micros | None = None
     approval: str = ""
     command: str = ""
+    verified: tuple[str, ...] = ()
