@@ -224,8 +224,8 @@ class UpdatePlanner:
         if member.name in self._refused:
             member.set(*self._refused[member.name])
             return False
-        if (reason := self._unready(member.name)) is not None:
-            member.set(UpdateState.WAITING, reason)
+        if (trouble := self._unready(member.name)) is not None:
+            member.set(UpdateState.WAITING, trouble)
             return False
         deferral = self._deferrals.one(self._tx, request, self._fleet.services, {})
         subject, block = precheck(self._context, request)

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from enum import StrEnum, auto
 
+from msgspec.structs import replace
+
 from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import number, word
 from fleetwarden.domain.records import Record
@@ -42,4 +44,4 @@ def read_follow(findings: Findings, node: Node) -> FollowBlock | None:
     spans = {name: number(findings, f"follow {name}", keys[name], *RANGES[name]) for name in RANGES if name in keys}
     if track is None or len(findings.problems) > before:
         return None
-    return FollowBlock(track=Track(track), **{name: float(span or 0) for name, span in spans.items()})
+    return replace(FollowBlock(track=Track(track)), **{name: float(span or 0) for name, span in spans.items()})
