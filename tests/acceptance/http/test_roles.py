@@ -43,6 +43,8 @@ RULE = {"rule": {"kind": "restart_service", "target": "web", "tier": "forbidden"
 # Every route that asks for a token: who may, and a request that is valid for those who may.
 MATRIX: dict[tuple[str, str], tuple[set[Role], Any]] = {
     ("get", "/services"): (LOOK, None),
+    ("get", "/updates"): (LOOK, None),
+    ("post", "/updates/check"): (OPERATE, None),
     ("get", "/services/{name}"): (LOOK, None),
     ("get", "/services/{name}/explain"): (LOOK, None),
     ("get", "/services/{name}/history"): (LOOK, None),
@@ -139,7 +141,7 @@ def test_beside_these_there_are_the_probes_the_document_and_the_page(world: Worl
     }
     pages |= {"/services/{name}", "/services/{name}/logs", "/records/{id}", "/static/{name}", "/propose"}
     pages |= {"/incidents", "/incidents/{id}", "/incidents/{id}/markdown", "/services/{name}/logs/download"}
-    pages |= {"/page/breaker", "/page/quarantine"}
+    pages |= {"/page/breaker", "/page/quarantine", "/page/updates", "/updates", "/sso/start", "/sso/callback"}
     pages |= {"/approvals", "/activity", "/policy", "/freezes"}
     assert open_to_all == {"/livez", "/readyz", "/metrics", "/api/openapi.json", *pages}
 

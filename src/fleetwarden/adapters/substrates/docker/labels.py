@@ -13,7 +13,7 @@ SWARM_SERVICE = "com.docker.swarm.service.name"
 AUTOHEAL_TIMEOUT = "autoheal.stop.timeout"
 
 PROTECTED = "fleetwarden.protected"  # set by users
-JOB = "fleetwarden.job"  # set by users
+JOB = "fleetwarden.job"  # set by users, and to false by a deploy that replaces a running container
 COMPLETED = "service_completed_successfully"  # the condition of a dependency that is a job
 ACTION = "fleetwarden.action"  # the key of the action that created a container or last wrote a Swarm service
 VERSIONS = "fleetwarden.versions"  # JSON: for an image id or digest, the reference that it was deployed as

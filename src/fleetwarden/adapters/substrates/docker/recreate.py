@@ -91,6 +91,8 @@ def create_replacement(
         operation.note(
             "its name, hooks, secrets or configs may still differ: restore the file and run docker compose up"
         )
+    if operation.call.request.kind == Kind.DEPLOY and old.serving and not (old.restarts or old.health):
+        body["Labels"].setdefault(labels.JOB, "false")  # or an early crash would make it look like one
     platform = (platform_in(source) if earlier else pinned_platform(operation, old)) or platform_of(new_image)
     new_id = _create(operation, labels.replica_name(old.name) + labels.NEW, body, version, image_id, platform)
     new = _inspect(operation, new_id)
