@@ -350,6 +350,19 @@ def test_a_failed_image_that_another_tool_has_released_is_listed_as_failed(fleet
     assert fleet.state("b")[1].startswith("it runs an image that has failed on a")
 
 
+def test_a_service_that_is_down_on_a_failed_image_from_another_tool_takes_the_next_image(fleet):
+    fleet.start("a", "b")
+    broken = fleet.push("2", broken=True)
+    fleet.run(16)
+    fleet.substrate.pulled[f"{fleet.image}:latest"] = digest_in(broken)
+    fleet.substrate.broken.add(f"{fleet.image}:latest")
+    fleet.substrate.boot("b", version=f"{fleet.image}:latest")
+    fleet.run(4)
+    good = fleet.push("3")
+    fleet.run(40)
+    assert (fleet.running("b"), fleet.state("b")[0]) == (good, "current")
+
+
 def test_a_cleared_quarantine_lets_the_image_be_tried_again(fleet):
     fleet.start()
     new = fleet.push("2", broken=True)

@@ -87,6 +87,7 @@ def test_overload(scenario):
     expect(scenario, ["scale web"], ready=3, pages=1)
 
 
+@pytest.mark.deep
 def test_a_dead_dependency(scenario):
     scenario.add("db", 1)
     scenario.start(depends_on=["db"])

@@ -1,4 +1,4 @@
-"""What the ledger says about a service and a new image: whether it is being tried, has passed or was declined."""
+"""The history of a new image on a service, from the ledger: in progress, passed or declined."""
 
 from __future__ import annotations
 

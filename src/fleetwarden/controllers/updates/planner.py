@@ -168,7 +168,8 @@ class UpdatePlanner:
         return precheck(self._context, self._request_of(member.follower, member.update))[1] is None
 
     def _runs_no_failed_image(self, member: _Member) -> bool:
-        return member.follower.observed.version not in member.follower.service.aside
+        follower = member.follower
+        return follower.observed.version not in follower.service.aside and self._quarantined(follower) is None
 
     def _exposure(self, member: _Member) -> tuple[int, bool, str]:
         """Least where no service depends on it, and other replicas serve while the first is replaced."""

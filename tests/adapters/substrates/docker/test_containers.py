@@ -225,7 +225,8 @@ def test_a_container_run_with_rm_is_never_stopped(bench, proxy):
 def test_a_container_that_shares_a_network_is_restarted_after_its_owner(bench, rig):
     owner = container(bench)
     client = container(bench, "--network=container:app", name="client", script="sleep 600")
-    assert "client shares a namespace of app" in bench.act(Kind.DEPLOY, owner, version=NEXT_IMAGE).detail
+    refusal = bench.act(Kind.DEPLOY, owner, version=NEXT_IMAGE).detail
+    assert f"client shares a namespace of app; recreate them together, with {NEXT_IMAGE} pulled anew" in refusal
     succeeds(bench.act(Kind.RESTART, owner))
     assert "lost its network when app restarted" in converge(client, bench.see(client)).reason
     succeeds(bench.act(Kind.RESTART, client))

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from fleetwarden.adapters.substrates.docker import configuration, images, order
 from fleetwarden.adapters.substrates.docker.container import Container
 from fleetwarden.adapters.substrates.docker.endpoint import Endpoint
-from fleetwarden.adapters.substrates.docker.labels import replica_name
+from fleetwarden.adapters.substrates.docker.labels import NUMBER, replica_name
 from fleetwarden.adapters.substrates.docker.replicas import Replica
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec, spec_of
 from fleetwarden.adapters.substrates.docker.swarm import SwarmService, image_of
@@ -16,6 +16,7 @@ from fleetwarden.domain.actions import ActionRequest, Kind, Revision, Source
 from fleetwarden.domain.blocks import ON_REQUEST_ONLY
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.fleet import Service
+from fleetwarden.domain.images import same_tag, unpinned
 from fleetwarden.domain.rollouts.revisions import DEFINITION
 from fleetwarden.domain.rollouts.steps import is_rolling
 from fleetwarden.domain.rollouts.versions import ROLLOUTS
@@ -83,10 +84,7 @@ def _check_replaceable(
     if request.source == Source.FOLLOW and declared is not None and declared.pending:  # it need not ask for approval
         raise Refused("docker compose config has not answered yet", code="not_ready")
     if sharer and (request.kind in ROLLOUTS or order.starts_first(service, first, declared)):
-        edit = f"put {request.params.get('version')} into the file, and " * (request.kind in ROLLOUTS)
-        reason = (
-            f"{sharer} shares a namespace of {replicas[0].name}; {edit}recreate them together with docker compose up"
-        )
+        reason = f"{sharer} shares a namespace of {replicas[0].name}; {_by_hand(request, first)}"
         raise Refused(reason, code="unsupported")
     if request.kind == Kind.ROLLBACK and (wanted := revision or _named(request)).definition:
         image = configuration.image_in(wanted.definition)
@@ -98,6 +96,17 @@ def _check_replaceable(
         if same and settled and other is not None and endpoint.served.get(spec.selector, wanted) is None:
             reason = configuration_difference(endpoint, spec, wanted, other)
             raise Refused(f"only the image can be rolled back, and {reason}", code="configuration_changed")
+
+
+def _by_hand(request: ActionRequest, owner: Container) -> str:
+    """How to replace containers that share a namespace. An update names no digest, which would pin the image."""
+    version = str(request.params.get("version", "")) if request.kind in ROLLOUTS else ""
+    version = unpinned(version) if request.source == Source.FOLLOW else version
+    if NUMBER not in owner.labels:
+        return "recreate them together" + f", with {version} pulled anew" * bool(version)
+    if request.source == Source.FOLLOW and same_tag(version, owner.version):
+        return "run docker compose pull, and recreate them together with docker compose up"
+    return f"put {version} into the file, and " * bool(version) + "recreate them together with docker compose up"
 
 
 def _named(request: ActionRequest) -> Revision:
