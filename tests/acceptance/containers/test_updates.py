@@ -250,13 +250,14 @@ def test_a_release_by_compose_on_staging_verifies_its_digest(world, rig, registr
     assert rig.version("shop-web-1") == "2"
 
 
-def test_a_late_crash_without_a_restart_policy_is_rolled_back_and_not_taken_for_a_job(world, rig, registry, tmp_path):
+@pytest.mark.parametrize("code", [0, 1])
+def test_a_late_exit_without_a_restart_policy_is_rolled_back_and_is_no_job(world, rig, registry, tmp_path, code):
     registry.push("shop", "latest", "1")
     web = {"image": registry.shop, "network_mode": "none", "labels": {"fleetwarden.follow": "digest"}}
     other = {"image": registry.shop, "network_mode": "none", "restart": "always"}
     (tmp_path / "compose.yml").write_text(json.dumps({"services": {"web": web, "other": other}}))
     rig.docker("compose", "-p", "shop", "-f", str(tmp_path / "compose.yml"), "up", "-d")
     manage(world, watch=WATCH | {"window_s": 60})
-    update(world, registry, "2", command=f"sleep 8; {CRASHES}")
+    update(world, registry, "2", command=f"sleep 8; exit {code}")
     eventually(lambda: finished(world, "rollback_service") == ["succeeded"])
     assert rig.version("shop-web-1") == "1"

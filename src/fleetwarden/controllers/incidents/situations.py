@@ -48,7 +48,11 @@ def situations(
     services = effective_configuration(tx, files, names).fleet.services
     approvals, executions = tx.approvals.open_of_each(names), tx.executions.latest_by_target(names)
     records = {record.request.target: record for record in tx.outbox.rollouts()} | dict(tx.outbox.open_of_each(names))
-    troubled = {each.subject for each in tx.incidents.list(Page(since=tx.now() - RECURS_WITHIN, limit=100))}
+    troubled = {
+        incident.subject
+        for incident in tx.incidents.list(Page(since=tx.now() - RECURS_WITHIN, limit=100))
+        if any(each.name == incident.subject for each in incident.services)  # its dependants may have failed first
+    }
     for name in names:
         service, observed, fault, row = services[name], seen.get(name), known.get(name), escalated.get(name)
         pending = tuple(each for each in approvals.get(name, ()) if each.status is ApprovalState.PENDING)
