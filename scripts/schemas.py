@@ -101,11 +101,12 @@ def policy() -> Schema:
     }
     rule = block(
         "tier",
-        **dict.fromkeys(("kind", "target", "group", "substrate"), several(TEXT)),
+        **dict.fromkeys(("kind", "target", "group", "substrate", "caller", "team"), several(TEXT)),
         source=several(choice(Source)),
         direction=several(choice(("up", "down"))),
         approvers=OBJECT,
         verified_on=block(target=TEXT, group=TEXT),
+        max_pending={"type": "integer", "minimum": 1},
         final=FLAG,
         **limits,
     )

@@ -148,6 +148,8 @@ class ActionRequest(Record, gc=False):
     break_glass: bool = False  # administrators only: passes freezes, windows and rate limits above 0
     revision: Revision | None = None
     irreversible: bool = False  # a start or rollout of a version that is marked so
+    token: str = ""  # of a manual request: the name of the credential
+    teams: tuple[str, ...] = ()  # of a manual request: the caller's teams when it was made
 
     @property
     def asked_by(self) -> str:

@@ -26,6 +26,7 @@ class Cause(StrEnum):
     BREAKER = auto()
     FORBIDDEN = auto()
     RATE = auto()
+    PENDING_LIMIT = auto()
     RATE_ZERO = auto()
     APPROVAL = auto()
     WINDOW = auto()
@@ -107,6 +108,9 @@ CAUSES: Mapping[Cause, CauseInfo] = {
     Cause.RATE: CauseInfo(
         condition="the time is after {until}, the limit is raised, or an administrator passes it",
         command=f"{_PROPOSE} --break-glass --reason …",
+    ),
+    Cause.PENDING_LIMIT: CauseInfo(
+        condition="a pending approval is approved or rejected", command="fleetwarden approvals list"
     ),
     Cause.RATE_ZERO: CauseInfo(condition="the rate limit of {kind} on {service} is raised from 0", command=_RULES),
     Cause.APPROVAL: CauseInfo(condition="an approver grants it", command=_GRANT),

@@ -26,7 +26,7 @@ from fleetwarden.domain.actions import (
 )
 from fleetwarden.domain.identifiers import JsonValue, Micros
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState, WorkState
-from fleetwarden.domain.policy.budgets import Use
+from fleetwarden.domain.policy.budgets import SHARED, Accounts, Use
 from fleetwarden.domain.reconciliation.backoff import Streak
 from fleetwarden.domain.records import Record
 from fleetwarden.ports.allocations import Allocations
@@ -97,11 +97,14 @@ class Decisions(Protocol):
     def latest_by_target(self, targets: Sequence[str]) -> Mapping[str, ActionDecision]:
         """The newest decision of each of these targets that has one."""
 
-    def uses(self, kind: str, target: str, since: Micros, *, dry_run: bool, limit: int) -> Sequence[Use]:
+    def uses(
+        self, kind: str, target: str, since: Micros, *, dry_run: bool, limit: int, accounts: Accounts = SHARED
+    ) -> Sequence[Use]:
         """Budget uses of kind+target after `since` (exclusive), newest first, at most `limit`.
 
         An allowed decision without an approval counts at its time, unless its record was abandoned; a grant counts at
         its record's commit 1.  Queue and deny verdicts never count.  Dry runs have budgets of their own.
+        `accounts` names at most two.
         """
 
     def uses_of_each(
@@ -109,8 +112,11 @@ class Decisions(Protocol):
     ) -> Mapping[str, Sequence[Use]]:
         """`uses` of many targets in one query; one without any is left out."""
 
-    def targets(self, kind: str, since: Micros, *, dry_run: bool) -> Sequence[Use]:
+    def targets(self, kind: str, since: Micros, *, dry_run: bool, accounts: Accounts = SHARED) -> Sequence[Use]:
         """The newest use of each distinct target of that kind after `since` (exclusive)."""
+
+    def denials_of(self, account: str, since: Micros, *, limit: int) -> Sequence[ActionDecision]:
+        """The denials of a caller with its own budgets after `since` (exclusive), newest first."""
 
     def targets_at_most(self, kind: str, since: Micros, *, dry_run: bool) -> int:
         """Return a cheap upper bound on the length of `targets`."""

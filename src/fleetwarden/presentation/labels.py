@@ -17,6 +17,7 @@ __all__ = [
     "done_words",
     "freeze_words",
     "impact_in",
+    "requester",
     "running_versions",
     "scaling_mode",
     "state_counts",
@@ -187,3 +188,9 @@ def freeze_words(item: Mapping[str, Any], until: str) -> str:
 def amount(value: float) -> str:
     """Format a signal value, with large ones such as bytes in full instead of with an exponent."""
     return f"{value:,.0f}" if 1e6 <= abs(value) < 1e15 else f"{value:g}"
+
+
+def requester(item: Mapping[str, Any]) -> str:
+    """Who made a request, with the token where its name says more than the person's."""
+    person, token = str(item.get("requested_by") or item.get("source") or ""), item.get("token")
+    return f"{person} (token {token})" if token and token not in (person, f"sso:{person}", "local") else person

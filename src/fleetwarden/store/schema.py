@@ -96,7 +96,7 @@ def table(name: str, *parts: sa.Column[int] | sa.Column[str] | sa.Index, keep_id
 
 REVISIONS = (
     *("0001", "0002", "0003", "0004", "0005", "0006", "0007", "0008", "0009", "0010", "0011", "0012"),
-    *("0013", "0014", "0015", "0016", "0017", "0018", "0019", "0020"),
+    *("0013", "0014", "0015", "0016", "0017", "0018", "0019", "0020", "0021"),
 )
 VERSION_TABLE = "fleetwarden_schema"
 
@@ -125,6 +125,8 @@ decisions = table(
     text("waives"),
     integer("approval_seq", null=True),  # no foreign keys: these two links are set after their rows are written
     integer("action_seq", null=True),
+    sa.Column("account", sa.Text(), nullable=False, server_default=""),  # copied from `numbers` for budget queries
+    index("decisions_denied_callers", "account", "at", where="account <> '' AND verdict = 'deny'"),
     index("decisions_of_key", "key"),
     index("decisions_of_target", "target", "seq"),
     index("decisions_of_target_kind", "target", "kind", "seq"),

@@ -1,9 +1,13 @@
 """The service verbs, the streaming commands and the MCP server, against a running plane."""
 
 import asyncio
+import os
 import shutil
+import signal
+from collections import Counter
 
 import httpx2
+import pytest
 from mcp import Client, StdioServerParameters
 
 from tests.acceptance.cli.world import AUTO, REGISTRY, eventually
@@ -79,3 +83,47 @@ def test_an_mcp_client_explains_and_proposes(world):
     eventually(lambda: f"approvals approve {approval}" in plane.text)
     assert world.run("approvals", "approve", approval).code == 0
     eventually(lambda: world.pids("worker") not in ([], before))
+
+
+@pytest.mark.deep
+def test_a_looping_mcp_client_spends_only_its_own_budget_and_queue(world):
+    world.write(
+        "policy.yml",
+        """rules:
+  - {kind: "*_service", target: "*", tier: auto, rate_limit: {max: 2, window_s: 1h}}
+  - {caller: assistant, kind: restart_service, target: worker, tier: auto}
+  - {caller: assistant, kind: "*", target: "*", tier: approval_required, max_pending: 1}
+""",
+    )
+    plane = world.up(until="Try:")
+    world.wait_until_up("worker")
+    token = world.json("token", "create", "assistant", "--role", "operator")["secret"]
+    program = shutil.which("fleetwarden", path=world.env["PATH"])
+    server = StdioServerParameters(command=program, args=["mcp"], env={"FLEET_URL": plane.url, "FLEET_TOKEN": token})
+    results, crashed = Counter(), []
+
+    async def loop():
+        async with Client(server) as client:
+            while results.total() < 1000 or not crashed:
+                number = results.total()
+                action = [{"action": "restart"}, {"action": "scale", "replicas": 3 + number % 5}, {"action": "stop"}]
+                result = await client.call_tool(
+                    "propose_action", {**action[number % 3], "service": "worker", "reason": f"attempt {number}"}
+                )
+                results[(result.structured_content or {}).get("decision", "refused")] += 1
+                if results["allow"] == 2 and results["deny"] > 300 and not crashed:
+                    crashed.append(world.pids("worker")[0])
+                    os.kill(crashed[0], signal.SIGKILL)
+
+    def decisions():
+        return world.ask("/decisions?limit=500")["items"]
+
+    def repairs():
+        return [each for each in decisions() if (each["kind"], each["source"]) == ("restart_service", "reconciler")]
+
+    asyncio.run(loop())
+    eventually(lambda: repairs() and set(world.pids("worker")) - set(crashed))
+    assert [(each["verdict"], each["numbers"]["rate"]["used"]) for each in repairs()] == [("allow", 0)]
+    own = Counter(each["verdict"] for each in decisions() if each["token"] == "assistant")
+    assert (own["allow"], own["queue_approval"]) == (2, 1)
+    assert own["deny"] < 20

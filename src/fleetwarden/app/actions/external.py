@@ -72,6 +72,8 @@ def request_of(
         params=dict(params),
         source=Source.API,
         requested_by=caller.person,
+        token=caller.token,
+        teams=caller.teams,
         reason=reason,
         key=key,
         group=group or "",
@@ -235,6 +237,8 @@ def _decided(admission: Admission) -> int:
     """Return the sequence number of the admission's decision."""
     if admission.decision is not None:
         return admission.decision.seq
+    if admission.answer is AdmissionResult.REPEATED:
+        raise Refused(admission.reason, code="too_many_denials")
     if admission.answer is not AdmissionResult.WAITING or admission.approval is None:
         raise Conflict(f"nothing was decided: {admission.reason}", code="target_busy", hint="try again later")
     return admission.approval.decision_seq  # this request already has a pending approval

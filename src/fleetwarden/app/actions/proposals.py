@@ -277,7 +277,9 @@ class ProposalOperations:
         request = request_for(
             need, service, seen, key=key, source=Source.OPERATOR, by=caller.person, acting=self._acting
         )
-        request = msgspec.structs.replace(request, holds=True, break_glass=break_glass)
+        request = msgspec.structs.replace(
+            request, holds=True, break_glass=break_glass, token=caller.token, teams=caller.teams
+        )
         if (refusal := self._refusal(request, service)) is not None:
             raise Refused(f"nothing was proposed: {refusal}", code="not_served")
         if kind in (Kind.START, Kind.ROLLBACK):
@@ -293,6 +295,8 @@ class ProposalOperations:
     def _admitted(self, admission: Admission) -> dict[str, JsonValue]:
         if admission.answer in (AdmissionResult.BUSY, AdmissionResult.STALE):
             raise Conflict(f"nothing was decided: {admission.reason}", code="target_busy", hint="try again later")
+        if admission.decision is None and admission.answer is AdmissionResult.REPEATED:
+            raise Refused(admission.reason, code="too_many_denials")
         if admission.decision is None:  # this request already has a pending approval
             assert admission.approval is not None
             seq = admission.approval.decision_seq

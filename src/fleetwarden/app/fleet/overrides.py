@@ -12,10 +12,12 @@ from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.auth.refusals import journaling_refusals
 from fleetwarden.app.plugins.substrates import check_count
 from fleetwarden.app.responses import overrides as responses
+from fleetwarden.controllers.admission.context import PolicyInputs
 from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.controllers.state.desired import end_drift, resolve_drift
 from fleetwarden.controllers.state.handovers import with_handovers
 from fleetwarden.controllers.state.overrides import note_override
+from fleetwarden.domain.actions import ActionRequest, Kind, Source, Tier
 from fleetwarden.domain.errors import Misconfigured, NotFound, Refused
 from fleetwarden.domain.fleet import DesiredState, Mode, Service
 from fleetwarden.domain.identifiers import SECOND, JsonValue, rfc3339
@@ -96,6 +98,7 @@ class OverrideOperations:
         def run(tx: Tx) -> responses.ServiceOverride:
             tx.lock_admission(exclusive=True)
             self._refuse_over_quota(tx, service, replicas)
+            self._refuse_by_caller_rule(tx, caller, service, replicas, wanted)
             until = None if for_s is None else tx.now() + int(for_s * SECOND)
             created = tx.service_overrides.put(
                 OverrideDraft(
@@ -116,6 +119,39 @@ class OverrideOperations:
             return override_view(created)
 
         return self._store.transact("put_service_override", run)
+
+    def _refuse_by_caller_rule(
+        self, tx: Tx, caller: Caller, service: Service, replicas: int | None, state: DesiredState | None
+    ) -> None:
+        """The reconciler requests an override's actions in its own name, which would bypass the caller's rules."""
+        context = PolicyInputs(self._configuration).open(tx, [service.name])
+        current = context.configuration.last_good_fleet.services.get(service.name, service).replicas
+        changes = [] if replicas is None else [(Kind.SCALE, "up" if replicas > current else "down")]
+        if state is DesiredState.STOPPED or replicas == 0:
+            changes.append((Kind.STOP, "down"))
+        elif state is not None:
+            changes.append((Kind.START, "up"))
+        for kind, direction in changes:
+            request = ActionRequest(
+                kind=kind,
+                target=service.name,
+                source=Source.OPERATOR,
+                requested_by=caller.person,
+                token=caller.token,
+                teams=caller.teams,
+                key="",
+                group=service.group,
+                substrate=service.substrate,
+                direction=direction,
+            )
+            rule = context.caller_rule(request) if context.account(request) else None
+            if rule is not None and rule.tier not in (Tier.AUTO, Tier.AUTO_NOTIFY):
+                raise Refused(
+                    f"the override is unchanged: {kind} on {service.name} is {rule.tier.value} for "
+                    f"{context.account(request)} ({rule.where})",
+                    code="caller_rule",
+                    hint=f"propose the action instead: fleetwarden action propose {kind} {service.name}",
+                )
 
     def _refuse_over_quota(self, tx: Tx, service: Service, replicas: int | None) -> None:
         """A count that the contract always denies would only stop the autoscaler, and leave the count where it is."""
@@ -139,6 +175,9 @@ class OverrideOperations:
             known = [override for override in tx.service_overrides.standing() if override.service == name]
             if not known:
                 raise NotFound(f"{name} has no override", hint="fleetwarden override list shows the active ones")
+            if (declared := self._configuration.current().last_good_fleet.services.get(name)) is not None:
+                count = None if known[0].replicas is None else declared.replicas
+                self._refuse_by_caller_rule(tx, caller, declared, count, known[0].state and declared.desired)
             ended = tx.service_overrides.end(known[0].seq, how="cleared", by=caller.person)
             suffix = f": {reason}" if reason else ""
             summary = f"{caller.person} cleared override {ended.id} of {name} ({ended.words}){suffix}"

@@ -144,6 +144,8 @@ class Decision(TypedDict):
     reason: str
     source: str
     requested_by: str
+    token: str
+    teams: list[str]
     request_reason: str
     group: str
     substrate: str
@@ -193,6 +195,7 @@ class Approval(TypedDict):
     request_reason: str
     waives: list[str]
     requested_by: str
+    token: str
     source: str
     dry_run: bool
     evidence: Json

@@ -55,6 +55,8 @@ def explain(
     source: Annotated[str, typer.Option("--source", help="Proposer: reconciler, operator, api, …")] = "operator",
     substrate: Annotated[str, typer.Option("--substrate", help="Default: the one in fleet.yml.")] = "",
     direction: Annotated[str, typer.Option("--direction", help="Scaling direction: up or down.")] = "",
+    caller: Annotated[str, typer.Option("--caller", metavar="NAME", help="Token name or person.")] = "",
+    team: Annotated[list[str] | None, typer.Option("--team", help="A team of the caller. Repeatable.")] = None,
     param: Annotated[
         list[str] | None,
         typer.Option("--param", metavar="K=V", help="Action parameter, such as replicas=3. Repeatable."),
@@ -73,6 +75,8 @@ def explain(
         "source": source,
         "substrate": substrate,
         "direction": direction,
+        "caller": caller or ("anyone" if team else ""),
+        "teams": team or [],
         "params": _params(param or []),
     }
     running = None if policy is not None else _overrides(call)

@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 from fleetwarden.cli.terminal import Screen
+from fleetwarden.presentation import labels
 from fleetwarden.presentation.labels import counted, impact_in, status_word
 from fleetwarden.presentation.times import ago, localised, shown
 
@@ -31,7 +32,7 @@ def show_approvals(screen: Screen, items: Sequence[core.Approval], now: Any, *, 
 
 def _head(approval: core.Approval, now: Any) -> list[str]:
     parts = [str(approval["kind"]), str(approval["target"])]
-    requester = f"requested by {approval['requested_by']} {ago(approval['at'], now)}"
+    requester = f"requested by {labels.requester(approval)} {ago(approval['at'], now)}"
     parts.append(requester + (" (dry run)" if approval.get("dry_run") else ""))
     if approval["status"] == "pending":
         parts += [f"expires {shown(approval['expires_at'], now, seconds=False)}", _needs(approval)]

@@ -186,6 +186,10 @@ def limit_rows(numbers: Item, code: str, now: Any, *, past: bool = False) -> lis
     if isinstance(window, Mapping):
         state = "open" if window.get("open") else f"closed; opens {shown(window.get('opens_at'), now) or 'never again'}"
         rows.append(("window", f"{window.get('hours')} {window.get('zone')}: {state}{_place(window)}"))
+    if account := numbers.get("budget_of"):
+        pending = numbers.get("pending")
+        queue = f"; {pending['used']} of {pending['max']} pending approvals" if pending else ""
+        rows.append(("caller", f"{account}, on its own budgets{queue}"))
     frozen = numbers.get("freeze")
     if isinstance(frozen, list):
         rows.append(("freeze", localised("; ".join(map(str, frozen)), now)))

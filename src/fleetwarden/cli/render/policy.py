@@ -37,8 +37,11 @@ def show_explained(call: Call, explained: Explained, body: dict[str, Any]) -> No
         return
     request, screen = body["request"], call.screen
     selectors = [
-        f"{name} {request[name]}" for name in ("group", "substrate", "source", "direction") if request.get(name)
+        f"{name} {request[name]}"
+        for name in ("group", "substrate", "source", "direction", "caller")
+        if request.get(name)
     ]
+    selectors += [f"team {team}" for team in request.get("teams", ())]
     selectors += [f"{name}={value}" for name, value in request.get("params", {}).items()]
     screen.line(f"{request['kind']} {request['target']} ({', '.join(selectors)})", indent=2)
     screen.line(f"{verdict_word(ruling.verdict.value)}: {ruling.reason}", indent=2)

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from fleetwarden.cli.render.captures import show_captured
 from fleetwarden.cli.render.events import show_log
 from fleetwarden.cli.terminal import Screen
-from fleetwarden.presentation.labels import TONES, asked_for, done_words, status_word, work_kind
+from fleetwarden.presentation.labels import TONES, asked_for, done_words, requester, status_word, work_kind
 from fleetwarden.presentation.times import ago, localised, parsed, shown
 
 if TYPE_CHECKING:
@@ -37,7 +37,7 @@ def _decision(item: core.Decision, now: Any) -> Sequence[object]:
         shown(item["at"], now),
         asked_for(item),
         status_word(item["verdict"]),
-        item.get("requested_by") or item.get("source"),
+        requester(item),
         item.get("action_id") or item.get("approval_id") or "–",
         reason,
     )

@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 
 from fleetwarden.domain.actions import ActionRequest, Verdict
 from fleetwarden.domain.identifiers import Micros
-from fleetwarden.domain.policy.budgets import Use, Wave
+from fleetwarden.domain.policy.budgets import ACCOUNT, Accounts, Use, Wave
 from fleetwarden.ports.stores import DecisionDraft, Tx
 
 __all__ = ["BudgetCache", "ExcludingUses"]
@@ -20,8 +20,25 @@ EXCLUDED_MAX = 1000
 _USES = frozenset({Verdict.ALLOW, Verdict.ALLOW_NOTIFY})
 
 
+class _AccountUses:
+    """The uses of some accounts. Callers' requests are decided one at a time, so nothing is cached."""
+
+    def __init__(self, tx: Tx, accounts: Accounts) -> None:
+        self._tx = tx
+        self._accounts = accounts
+
+    def of_accounts(self, accounts: Accounts) -> _AccountUses:
+        return _AccountUses(self._tx, accounts)
+
+    def uses(self, kind: str, target: str, since: Micros, *, dry_run: bool, limit: int) -> Sequence[Use]:
+        return self._tx.decisions.uses(kind, target, since, dry_run=dry_run, limit=limit, accounts=self._accounts)
+
+    def targets(self, kind: str, since: Micros, *, dry_run: bool) -> Wave:
+        return Wave(self._tx.decisions.targets(kind, since, dry_run=dry_run, accounts=self._accounts))
+
+
 class BudgetCache:
-    """Implements `domain.policy.budgets.BudgetLedger` for one transaction. The uses of `targets` are read together."""
+    """The shared budgets as a `BudgetLedger` for one transaction. The uses of `targets` are read together."""
 
     def __init__(self, tx: Tx, targets: Sequence[str]) -> None:
         self._tx = tx
@@ -46,6 +63,9 @@ class BudgetCache:
             wave = self._waves[key] = found if isinstance(found, Wave) else Wave(found)
         return wave
 
+    def of_accounts(self, accounts: Accounts) -> _AccountUses:
+        return _AccountUses(self._tx, accounts)
+
     def targets_at_most(self, request: ActionRequest, since: Micros) -> int:
         """An upper bound of the targets in the request's wave."""
         key = (request.kind, since, request.dry_run)
@@ -64,6 +84,8 @@ class BudgetCache:
         if decision.verdict not in _USES or decision.approval_seq is not None:
             return
         self._at_most = {key: count + 1 for key, count in self._at_most.items()}
+        if ACCOUNT in decision.numbers:
+            return
         use = Use(decision_seq=NOT_NUMBERED, target=request.target, at=self._tx.now())
         for (kind, _, dry_run, limit), known in self._uses.items():
             if (kind, dry_run) == (request.kind, request.dry_run):
@@ -76,10 +98,13 @@ class BudgetCache:
 class ExcludingUses:
     """A view of budgets in which the uses that `excluded` selects do not count towards a rate limit."""
 
-    def __init__(self, budgets: BudgetCache, excluded: Callable[[Use], bool]) -> None:
+    def __init__(self, budgets: BudgetCache | _AccountUses, excluded: Callable[[Use], bool]) -> None:
         self._budgets = budgets
         self._excluded = excluded
         self.targets = budgets.targets
+
+    def of_accounts(self, accounts: Accounts) -> ExcludingUses:
+        return ExcludingUses(self._budgets.of_accounts(accounts), self._excluded)
 
     def uses(self, kind: str, target: str, since: Micros, *, dry_run: bool, limit: int) -> Sequence[Use]:
         found = self._budgets.uses(kind, target, since, dry_run=dry_run, limit=limit + EXCLUDED_MAX)

@@ -14,6 +14,7 @@ from functools import cached_property
 import msgspec
 
 from fleetwarden.controllers.admission.budget_cache import BudgetCache, ExcludingUses
+from fleetwarden.controllers.admission.callers import account_of_approval
 from fleetwarden.controllers.admission.change import Change, change_of, is_first_start, removed_twin
 from fleetwarden.controllers.admission.read_ahead import ReadAhead
 from fleetwarden.controllers.observation.circuit_breaker import read_storms
@@ -40,11 +41,12 @@ from fleetwarden.domain.lifecycles import ApprovalState
 from fleetwarden.domain.policy import engine as policies
 from fleetwarden.domain.policy import freezes
 from fleetwarden.domain.policy.approvers import counted, needed_for
-from fleetwarden.domain.policy.budgets import BudgetLedger, Use
+from fleetwarden.domain.policy.budgets import ACCOUNT, BudgetLedger, Use
 from fleetwarden.domain.policy.circuit_breaker import Storms
 from fleetwarden.domain.policy.difference import IMPLIED_KIND, IMPLIES, Exemption, strictest
+from fleetwarden.domain.policy.document import account_of, general_rule, pending_limit
 from fleetwarden.domain.policy.engine import Ruling
-from fleetwarden.domain.policy.rules import Rule
+from fleetwarden.domain.policy.rules import STRICTNESS, Rule
 from fleetwarden.domain.reconciliation.ownership import not_ours
 from fleetwarden.domain.rollouts.releases import APPROVAL
 from fleetwarden.domain.rollouts.revisions import AS_BEFORE
@@ -135,6 +137,22 @@ class PolicyContext:
             block=Block(cause=Cause.APPROVAL, reason=reason, service=request.target, kind=request.kind),
         )
 
+    def account(self, request: ActionRequest) -> str:
+        """The caller whose own budgets the request belongs to, or "" for the shared ones."""
+        try:
+            overrides = self._rules if request.is_manual else ()
+        except Misconfigured:  # every request is denied then
+            overrides = ()
+        return account_of(self.configuration.policy, overrides, request)
+
+    def caller_rule(self, request: ActionRequest) -> Rule | None:
+        """The strictest of the caller's own rules that apply to the request. Raises Misconfigured."""
+        policy = self.configuration.policy
+        finals = (*policy.finals.matching(request), *(each for each in self._rules if each.final))
+        rules = (policies.deciding_rule(policy, self._rules, request), *finals)
+        own = [rule for rule in rules if rule is not None and rule.per_caller and rule.matches(request)]
+        return max(own, key=lambda rule: STRICTNESS[rule.tier], default=None)
+
     def quorum(self, approval: ActionApproval, unwaived: Ruling) -> Needed:
         """The approvers in force, given the ruling without the approval. If that names none, they are unchanged."""
         if unwaived.verdict is not Verdict.QUEUE_APPROVAL:
@@ -155,12 +173,13 @@ class PolicyContext:
         if change.quarantine:
             return request, self._refuse(request, Cause.QUARANTINE, "structure", change.quarantine, "quarantine")
         try:
-            ruling = self._own_kind(change, frozenset(approval.waives if approval else ()), exclude)
+            pending = self._pending(request, [request, *(effect.request for effect in change.effects)])
+            ruling = self._own_kind(change, frozenset(approval.waives if approval else ()), exclude, pending)
         except Misconfigured as error:
             reason = f"a stored policy override cannot be read: {error}"
             return request, self._refuse(request, Cause.POLICY_ERROR, "error", reason, "internal error")
         if change.effects and ruling.verdict is not Verdict.DENY:
-            ruling = self._other_kinds(ruling, change, approval)
+            ruling = self._other_kinds(ruling, change, approval, pending)
         if ruling.verdict is not Verdict.DENY and not stands_for_intent(request):  # an intent can wait for its window
             total = request.evidence.facts.get("total")
             fleet = self.configuration.last_good_fleet
@@ -168,7 +187,25 @@ class PolicyContext:
                 return request, self._refuse(request, Cause.CONTRACT, refused.code, refused.reason, "scaling contract")
         return request, ruling if ruling.allows else msgspec.structs.replace(ruling, block=self._block(request, ruling))
 
-    def _own_kind(self, change: Change, granted: frozenset[str], exclude: int | None) -> Ruling:
+    def _pending(self, request: ActionRequest, kinds: Sequence[ActionRequest]) -> int:
+        """Count the caller's pending approvals where a limit applies.
+
+        A request whose kind and target have an open approval adds none, so a lowered limit never voids one.
+        """
+        account, tx = self.account(request), self.tx
+        if not account or not any(pending_limit(self.configuration.policy, self._rules, each) for each in kinds):
+            return 0
+        for approval in self.ahead.open_approvals(request.target) or ():
+            same_slot = approval.request.kind == request.kind and approval.status is ApprovalState.PENDING
+            if same_slot or approval.digest == request.digest():
+                return 0
+        return sum(
+            account in (approval.request.requested_by, approval.request.token)
+            and account_of_approval(tx, approval) == account
+            for approval in tx.approvals.in_state(ApprovalState.PENDING)
+        )
+
+    def _own_kind(self, change: Change, granted: frozenset[str], exclude: int | None, pending: int) -> Ruling:
         request, facts = change.request, change.request.evidence.facts if change.request.kind in ROLLOUTS else {}
         situation = msgspec.structs.replace(
             self._situation(request),
@@ -176,6 +213,7 @@ class PolicyContext:
             unconfirmed=str(
                 facts.get(APPROVAL) or (facts.get("unconfirmed", "") if request.kind == Kind.DEPLOY else "")
             ),
+            pending=pending,
             min_healthy=shortfall(self.tx, self.configuration.last_good_fleet, request),
             renamed=removed_twin(self.tx, request, self._removed)
             if exclude is None and is_first_start(request)
@@ -190,7 +228,7 @@ class PolicyContext:
             return self._walk(request, situation, budgets, granted | {"blast"}, exclude)
         return ruling
 
-    def _other_kinds(self, ruling: Ruling, change: Change, approval: ActionApproval | None) -> Ruling:
+    def _other_kinds(self, ruling: Ruling, change: Change, approval: ActionApproval | None, pending: int) -> Ruling:
         """An approval covers only the kinds that the request implied when it was made."""
         numbers = {} if approval is None else self.tx.decisions.get(approval.decision_seq).numbers
         approved = {*numbers.get(IMPLIES, ()), numbers.get(IMPLIED_KIND)}
@@ -199,7 +237,8 @@ class PolicyContext:
             other = effect.request
             waives = effect.waives(self.configuration.policy, self._rules)
             waives |= frozenset(approval.waives if approval is not None and other.kind in approved else ())
-            situation = msgspec.structs.replace(self._situation(other), storm="")  # the breaker checks the main kind
+            # The circuit breaker checks only the main kind.
+            situation = msgspec.structs.replace(self._situation(other), storm="", pending=pending)
             implied = self._walk(other, situation, self.budgets, waives, None)
             if waives and "blast" in implied.queued_by and approval and self._only_approvals_exceed(other, implied):
                 implied = self._walk(other, situation, self.budgets, waives | {"blast"}, None)
@@ -255,7 +294,9 @@ class PolicyContext:
     def _only_approvals_exceed(self, request: ActionRequest, ruling: Ruling) -> bool:
         """Whether the blast radius holds without the approved targets: a series of approvals needs no second round."""
         tx, blast = self.tx, ruling.numbers["blast"]
-        wave = self.budgets.targets(request.kind, tx.now() - blast["window_s"] * SECOND, dry_run=request.dry_run)
+        accounts = blast.get("accounts")
+        budgets = self.budgets.of_accounts(accounts and tuple(accounts)) if "accounts" in blast else self.budgets
+        wave = budgets.targets(request.kind, tx.now() - blast["window_s"] * SECOND, dry_run=request.dry_run)
         others = wave.newest(request.target, blast["targets"])
         automatic = sum(
             not use.decision_seq or tx.decisions.get(use.decision_seq).approval_seq is None for use in others
@@ -264,7 +305,8 @@ class PolicyContext:
 
     def _refuse(self, request: ActionRequest, cause: Cause, code: str, reason: str, rule: str) -> Ruling:
         block = Block(cause=cause, reason=reason, service=request.target, kind=request.kind)
-        return msgspec.structs.replace(policies.refuse(self.configuration.policy, code, reason, rule=rule), block=block)
+        ruling, account = policies.refuse(self.configuration.policy, code, reason, rule=rule), self.account(request)
+        return msgspec.structs.replace(ruling, block=block, numbers={ACCOUNT: account} if account else {})
 
     def _block(self, request: ActionRequest, ruling: Ruling) -> Block:
         """Complete the engine's block with the freeze that causes it, which only the store knows."""
@@ -321,12 +363,14 @@ class PolicyContext:
         )
 
     def _unverified(self, request: ActionRequest) -> str:
-        """The first `verified_on` of the deciding rule and the final ones that a deploy does not meet, or ""."""
+        """The first `verified_on` of the deciding, general and final rules that a deploy does not meet, or ""."""
         policy, services = self.configuration.policy, self.configuration.last_good_fleet.services
         finals = (*policy.finals.matching(request), *(each for each in self._rules if each.final))
         version = str(request.params.get("version") or request.params.get("image") or "")
         service = services.get(request.target) or Service(name=request.target)
-        for rule in (policies.deciding_rule(policy, self._rules, request), *finals):
+        deciding = policies.deciding_rule(policy, self._rules, request)
+        general = general_rule(policy, self._rules, request) if deciding and deciding.per_caller else None
+        for rule in (deciding, general, *finals):
             required = rule.verified_on if rule is not None and rule.matches(request) else None
             if rule and required and (reason := unverified(self.tx, required, service, version, services.values())):
                 return f"{reason} ({rule.where})"

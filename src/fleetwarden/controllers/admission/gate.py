@@ -13,6 +13,7 @@ from enum import StrEnum
 
 import msgspec
 
+from fleetwarden.controllers.admission import callers
 from fleetwarden.controllers.admission.context import Lock, PolicyContext, PolicyInputs
 from fleetwarden.controllers.admission.preconditions import (
     Stage,
@@ -43,7 +44,7 @@ from fleetwarden.domain.notifications.kinds import NoticeKind, pending_approval
 from fleetwarden.domain.notifications.wording import headline
 from fleetwarden.domain.policy import engine as policies
 from fleetwarden.domain.policy.approvers import Approvers, needed_for
-from fleetwarden.domain.policy.budgets import CHARGED
+from fleetwarden.domain.policy.budgets import ACCOUNT, CHARGED
 from fleetwarden.domain.policy.external import executed_externally
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts.revisions import DEFINITION, applies_edits
@@ -188,13 +189,18 @@ class Gate:
         if (done := simulated_already(tx, configuration, request)) is not None:
             return Admission(request=request, answer=AdmissionResult.REPEATED, reason=done)
         waiting = _open_approvals(tx, request, context.ahead)
+        account = "" if request.break_glass else ruling.numbers.get(ACCOUNT, "")
+        if ruling.verdict is Verdict.QUEUE_APPROVAL and waiting:
+            pending = waiting[-1]
+            if account and pending.digest != request.digest():
+                ruling = callers.slot_denial(tx, request, ruling, pending) or ruling
+            elif account or not (_replaces(request, pending) or callers.yields_to(tx, pending, request)):
+                reason = f"waiting for approval {pending.id}"
+                return Admission(
+                    request=request, answer=AdmissionResult.WAITING, reason=reason, approval=pending, block=block
+                )
         if ruling.verdict is Verdict.DENY:
-            return self._deny(tx, request, ruling)
-        if ruling.verdict is Verdict.QUEUE_APPROVAL and waiting and not _replaces(request, waiting[-1]):
-            reason = f"waiting for approval {waiting[-1].id}"
-            return Admission(
-                request=request, answer=AdmissionResult.WAITING, reason=reason, approval=waiting[-1], block=block
-            )
+            return self._deny_caller(tx, request, ruling, account) if account else self._deny(tx, request, ruling)
         if self._claim is not None and (moved := self._claim(tx, request)) is not None:
             block = subject.blocked(Cause.STALE, moved)
             return Admission(request=request, answer=AdmissionResult.STALE, reason=moved, block=block)
@@ -204,9 +210,7 @@ class Gate:
         _notify_break_glass(tx, decision)
         if ruling.verdict is Verdict.QUEUE_APPROVAL:
             return self._queue(tx, configuration, decision, ruling, waiting)
-        for old in waiting:
-            if not _claimed(tx, old) and (DEFINITION not in old.request.params or applies_edits(request)):
-                withdraw(tx, old, f"no longer needed: {decision.id} allows it without approval", None)
+        _withdraw_unneeded(tx, waiting, decision, account)
         if request.kind not in ACTUATED_KINDS:
             return Admission(request=request, answer=AdmissionResult.ALLOWED, reason=ruling.reason, decision=decision)
         return self.prepare(tx, decision, None)
@@ -232,6 +236,18 @@ class Gate:
             result, decision = AdmissionResult.DENIED, tx.decisions.append(draft_of(request, ruling))
             _notify_break_glass(tx, decision)
         return Admission(request=request, answer=result, reason=ruling.reason, decision=decision, block=ruling.block)
+
+    def _deny_caller(self, tx: Tx, request: ActionRequest, ruling: policies.Ruling, account: str) -> Admission:
+        """Deny a caller that has its own rules. A repeated denial is not recorded, nor any beyond the hourly limit."""
+        denials = callers.recent_denials(tx, account)
+        decision = callers.same_denial(denials, request, ruling)
+        if decision is None and len(denials) < callers.DENIALS_MAX:
+            return self._deny(tx, request, ruling)
+        unrecorded = f"; not recorded, because {account} was denied {callers.DENIALS_MAX} times within an hour"
+        reason = ruling.reason + ("" if decision else unrecorded)
+        return Admission(
+            request=request, answer=AdmissionResult.REPEATED, reason=reason, decision=decision, block=ruling.block
+        )
 
     def _queue(
         self,
@@ -371,6 +387,15 @@ def _open_approvals(tx: Tx, request: ActionRequest, ahead: ReadAhead) -> Sequenc
     return [approval for approval in claimed if approval.digest == request.digest()] or [
         approval for approval in open_ if approval not in claimed
     ]
+
+
+def _withdraw_unneeded(tx: Tx, waiting: Sequence[ActionApproval], allowed: ActionDecision, account: str) -> None:
+    """Withdraw the approvals that an allowed request replaces. A caller with an `account` leaves others' changes."""
+    for old in waiting:
+        if account and old.digest != allowed.request_digest and callers.account_of_approval(tx, old) != account:
+            continue
+        if not _claimed(tx, old) and (DEFINITION not in old.request.params or applies_edits(allowed.request)):
+            withdraw(tx, old, f"no longer needed: {allowed.id} allows it without approval", None)
 
 
 def _claimed(tx: Tx, approval: ActionApproval) -> bool:

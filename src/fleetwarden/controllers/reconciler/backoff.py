@@ -10,6 +10,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 import msgspec
 
+from fleetwarden.controllers.admission.callers import account_of_approval
 from fleetwarden.controllers.admission.context import PolicyInputs
 from fleetwarden.controllers.reconciler.failed_revisions import NeededRollback, rollback_before
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, OutboxRecord
@@ -128,7 +129,7 @@ class ProposalFilter:
                 and request.target in seen
                 and (rollback := rollback_before(tx, inputs, request, fleet[request.target], seen[request.target]))
             },
-            rejected={approval.digest: approval for approval in refused},
+            rejected={approval.digest: approval for approval in refused if not account_of_approval(tx, approval)},
         )
 
     def _why(

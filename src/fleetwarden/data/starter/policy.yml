@@ -25,6 +25,9 @@ rules:                                             # the most specific wins, the
   #   target: "shop*"
   #   tier: auto
   #   maintenance_window: {hours: "22:00-04:00", zone: Europe/Berlin, days: [mon, tue, wed, thu]}
+  # The token named assistant may restart staging, on its own budget, and needs approval for everything else:
+  # - {caller: assistant, kind: restart_service, target: "staging-*", tier: auto_notify}
+  # - {caller: assistant, kind: "*", target: "*", tier: approval_required, max_pending: 3}
 
 options:
   watch_scale_down: false      # also run a health watch after scaling down

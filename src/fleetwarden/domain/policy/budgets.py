@@ -11,15 +11,19 @@ from collections import deque
 from collections.abc import Sequence
 from itertools import islice
 from math import inf
-from typing import Protocol
+from typing import Protocol, runtime_checkable
 
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, rfc3339
 from fleetwarden.domain.records import Record
 
 __all__ = [
+    "ACCOUNT",
     "CHARGED",
     "MAX_USES",
     "MAX_WINDOW_S",
+    "SHARED",
+    "AccountLedger",
+    "Accounts",
     "BlastRadius",
     "BlastUse",
     "BudgetLedger",
@@ -32,6 +36,9 @@ __all__ = [
 ]
 
 CHARGED = "charged"  # the code of a decision that uses a budget slot and authorises nothing
+ACCOUNT = "budget_of"  # in a decision's numbers: the caller whose own budgets it belongs to
+Accounts = tuple[str, ...] | None  # whose uses count: callers by name, "" for the shared budgets, None for all
+SHARED: Accounts = ("",)
 MAX_USES = 1_000_000
 MAX_WINDOW_S = 31_536_000  # 365 days
 LISTED = 32  # uses or targets that a finding lists by name; it counts all of them
@@ -52,6 +59,13 @@ class BudgetLedger(Protocol):
 
     def targets(self, kind: str, since: Micros, *, dry_run: bool) -> Sequence[Use] | Wave:
         """The newest use of each distinct target."""
+
+
+@runtime_checkable
+class AccountLedger(Protocol):
+    """A ledger that keeps callers' uses apart. As a `BudgetLedger` it counts the shared ones."""
+
+    def of_accounts(self, accounts: Accounts) -> BudgetLedger: ...
 
 
 class Wave:

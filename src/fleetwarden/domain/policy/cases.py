@@ -13,8 +13,9 @@ from fleetwarden.domain.actions import ActionRequest, Verdict
 from fleetwarden.domain.errors import FleetError, Problem
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, moment
 from fleetwarden.domain.parsing.nodes import Findings, Node
-from fleetwarden.domain.parsing.values import is_version_1, number, quoted, text, word
+from fleetwarden.domain.parsing.values import is_version_1, number, quoted, text, whole, word
 from fleetwarden.domain.policy import engine as policies
+from fleetwarden.domain.policy.budgets import MAX_USES
 from fleetwarden.domain.policy.engine import Policy, Ruling, Situation
 from fleetwarden.domain.policy.inputs import Rows, micros_of, override_of, request_of, request_problem
 from fleetwarden.domain.policy.rules import Rule
@@ -26,10 +27,10 @@ CASES_MAX = 10_000
 AGO_MAX_S = 366 * 86_400
 TEXT_MAX = 512
 _KEYS = ("version", "policy", "now", "fleet", "cases")
-_CASE_KEYS = ("name", "request", "ledger", "now", "freeze", "storm", "min_healthy", "overrides", "expect")
-_ROW_KEYS = ("kind", "target", "verdict", "at", "ago_s", "dry_run")
+_CASE_KEYS = ("name", "request", "ledger", "now", "freeze", "storm", "min_healthy", "pending", "overrides", "expect")
+_ROW_KEYS = ("kind", "target", "verdict", "at", "ago_s", "dry_run", "caller")
 _EXPECT_KEYS = ("verdict", "code", "rule", "source")
-_CODES = ("structure", "freeze", "tier", "rate", "storm", "min_healthy", "blast", "window", "ok", "error")
+_CODES = ("structure", "freeze", "tier", "rate", "storm", "min_healthy", "blast", "window", "pending", "ok", "error")
 _FLEET_KEYS = ("group", "substrate", "replicas")
 Fleet = Mapping[str, Mapping[str, JsonValue]]
 
@@ -143,6 +144,7 @@ def _case(node: Node, place: int, usual: Micros | None, fleet: Fleet, findings: 
         for key in ("freeze", "storm", "min_healthy")
         if key in parts
     }
+    pending = whole(findings, "pending", parts["pending"], 0, MAX_USES) if "pending" in parts else 0
     if request is None or now is None:
         return None
     ledger = _ledger(parts.get("ledger"), request, now, findings)
@@ -156,7 +158,7 @@ def _case(node: Node, place: int, usual: Micros | None, fleet: Fleet, findings: 
         request=request,
         ledger=ledger,
         overrides=overrides,
-        situation=Situation(freezes=(freeze,) if freeze else (), **fields),
+        situation=Situation(freezes=(freeze,) if freeze else (), pending=pending or 0, **fields),
         now=now,
         expect=expect,
     )
@@ -232,7 +234,7 @@ def _ledger(node: Node | None, request: ActionRequest, now: Micros, findings: Fi
             continue
         parts = findings.keys(item, _ROW_KEYS)
         row: dict[str, Any] = {"kind": request.kind, "target": request.target, "verdict": "allow"}
-        for name in ("kind", "target"):
+        for name in ("kind", "target", "caller"):
             if name in parts:
                 row[name] = text(findings, name, parts[name], longest=TEXT_MAX) or ""
         if "verdict" in parts:

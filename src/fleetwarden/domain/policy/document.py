@@ -13,10 +13,19 @@ from fleetwarden.domain.actions import OBSERVING_KINDS, ActionRequest, Tier
 from fleetwarden.domain.errors import Problem
 from fleetwarden.domain.identifiers import JsonValue, digest
 from fleetwarden.domain.policy import rules as policy_rules
-from fleetwarden.domain.policy.rules import SHIPPED_NAME, Defaults, Rule, RuleIndex
+from fleetwarden.domain.policy.rules import SHIPPED_NAME, STRICTNESS, Defaults, Rule, RuleIndex
 from fleetwarden.domain.records import Record
 
-__all__ = ["SHIPPED", "SHIPPED_TEXT", "Options", "Policy", "deciding_rule"]
+__all__ = [
+    "SHIPPED",
+    "SHIPPED_TEXT",
+    "Options",
+    "Policy",
+    "account_of",
+    "deciding_rule",
+    "general_rule",
+    "pending_limit",
+]
 
 SHIPPED_TEXT = """\
 # The built-in policy. It applies until a policy.yml has been loaded: every change to the fleet requires approval,
@@ -69,10 +78,15 @@ class Policy:
     source: str
     warnings: tuple[Problem, ...] = field(default=(), compare=False)
     index: RuleIndex = field(init=False, repr=False, compare=False)
+    callers: RuleIndex = field(init=False, repr=False, compare=False)  # `index` has the general rules
+    caller_selections: tuple[Rule, ...] = field(init=False, repr=False, compare=False)  # one for each caller and team
     finals: RuleIndex = field(init=False, repr=False, compare=False)
 
     def __post_init__(self) -> None:
-        object.__setattr__(self, "index", RuleIndex(self.rules))
+        object.__setattr__(self, "index", RuleIndex(rule for rule in self.rules if not rule.per_caller))
+        object.__setattr__(self, "callers", RuleIndex(rule for rule in self.rules if rule.per_caller))
+        selections = {(rule.caller, rule.team): rule for rule in self.callers.rules}
+        object.__setattr__(self, "caller_selections", tuple(selections.values()))
         object.__setattr__(self, "finals", RuleIndex(rule for rule in self.rules if rule.final))
 
     def option(self, name: str) -> JsonValue:
@@ -103,13 +117,53 @@ SHIPPED = Policy(
 )
 
 
-def deciding_rule(policy: Policy, overrides: Sequence[Rule], request: ActionRequest) -> Rule | None:
-    """Return the deciding rule by source and specificity, or None if the defaults apply.
+def general_rule(policy: Policy, overrides: Sequence[Rule], request: ActionRequest) -> Rule | None:
+    """Return the rule that decides whoever the caller is, by source and specificity, or None if the defaults apply.
 
     An explicit default tier in the policy takes precedence over the built-in rules.
     """
-    rule = policy_rules.best(overrides, request) if overrides else None
+    rule = policy_rules.best([each for each in overrides if not each.per_caller], request) if overrides else None
     rule = rule or policy.index.best(request)
     if rule is None and "tier" in policy.defaults.shipped:
         rule = SHIPPED.index.best(request)
     return rule
+
+
+def deciding_rule(policy: Policy, overrides: Sequence[Rule], request: ActionRequest) -> Rule | None:
+    """Return the deciding rule, or None if the defaults apply.
+
+    A caller's rule outranks the general one, unless that is a stricter override, or forbids the request more
+    specifically in the same source. So "everything else requires approval" never lifts a prohibition.
+    """
+    general = general_rule(policy, overrides, request)
+    if not (request.is_manual and (overrides or policy.callers)):
+        return general
+    own = policy_rules.best([each for each in overrides if each.per_caller], request) or policy.callers.best(request)
+    if own is None or general is None:
+        return own or general
+    if (own in overrides) != (general in overrides):
+        return own if own in overrides or STRICTNESS[own.tier] >= STRICTNESS[general.tier] else general
+    return general if general.tier is Tier.FORBIDDEN and general.specificity > own.specificity else own
+
+
+def account_of(policy: Policy, overrides: Sequence[Rule], request: ActionRequest) -> str:
+    """The name that the request's budgets are counted under, or "" for the shared budgets.
+
+    A caller that any rule names has its own, also where that rule does not match. They are the person's, whatever the
+    token, unless a rule singles out the token.
+    """
+    if not request.is_manual:
+        return ""
+    named = [rule for rule in (*policy.caller_selections, *overrides) if rule.per_caller and rule.names_caller(request)]
+    if any(not rule.caller_glob.matches(request.requested_by) for rule in named):
+        return request.token
+    return request.requested_by if named else ""
+
+
+def pending_limit(policy: Policy, overrides: Sequence[Rule], request: ActionRequest) -> Rule | None:
+    """The rule with the lowest `max_pending` among all that match, whichever decides. Overrides come first."""
+    for rules in ([each for each in overrides if each.matches(request)], policy.callers.matching(request)):
+        if limited := [rule for rule in rules if rule.max_pending is not None]:
+            finals = [rule for rule in policy.finals.matching(request) if rule.max_pending is not None]
+            return min(limited + finals, key=lambda rule: rule.max_pending or 0)
+    return None

@@ -1,9 +1,10 @@
 """The policy engine, which gives the verdict on every action.
 
 `decide` is a pure function of the policy, overrides, request, budgets, freezes and time. Its checks run in a fixed
-order: structure, freeze, tier, verified, rate, storm, min_healthy, blast, window. The first denial ends evaluation.
-Otherwise the request is queued if any check requires approval, and all such checks are recorded so that a grant waives
-exactly those. It fails closed: an internal error is a denial, never an exception. It never guesses a limit.
+order: structure, freeze, tier, verified, rate, storm, min_healthy, blast, window, pending. The first denial ends
+evaluation. Otherwise the request is queued if any check requires approval, and all such checks are recorded so that a
+grant waives exactly those. It fails closed: an internal error is a denial, never an exception.
+It never guesses a limit.
 """
 
 from __future__ import annotations
@@ -16,14 +17,32 @@ from fleetwarden.domain.blocks import Block, Cause
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, moment, rfc3339
 from fleetwarden.domain.policy import budgets, validation
 from fleetwarden.domain.policy.approvers import Approvers, combined, plain
-from fleetwarden.domain.policy.budgets import BlastRadius, BlastUse, BudgetLedger, RateLimit, RateUse
-from fleetwarden.domain.policy.document import SHIPPED, Options, Policy, deciding_rule
+from fleetwarden.domain.policy.budgets import (
+    ACCOUNT,
+    AccountLedger,
+    Accounts,
+    BlastRadius,
+    BlastUse,
+    BudgetLedger,
+    RateLimit,
+    RateUse,
+)
+from fleetwarden.domain.policy.document import (
+    SHIPPED,
+    Options,
+    Policy,
+    account_of,
+    deciding_rule,
+    general_rule,
+    pending_limit,
+)
 from fleetwarden.domain.policy.parser import read_override, read_policy
 from fleetwarden.domain.policy.rules import STRICTNESS, Defaults, Rule
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.specs.windows import MaintenanceWindow
 
 __all__ = [
+    "PENDING",
     "SHIPPED",
     "Options",
     "Policy",
@@ -40,6 +59,7 @@ __all__ = [
 AUTO, AUTO_NOTIFY, APPROVAL_REQUIRED, FORBIDDEN = Tier
 ALLOW, ALLOW_NOTIFY, QUEUE_APPROVAL, DENY = Verdict
 BUILT_IN = "built in"
+PENDING = "pending"  # the code of a denial because of pending approvals
 DEFAULTS = "defaults"  # rule name recorded when no rule matched
 
 
@@ -58,6 +78,7 @@ class Situation(Record, gc=False):
     renamed: str = ""
     unconfirmed: str = ""
     unverified: str = ""  # the version does not meet the `verified_on` of a rule that applies
+    pending: int = 0  # the caller's other pending approvals
 
 
 class Ruling(Record, gc=False):
@@ -130,12 +151,17 @@ def refuse(policy: Policy, code: str, reason: str, *, rule: str = "internal erro
 
 
 class _Bound:
-    """A rule (None for the defaults) that applies to a request, with missing limits taken from the defaults."""
+    """A rule (None for the defaults) that applies to a request, with missing limits taken from the defaults.
+
+    A caller's rule takes them, and its approvers, from the `general` rule first.
+    """
 
     __slots__ = (
         "approvers",
         "blast",
         "blast_where",
+        "final",
+        "per_caller",
         "rate",
         "rate_where",
         "tier",
@@ -145,7 +171,7 @@ class _Bound:
         "words",
     )
 
-    def __init__(self, rule: Rule | None, defaults: Defaults, *, observing: bool) -> None:
+    def __init__(self, rule: Rule | None, defaults: Defaults, *, observing: bool, general: Rule | None = None) -> None:
         if rule is not None:
             self.tier, self.words, self.where = rule.tier, rule.words, rule.where
             self.rate, self.blast, self.window = rule.rate_limit, rule.blast_radius, rule.window
@@ -154,6 +180,15 @@ class _Bound:
             self.rate, self.blast, self.window = None, None, None
         self.rate_where = self.blast_where = self.window_where = self.where
         self.approvers = None if rule is None else rule.approvers
+        self.final, self.per_caller = (False, False) if rule is None else (rule.final, rule.per_caller)
+        if self.per_caller and general is not None:
+            self.approvers = self.approvers or general.approvers
+            if self.rate is None:
+                self.rate, self.rate_where = general.rate_limit, general.where
+            if self.blast is None:
+                self.blast, self.blast_where = general.blast_radius, general.where
+            if self.window is None:
+                self.window, self.window_where = general.window, general.where
         if observing:  # read-only kinds do not inherit default limits
             return
         if self.rate is None:
@@ -179,6 +214,7 @@ class _Walk:
     """State of one evaluation. Each check method returns an objection, or None to pass."""
 
     __slots__ = (
+        "account",
         "bounds",
         "decider",
         "exclude",
@@ -208,7 +244,8 @@ class _Walk:
         self.policy, self.overrides, self.request, self.ledger = policy, overrides, request, ledger
         self.situation, self.now, self.exclude = situation, now, exclude
         self.targets_at_most = targets_at_most
-        self.numbers: dict[str, JsonValue] = {}
+        self.account = account_of(policy, overrides, request)
+        self.numbers: dict[str, JsonValue] = {ACCOUNT: self.account} if self.account else {}
         # Set by the structure and tier checks, and read only by later ones.
         self.observing: bool
         self.bounds: tuple[_Bound, ...]
@@ -266,7 +303,8 @@ class _Walk:
     def _bind(self) -> None:
         defaults, observing = self.policy.defaults, self.observing
         rule = deciding_rule(self.policy, self.overrides, self.request)
-        winner = _Bound(rule, defaults, observing=observing)
+        general = general_rule(self.policy, self.overrides, self.request) if self.account else None
+        winner = _Bound(rule, defaults, observing=observing, general=general)
         self.bounds, self.decider = (winner,), winner
         if self.policy.finals or self.overrides:
             finals = [final for final in self.policy.finals.matching(self.request) if final is not rule]
@@ -276,10 +314,21 @@ class _Walk:
                 if override.final and override is not rule and override.matches(self.request)
             ]
             if finals:
-                self.bounds += tuple(_Bound(final, defaults, observing=observing) for final in finals)
+                self.bounds += tuple(_Bound(final, defaults, observing=observing, general=general) for final in finals)
                 self.decider = max(self.bounds, key=lambda bound: STRICTNESS[bound.tier])  # first wins a tie
                 self.numbers["final"] = [f"{final.where}: {final.words}" for final in finals]
         self.tier = self.decider.tier
+
+    def _accounts(self, bound: _Bound) -> Accounts:
+        """Whose uses a limit counts for a caller with its own budgets. Other requests count only the shared ones."""
+        if bound.per_caller:
+            return (self.account,)
+        return None if bound.final else ("", self.account)
+
+    def _ledger(self, bound: _Bound) -> BudgetLedger:
+        if self.account and isinstance(self.ledger, AccountLedger):
+            return self.ledger.of_accounts(self._accounts(bound))
+        return self.ledger
 
     def check_verified(self) -> _Answer | None:
         if not self.situation.unverified:
@@ -291,7 +340,7 @@ class _Walk:
         use: RateUse | None = None
         bound = self.decider
         for candidate in self.bounds:
-            found = self._rate_use(candidate.rate) if candidate.rate is not None else None
+            found = self._rate_use(candidate.rate, self._ledger(candidate)) if candidate.rate is not None else None
             if found is not None and (use is None or found.tightness < use.tightness):
                 use, bound = found, candidate
         if use is None:
@@ -306,18 +355,19 @@ class _Walk:
         if self.request.break_glass:
             self.numbers["rate"]["break_glass"] = True
             return None
+        whose = f" for {self.account}" if bound.per_caller else ""
         reason = (
-            f"denied, {self.request.kind} {self.request.target} was allowed {use.used} times in the last "
+            f"denied, {self.request.kind} {self.request.target} was allowed {use.used} times{whose} in the last "
             f"{limit.window_s} s, the limit is {limit.max} ({bound.rate_where}); the next slot opens "
             f"{_at(use.next_slot_at)}"
         )
         return _Answer(True, reason, bound.words, bound.where, Cause.RATE, use.next_slot_at)
 
-    def _rate_use(self, limit: RateLimit) -> RateUse:
+    def _rate_use(self, limit: RateLimit, ledger: BudgetLedger) -> RateUse:
         request = self.request
         return budgets.rate(
             limit,
-            self.ledger,
+            ledger,
             self.now,
             kind=request.kind,
             target=request.target,
@@ -339,12 +389,15 @@ class _Walk:
         use: BlastUse | None = None
         bound = self.decider
         for candidate in self.bounds:
-            found = self._blast_use(candidate.blast) if candidate.blast is not None else None
+            found = self._blast_use(candidate.blast, self._ledger(candidate)) if candidate.blast is not None else None
             if found is not None and (use is None or found.tightness < use.tightness):
                 use, bound = found, candidate
         if use is None:
             return None
         self.numbers["blast"] = use.numbers(bound.blast_where)
+        if self.account:
+            accounts = self._accounts(bound)
+            self.numbers["blast"]["accounts"] = accounts and list(accounts)
         if not use.exceeded:
             return None
         limit = use.limit
@@ -357,13 +410,11 @@ class _Walk:
         )
         return _Answer(False, reason, bound.words, bound.where, Cause.LIMIT, use.next_slot_at)
 
-    def _blast_use(self, limit: BlastRadius) -> BlastUse | None:
+    def _blast_use(self, limit: BlastRadius, ledger: BudgetLedger) -> BlastUse | None:
         request, at_most = self.request, self.targets_at_most
         if at_most is not None and at_most(request, self.now - limit.window_s * SECOND) < limit.max_targets:
             return None
-        return budgets.blast(
-            limit, self.ledger, self.now, kind=request.kind, target=request.target, dry_run=request.dry_run
-        )
+        return budgets.blast(limit, ledger, self.now, kind=request.kind, target=request.target, dry_run=request.dry_run)
 
     def check_window(self) -> _Answer | None:
         if self.tier is APPROVAL_REQUIRED:
@@ -390,6 +441,21 @@ class _Walk:
             f"{_at(opens)}"
         )
         return _Answer(False, reason, bound.words, bound.where, Cause.WINDOW, opens)
+
+    def check_pending(self) -> _Answer | None:
+        """Runs last, and only for a request that would be queued."""
+        rule = pending_limit(self.policy, self.overrides, self.request) if self.account else None
+        if rule is None or rule.max_pending is None:
+            return None
+        pending = self.situation.pending
+        self.numbers[PENDING] = {"used": pending, "max": rule.max_pending, "source": rule.where}
+        if pending < rule.max_pending or self.request.break_glass:
+            return None
+        reason = (
+            f"denied, it requires approval and {self.account} has {pending} pending, the limit is {rule.max_pending} "
+            f"({rule.where}); retry once one of them is approved or rejected"
+        )
+        return _Answer(True, reason, rule.words, rule.where, Cause.PENDING_LIMIT)
 
     def allowed(self, waived: Sequence[str]) -> _Answer:
         """Build the result when every check passed or was waived."""
@@ -427,6 +493,8 @@ def _decide(walk: _Walk, waives: frozenset[str]) -> Ruling:
         else:
             needs_approval.append((code, objection))
     if needs_approval:
+        if (full := walk.check_pending()) is not None:
+            return _ruling(walk, DENY, PENDING, full)
         code, objection = needs_approval[0]
         approvers = combined(
             walk.decider.approvers, [bound.approvers for bound in walk.bounds if bound is not walk.decider]

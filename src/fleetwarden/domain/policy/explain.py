@@ -12,6 +12,7 @@ from fleetwarden.domain.actions import OBSERVING_KINDS, ActionRequest, Tier, Ver
 from fleetwarden.domain.identifiers import JsonValue, Micros
 from fleetwarden.domain.policy import engine as policies
 from fleetwarden.domain.policy.budgets import BudgetLedger
+from fleetwarden.domain.policy.document import general_rule
 from fleetwarden.domain.policy.engine import DEFAULTS, SHIPPED, Policy, Ruling, Situation
 from fleetwarden.domain.policy.rules import SHIPPED_NAME, Rule, ranked
 from fleetwarden.domain.records import Record
@@ -25,6 +26,7 @@ _STEPS = (
     "a pattern for the kind, the rule above names it exactly",
     "fewer literal characters in its kind",
     "fewer selectors",
+    "a less exact caller",
 )
 
 
@@ -70,8 +72,10 @@ def explain(
     winner = policies.deciding_rule(policy, overrides, request)
     found: list[Considered] = []
     before: tuple[str, Rule] | None = None
-    for level, rule in _in_order(policy, overrides, request):
-        alone = policies.decide(_only(policy, rule), (), request, ledger, situation, now)
+    general = general_rule(policy, overrides, request)
+    for level, rule in sorted(_in_order(policy, overrides, request), key=lambda entry: entry[1] is not winner):
+        inherited = general if rule is not None and rule.per_caller else None
+        alone = policies.decide(_only(policy, _inheriting(rule, inherited)), (), request, ledger, situation, now)
         role, reason = _role(level, rule, winner, before)
         if role == "binds" and rule is not None and (ruling.rule, ruling.rule_source) == (rule.words, rule.where):
             reason = "final, and stricter than the most specific rule, so it decides"
@@ -83,7 +87,7 @@ def explain(
                 role=role,
                 why=reason,
                 tier=policy.defaults.tier if rule is None else rule.tier,
-                limits=_limits(policy, rule, observing=request.kind in OBSERVING_KINDS),
+                limits=_limits(policy, rule, inherited, observing=request.kind in OBSERVING_KINDS),
                 final=rule is not None and rule.final,
                 verdict=alone.verdict,
                 code=alone.code,
@@ -99,12 +103,24 @@ def _in_order(policy: Policy, overrides: Sequence[Rule], request: ActionRequest)
     """Yield the matching rules in precedence order."""
     for rule in ranked(override for override in overrides if override.matches(request)):
         yield OVERRIDES, rule
-    for rule in policy.index.matching(request):
+    for rule in (*policy.callers.matching(request), *policy.index.matching(request)):
         yield FILE, rule
     if "tier" in policy.defaults.shipped:
         for rule in SHIPPED.index.matching(request) if policy is not SHIPPED else ():
             yield SHIPPED_RULES, rule
     yield DEFAULTS, None
+
+
+def _inheriting(rule: Rule | None, general: Rule | None) -> Rule | None:
+    """A caller's rule with the limits that it takes from the general one."""
+    if rule is None or general is None:
+        return rule
+    return replace(
+        rule,
+        rate_limit=rule.rate_limit or general.rate_limit,
+        blast_radius=rule.blast_radius or general.blast_radius,
+        window=rule.window or general.window,
+    )
 
 
 def _only(policy: Policy, rule: Rule | None) -> Policy:
@@ -118,10 +134,18 @@ def _only(policy: Policy, rule: Rule | None) -> Policy:
 
 
 def _role(level: str, rule: Rule | None, winner: Rule | None, before: tuple[str, Rule] | None) -> tuple[str, str]:
+    if rule is winner and rule is not None and rule.per_caller:
+        return "decides", "the most specific rule for this caller"
     if rule is winner:
         return "decides", "no rule matches" if rule is None else "the strongest source, and its most specific rule"
     if rule is not None and rule.final:
         return "binds", "final: its tier and limits also apply, whichever rule decides"
+    if rule is not None and winner is not None and rule.per_caller != winner.per_caller:
+        if winner.per_caller:
+            return "outranked", "a rule for this caller matches"
+        return "outranked", "a stricter override or a more specific prohibition applies to every caller"
+    if before is not None and rule is not None and before[1].per_caller != rule.per_caller and winner is not None:
+        before = (before[0], winner)
     if before is None or before[0] != level or rule is None:
         return "outranked", "a weaker source" if rule is not None else "a rule matches"
     above = before[1]
@@ -133,7 +157,7 @@ def _role(level: str, rule: Rule | None, winner: Rule | None, before: tuple[str,
     ) if rule.tier is not above.tier else "identical, and later in the file"
 
 
-def _limits(policy: Policy, rule: Rule | None, *, observing: bool) -> dict[str, JsonValue]:
+def _limits(policy: Policy, rule: Rule | None, general: Rule | None, *, observing: bool) -> dict[str, JsonValue]:
     """Return a rule's effective limits and their sources. Read-only kinds do not inherit the defaults."""
     defaults = policy.defaults
     own = {} if rule is None else rule.plain()
@@ -142,6 +166,8 @@ def _limits(policy: Policy, rule: Rule | None, *, observing: bool) -> dict[str, 
     for name in ("rate_limit", "blast_radius", "maintenance_window"):
         if name in own and rule is not None:
             limits[name] = {"value": own[name], "source": rule.where}
+        elif general is not None and name in general.plain():
+            limits[name] = {"value": general.plain()[name], "source": general.where}
         elif name in usual:
             source = defaults.where if name == "maintenance_window" else defaults.source_of(name)
             limits[name] = {"value": usual[name], "source": source}

@@ -11,7 +11,7 @@ from typing import Any
 
 from fleetwarden.domain.actions import ActionRequest, Kind, Source, Verdict
 from fleetwarden.domain.identifiers import JsonValue, Micros, instant
-from fleetwarden.domain.policy.budgets import Use
+from fleetwarden.domain.policy.budgets import SHARED, Accounts, Use
 from fleetwarden.domain.policy.parser import read_override
 from fleetwarden.domain.policy.rules import Rule
 
@@ -21,20 +21,28 @@ ALLOWED = frozenset({Verdict.ALLOW, Verdict.ALLOW_NOTIFY})
 STAND_INS: Mapping[str, dict[str, JsonValue]] = {Kind.SCALE: {"replicas": 1}, Kind.DEPLOY: {"version": "any"}}
 REQUEST_KEYS = frozenset(
     {"kind", "target", "params", "source", "group", "substrate", "direction", "dry_run"}
-    | {"requested_by", "reason", "idempotency_key"}  # attribution only; rules ignore them
+    | {"caller", "requested_by", "token", "teams"}  # `caller` stands for both the person and the token
+    | {"reason", "idempotency_key"}  # attribution only; rules ignore them
 )
 
 
 class Rows:
-    """Plain ledger rows (`kind`, `target`, `verdict`, `at`, optionally `dry_run`) as a budget ledger."""
+    """Plain ledger rows (`kind`, `target`, `verdict`, `at`, optionally `dry_run`) as a budget ledger.
 
-    def __init__(self, rows: Sequence[Mapping[str, Any]]) -> None:
+    A row with a `caller` belongs to that caller's own budgets.
+    """
+
+    def __init__(self, rows: Sequence[Mapping[str, Any]], accounts: Accounts = SHARED) -> None:
+        self._rows = rows
         self._uses: list[tuple[str, bool, Use]] = []
         for seq, row in enumerate(rows):
-            if Verdict(row["verdict"]) in ALLOWED:
+            if Verdict(row["verdict"]) in ALLOWED and (accounts is None or row.get("caller", "") in accounts):
                 use = Use(decision_seq=seq, target=str(row["target"]), at=micros_of(row["at"]))
                 self._uses.append((str(row["kind"]), bool(row.get("dry_run", False)), use))
         self._uses.sort(key=lambda entry: entry[2].at, reverse=True)
+
+    def of_accounts(self, accounts: Accounts) -> Rows:
+        return Rows(self._rows, accounts)
 
     def uses(self, kind: str, target: str, since: Micros, *, dry_run: bool, limit: int) -> Sequence[Use]:
         found = [use for use in self._of(kind, since, dry_run) if use.target == target]
@@ -62,6 +70,9 @@ def request_problem(request: object) -> str | None:
         return f"it has no {missing[0]}"
     if not isinstance(request.get("dry_run", False), bool):
         return "dry_run must be true or false"
+    teams = request.get("teams", ())
+    if not isinstance(teams, (list, tuple)) or not all(isinstance(team, str) for team in teams):
+        return "teams must be a list of names"
     return None
 
 
@@ -75,7 +86,9 @@ def request_of(request: Mapping[str, JsonValue], fleet: Mapping[str, Mapping[str
         target=target,
         params={} if params is None else params,
         source=request.get("source", Source.API.value),
-        requested_by=str(request.get("requested_by", "")),
+        requested_by=str(request.get("requested_by", request.get("caller", ""))),
+        token=str(request.get("token", request.get("caller", ""))),
+        teams=tuple(request.get("teams", ())),
         reason=str(request.get("reason", "")),
         key="",
         group=attributes.get("group") or "",

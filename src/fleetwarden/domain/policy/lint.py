@@ -18,7 +18,7 @@ from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.policy import validation
 from fleetwarden.domain.policy.budgets import BlastRadius, RateLimit
 from fleetwarden.domain.policy.document import Policy, deciding_rule
-from fleetwarden.domain.policy.rules import Rule, ranked
+from fleetwarden.domain.policy.rules import SELECTORS, Rule, ranked
 from fleetwarden.domain.records import Record
 
 __all__ = ["exemption_notes", "mistyped_kind", "target_warnings", "throttle_warnings", "warn"]
@@ -41,6 +41,8 @@ def warn(rules: Sequence[tuple[Node, Rule]], findings: Findings) -> None:
         if first is not rule and not rule.final:
             reason = "comes first" if first.tier is rule.tier else f"is stricter ({first.tier.value})"
             findings.warn(node, f"this rule never decides: {first.where} selects the same and {reason}")
+        if rule.per_caller and rule.source not in ("", Source.OPERATOR, Source.API):
+            findings.warn(node, f"this rule never matches: requests of the {rule.source} have no caller or team")
         _warn_kind(node, rule, findings)
         _warn_idle_blocks(node, rule, findings)
         _warn_broad(node, rule, findings)
@@ -49,7 +51,7 @@ def warn(rules: Sequence[tuple[Node, Rule]], findings: Findings) -> None:
 
 
 def _selection(rule: Rule) -> tuple[str, ...]:
-    return rule.kind, rule.target, rule.group, rule.source, rule.substrate, rule.direction
+    return rule.kind, rule.target, *(getattr(rule, name) for name in SELECTORS)
 
 
 def mistyped_kind(kind: str) -> str:

@@ -22,7 +22,7 @@ from fleetwarden.domain.policy import lint
 from fleetwarden.domain.policy.approvers import read_approvers
 from fleetwarden.domain.policy.budgets import MAX_USES, MAX_WINDOW_S, BlastRadius, RateLimit
 from fleetwarden.domain.policy.document import Options, Policy
-from fleetwarden.domain.policy.rules import Defaults, Rule, VerifiedOn
+from fleetwarden.domain.policy.rules import SELECTORS, Defaults, Rule, VerifiedOn
 from fleetwarden.domain.specs.windows import MaintenanceWindow, read_window
 
 __all__ = ["MAX_RULES", "check", "read_override", "read_policy"]
@@ -32,8 +32,8 @@ MAX_PATTERN = 256  # characters of a kind or target pattern
 MAX_EXPIRY_S = 31_536_000
 _FILE_KEYS = ("version", "defaults", "rules", "options")
 _BLOCKS = ("rate_limit", "blast_radius", "maintenance_window")
-_SELECTORS = ("kind", "target", "group", "source", "substrate", "direction")
-_RULE_KEYS = (*_SELECTORS, "tier", *_BLOCKS, "approvers", "verified_on", "final")
+_SELECTORS = ("kind", "target", *SELECTORS)
+_RULE_KEYS = (*_SELECTORS, "tier", *_BLOCKS, "approvers", "verified_on", "max_pending", "final")
 _OVERRIDE_KEYS = ("scope", "active", "rule_json")
 _SCOPE = "action_policy"
 _TIERS = tuple(tier.value for tier in Tier)
@@ -217,6 +217,7 @@ def _rule(node: Node, findings: Findings, *, where: str) -> Rule | None:
     rate, blast, window = _blocks(parts, findings)
     approvers = read_approvers(findings, parts["approvers"]) if "approvers" in parts else None
     verified_on = _verified_on(findings, parts["verified_on"], selectors) if "verified_on" in parts else None
+    max_pending = _max_pending(findings, parts["max_pending"], selectors) if "max_pending" in parts else None
     final = _flag(findings, "final", parts["final"]) if "final" in parts else False
     if len(findings.problems) > before or tier is None:
         return None
@@ -228,9 +229,16 @@ def _rule(node: Node, findings: Findings, *, where: str) -> Rule | None:
         window=window,
         approvers=approvers,
         verified_on=verified_on,
+        max_pending=max_pending,
         final=bool(final),
         where=where,
     )
+
+
+def _max_pending(findings: Findings, node: Node, selectors: Mapping[str, str]) -> int | None:
+    if not selectors.keys() & {"caller", "team"}:
+        findings.problem(node, 'max_pending needs a caller or team selector (caller: "*" matches every caller)')
+    return whole(findings, "max_pending", node, 1, MAX_USES)
 
 
 def _verified_on(findings: Findings, node: Node, selectors: Mapping[str, str]) -> VerifiedOn | None:
@@ -244,7 +252,7 @@ def _verified_on(findings: Findings, node: Node, selectors: Mapping[str, str]) -
 
 
 def _selector(findings: Findings, name: str, node: Node) -> str:
-    """Parse a selector: a glob for kind and target, otherwise a keyword or name."""
+    """Parse a selector: a glob for kind, target, caller and team, otherwise a keyword or name."""
     if name == "source":
         return word(findings, name, node, _SOURCES) or ""
     if name == "direction":

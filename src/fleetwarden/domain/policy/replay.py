@@ -6,14 +6,14 @@ Memory depends on the number of targets and the size of the limits, not on the l
 from __future__ import annotations
 
 from collections import defaultdict, deque
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import islice, takewhile
 
 import msgspec
 
 from fleetwarden.domain.actions import ActionRequest, Evidence, Kind, Verdict
 from fleetwarden.domain.identifiers import JsonValue, Micros
-from fleetwarden.domain.policy.budgets import Use
+from fleetwarden.domain.policy.budgets import SHARED, Accounts, Use
 from fleetwarden.domain.policy.difference import (
     IMPLIED_KIND,
     IMPLIES,
@@ -24,7 +24,7 @@ from fleetwarden.domain.policy.difference import (
     restated,
     strictest,
 )
-from fleetwarden.domain.policy.document import Policy
+from fleetwarden.domain.policy.document import Policy, account_of
 from fleetwarden.domain.policy.engine import BUILT_IN, Ruling, Situation, decide
 from fleetwarden.domain.policy.inputs import STAND_INS, micros_of, request_of
 
@@ -42,24 +42,41 @@ def change_of(recorded: str, ruling: Ruling | None) -> str:
     return "loosened" if step < 0 else "tightened" if step else "unchanged"
 
 
+_Uses = defaultdict[tuple[str, bool], dict[str, dict[str, deque[Use]]]]  # by account, then by time of last use
+
+
 class _Budgets:
-    """A `BudgetLedger` that keeps the newest `depth` uses of each kind and target."""
+    """A `BudgetLedger` that keeps the newest `depth` uses of each account, kind and target."""
 
-    def __init__(self, depth: int) -> None:
-        self._depth = depth
-        self._uses: defaultdict[tuple[str, bool], dict[str, deque[Use]]] = defaultdict(dict)  # by time of last use
+    def __init__(self, depth: int, accounts: Accounts = SHARED, uses: _Uses | None = None) -> None:
+        self._depth, self._accounts = depth, accounts
+        self._uses: _Uses = defaultdict(dict) if uses is None else uses
 
-    def add(self, request: ActionRequest, at: Micros) -> None:
-        targets = self._uses[request.kind, request.dry_run]
+    def of_accounts(self, accounts: Accounts) -> _Budgets:
+        return _Budgets(self._depth, accounts, self._uses)
+
+    def add(self, request: ActionRequest, account: str, at: Micros) -> None:
+        targets = self._uses[request.kind, request.dry_run].setdefault(account, {})
         targets[request.target] = uses = targets.pop(request.target, None) or deque(maxlen=self._depth)
         uses.appendleft(Use(decision_seq=0, target=request.target, at=at))
 
     def uses(self, kind: str, target: str, since: Micros, *, dry_run: bool, limit: int) -> Sequence[Use]:
-        return list(takewhile(lambda use: use.at > since, islice(self._uses[kind, dry_run].get(target, ()), limit)))
+        return _after(since, [islice(each.get(target, ()), limit) for each in self._counted(kind, dry_run)])[:limit]
 
     def targets(self, kind: str, since: Micros, *, dry_run: bool) -> Sequence[Use]:
-        newest = (uses[0] for uses in reversed(self._uses[kind, dry_run].values()))
-        return list(takewhile(lambda use: use.at > since, newest))
+        newest: dict[str, Use] = {}
+        for use in _after(since, [(uses[0] for uses in reversed(of.values())) for of in self._counted(kind, dry_run)]):
+            newest.setdefault(use.target, use)
+        return list(newest.values())
+
+    def _counted(self, kind: str, dry_run: bool) -> list[dict[str, deque[Use]]]:
+        known = self._uses[kind, dry_run]
+        return [known[name] for name in (known if self._accounts is None else self._accounts) if name in known]
+
+
+def _after(since: Micros, newest_first: Sequence[Iterable[Use]]) -> list[Use]:
+    found = [use for uses in newest_first for use in takewhile(lambda use: use.at > since, uses)]
+    return sorted(found, key=lambda use: -use.at) if len(newest_first) > 1 else found
 
 
 class Replay:
@@ -83,7 +100,7 @@ class Replay:
         granted = code == "grant" or (allowed and recorded["approval_id"] is not None)
         if granted or code not in _POLICY_CODES or recorded["rule_source"].startswith("override:"):
             if allowed and not (granted and key in self._charged):
-                self._budgets.add(request, at)
+                self._budgets.add(request, account_of(self._policy, (), request), at)
             return None
         situation = Situation(
             min_healthy=recorded["reason"] if code == "min_healthy" else "",
@@ -96,7 +113,7 @@ class Replay:
             implied = decide(self._policy, (), effect.request, self._budgets, Situation(), at, waives=waived)
             ruling = strictest(ruling, implied, effect)
         if ruling.allows:
-            self._budgets.add(request, at)
+            self._budgets.add(request, account_of(self._policy, (), request), at)
         (self._charged.discard if ruling.verdict is Verdict.QUEUE_APPROVAL else self._charged.add)(key)
         return ruling
 

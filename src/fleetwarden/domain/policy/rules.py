@@ -1,7 +1,8 @@
 """Policy rules, their precedence and their index.
 
 Source takes precedence over specificity: override, file, built-in, defaults. Within a source the most specific matching
-rule wins, then the stricter, then the earlier. Matching `final` rules always apply as well. This module only selects
+rule wins, then the stricter, then the earlier. Matching `final` rules always apply as well. Rules that select a caller
+are ranked apart from the general ones, and `document.deciding_rule` chooses between the two. This module only selects
 among validated rules; budgets, windows and approvers are evaluated elsewhere.
 """
 
@@ -18,13 +19,15 @@ from fleetwarden.domain.policy.approvers import Approvers
 from fleetwarden.domain.policy.budgets import BlastRadius, RateLimit
 from fleetwarden.domain.specs.windows import MaintenanceWindow
 
-__all__ = ["SHIPPED_NAME", "STRICTNESS", "Defaults", "Rule", "RuleIndex", "VerifiedOn", "best", "ranked"]
+__all__ = ["SELECTORS", "SHIPPED_NAME", "STRICTNESS", "Defaults", "Rule", "RuleIndex", "VerifiedOn", "best", "ranked"]
 
 SHIPPED_NAME = "shipped default"
+_ANY = Glob("*")
 SHIPPED_RATE = RateLimit(max=3, window_s=3600)
 SHIPPED_BLAST = BlastRadius(max_targets=3, window_s=3600)
 STRICTNESS = {tier: place for place, tier in enumerate(Tier)}  # Tier is declared loosest first
-Specificity = tuple[bool, int, bool, int, int]
+Specificity = tuple[bool, int, bool, int, int, tuple[bool, int]]
+SELECTORS = ("group", "source", "substrate", "direction", "caller", "team")  # besides kind and target
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -59,16 +62,21 @@ class Rule:
     source: str = ""
     substrate: str = ""
     direction: str = ""
+    caller: str = ""  # a glob for a token's name or its person
+    team: str = ""  # a glob for any of the caller's teams
     tier: Tier
     rate_limit: RateLimit | None = None
     blast_radius: BlastRadius | None = None
     window: MaintenanceWindow | None = None
     approvers: Approvers | None = None
     verified_on: VerifiedOn | None = None
+    max_pending: int | None = None
     final: bool = False
     where: str = ""
     kind_glob: Glob = field(init=False, repr=False, compare=False)
     target_glob: Glob = field(init=False, repr=False, compare=False)
+    caller_glob: Glob = field(init=False, repr=False, compare=False)
+    team_glob: Glob = field(init=False, repr=False, compare=False)
     selectors: int = field(init=False, repr=False, compare=False)
     words: str = field(init=False, repr=False, compare=False)
 
@@ -76,14 +84,29 @@ class Rule:
         put = object.__setattr__  # the dataclass is frozen
         put(self, "kind_glob", Glob(self.kind))
         put(self, "target_glob", Glob(self.target))
-        put(self, "selectors", sum(map(bool, (self.group, self.source, self.substrate, self.direction))))
+        put(self, "caller_glob", Glob(self.caller) if self.caller else _ANY)
+        put(self, "team_glob", Glob(self.team) if self.team else _ANY)
+        put(self, "selectors", sum(bool(getattr(self, name)) for name in SELECTORS))
         put(self, "words", _describe(self))
 
     @property
     def specificity(self) -> Specificity:
-        """Exact target, its literal characters, exact kind, its literal characters, number of selectors."""
-        kind, target = self.kind_glob, self.target_glob
-        return target.exact, target.literals, kind.exact, kind.literals, self.selectors
+        """Exact target, its literal characters, exact kind, its literal characters, number of selectors, caller."""
+        kind, target, caller = self.kind_glob, self.target_glob, self.caller_glob
+        return target.exact, target.literals, kind.exact, kind.literals, self.selectors, (caller.exact, caller.literals)
+
+    @property
+    def per_caller(self) -> bool:
+        return bool(self.caller or self.team)
+
+    def names_caller(self, request: ActionRequest) -> bool:
+        """Whether `caller` and `team` match. They never match a controller."""
+        names = filter(None, (request.requested_by, request.token))
+        return (
+            request.is_manual
+            and (not self.caller or any(map(self.caller_glob.matches, names)))
+            and (not self.team or any(map(self.team_glob.matches, request.teams)))
+        )
 
     def matches(self, request: ActionRequest) -> bool:
         return (
@@ -99,12 +122,13 @@ class Rule:
             and (not self.source or self.source == request.source)
             and (not self.substrate or self.substrate == request.substrate)
             and (not self.direction or self.direction == request.direction)
+            and (not self.per_caller or self.names_caller(request))
         )
 
     def plain(self) -> dict[str, JsonValue]:
         """Return the rule in policy file syntax, with its source."""
         written: dict[str, JsonValue] = {"kind": self.kind, "target": self.target}
-        for name in ("group", "source", "substrate", "direction"):
+        for name in SELECTORS:
             if value := getattr(self, name):
                 written[name] = value
         written["tier"] = self.tier.value
@@ -113,6 +137,8 @@ class Rule:
             written["approvers"] = approver_rules.plain(self.approvers)
         if self.verified_on is not None:
             written["verified_on"] = self.verified_on.plain()
+        if self.max_pending is not None:
+            written["max_pending"] = self.max_pending
         return written | {"final": self.final, "where": self.where}
 
 
@@ -245,8 +271,7 @@ def best(rules: Sequence[Rule], request: ActionRequest) -> Rule | None:
 
 def _describe(rule: Rule) -> str:
     parts = [f"{rule.kind} {rule.target}"]
-    selectors = ("group", "source", "substrate", "direction")
-    parts += [f"{name} {getattr(rule, name)}" for name in selectors if getattr(rule, name)]
+    parts += [f"{name} {getattr(rule, name)}" for name in SELECTORS if getattr(rule, name)]
     parts.append(rule.tier.value)
     if rule.rate_limit is not None:
         parts.append(f"rate {rule.rate_limit.max} per {rule.rate_limit.window_s} s")
@@ -258,6 +283,8 @@ def _describe(rule: Rule) -> str:
         parts.append(approver_rules.describe_approvers(rule.approvers))
     if rule.verified_on is not None:
         parts.append(f"verified on {rule.verified_on}")
+    if rule.max_pending is not None:
+        parts.append(f"{rule.max_pending} pending at most")
     if rule.final:
         parts.append("final")
     return ", ".join(parts)

@@ -18,6 +18,7 @@ from fleetwarden.presentation.labels import (
     asked_for,
     counted,
     done_words,
+    requester,
     running_versions,
     state_counts,
     state_of,
@@ -200,7 +201,7 @@ def _needs(approval: core.Approval) -> str:
 def approval_facts(approval: core.Approval, now: str) -> list[str]:
     """Describe an approval's requester, expiry and quorum."""
     facts = [
-        f"requested by {approval['requested_by']} {ago(approval['at'], now)}",
+        f"requested by {requester(approval)} {ago(approval['at'], now)}",
         f"expires {ago(approval['expires_at'], now)}",
         _needs(approval),
     ]

@@ -39,12 +39,15 @@ class OverrideOrder(ClosedBody):
     source: Any = None
     substrate: Any = None
     direction: Any = None
+    caller: Any = None
+    team: Any = None
     tier: Any = None
     rate_limit: Any = None
     blast_radius: Any = None
     maintenance_window: Any = None
     approvers: Any = None
     verified_on: Any = None
+    max_pending: Any = None
     final: Any = None
 
     def written(self) -> dict[str, Any]:

@@ -15,7 +15,7 @@ import sqlalchemy as sa
 from fleetwarden.domain.actions import ActionDecision, ActionRequest, Verdict
 from fleetwarden.domain.errors import Conflict, NotFound, Refused
 from fleetwarden.domain.identifiers import Micros, show_id
-from fleetwarden.domain.policy.budgets import CHARGED, Use
+from fleetwarden.domain.policy.budgets import ACCOUNT, CHARGED, SHARED, Accounts, Use
 from fleetwarden.ports.stores import DecisionDraft, Page
 from fleetwarden.store import schema
 from fleetwarden.store.repositories.audit import ledger
@@ -38,6 +38,16 @@ _BY_KEYS = Statement(_ALL.where(_D.c.key.in_(sa.select(each_of("keys").c.value))
 _LATEST_WHERE = _ALL.where(_D.c.target == param("target", str), _D.c.kind == param("kind", str))
 _LATEST = Statement(_LATEST_WHERE.order_by(_NEWEST_FIRST).limit(1))
 _LATEST_OF_SOURCE = Statement(_LATEST_WHERE.where(_D.c.source == param("source", str)).order_by(_NEWEST_FIRST).limit(1))
+_DENIALS = Statement(
+    _ALL.where(
+        _D.c.account == param("account", str),
+        _D.c.account != sa.literal_column("''"),
+        _D.c.verdict == sa.literal_column("'deny'"),
+        _D.c.at > param("since"),
+    )
+    .order_by(_D.c.at.desc())
+    .limit(param("limit"))
+)
 _LISTING = Listing(_D, at="at", target="target", kind="kind", state="verdict")
 
 
@@ -52,6 +62,18 @@ def _link(column: str) -> Statement:
     return Statement(
         sa.update(_D).values({column: param("link")}).where(_D.c.seq == param("of"), free).returning(_D.c.seq)
     )
+
+
+def _counted(account: sa.ColumnElement[Any]) -> sa.ColumnElement[bool]:
+    return sa.or_(
+        param("all_accounts") == sa.literal_column("1"), account == param("first", str), account == param("last", str)
+    )
+
+
+def _accounts(accounts: Accounts) -> dict[str, Any]:
+    """The parameters of `_counted`."""
+    names = accounts or ("",)
+    return {"all_accounts": int(accounts is None), "first": names[0], "last": names[-1]}
 
 
 def _uses(*, of_target: bool, given_back_too: bool = False) -> tuple[sa.Select[Any], sa.Select[Any]]:
@@ -69,13 +91,14 @@ def _uses(*, of_target: bool, given_back_too: bool = False) -> tuple[sa.Select[A
         _D.c.at > param("since"),
         one_of(_D.c.verdict, "allow", "allow_notify"),
         _D.c.approval_seq.is_(None),
-        sa.true() if given_back_too else counts,
+        sa.true() if given_back_too else sa.and_(counts, _counted(_D.c.account)),
     )
     granted = sa.select(_O.c.decision_seq, _O.c.target, _O.c.started_at.label("at")).where(
         _O.c.kind == param("kind", str),
         _O.c.dry_run == param("dry_run"),
         _O.c.started_at > param("since"),
         _O.c.approval_seq.is_not(None),
+        sa.true() if given_back_too else sa.exists().where(_D.c.seq == _O.c.decision_seq, _counted(_D.c.account)),
     )
     if of_target:
         allowed = allowed.where(_D.c.target == param("target", str)).order_by(_D.c.at.desc(), _D.c.seq.desc())
@@ -137,7 +160,7 @@ def _decision(row: Row) -> ActionDecision:
     (seq, at, _kind, _target, _source, _key, _dry_run, request, request_digest, verdict, code, reason, rule, *rest) = (
         row
     )
-    rule_source, policy_digest, numbers, waives, approval_seq, action_seq = rest
+    rule_source, policy_digest, numbers, waives, approval_seq, action_seq, _account = rest
     return ActionDecision(
         seq=seq,
         at=at,
@@ -178,6 +201,7 @@ def _values(draft: DecisionDraft, at: Micros) -> dict[str, Any]:
         "waives": document("decision.waives", draft.waives),
         "approval_seq": draft.approval_seq,
         "action_seq": None,
+        "account": text("decision.account", draft.numbers.get(ACCOUNT, "")),
     }
 
 
@@ -256,8 +280,12 @@ class StoredDecisions:
         found = map(_decision, rows)
         return {decision.request.target: decision for decision in found}
 
-    def uses(self, kind: str, target: str, since: Micros, *, dry_run: bool, limit: int) -> Sequence[Use]:
-        rows = self._session.rows(_USES, kind=kind, target=target, since=since, dry_run=int(dry_run), limit=limit)
+    def uses(
+        self, kind: str, target: str, since: Micros, *, dry_run: bool, limit: int, accounts: Accounts = SHARED
+    ) -> Sequence[Use]:
+        rows = self._session.rows(
+            _USES, kind=kind, target=target, since=since, dry_run=int(dry_run), limit=limit, **_accounts(accounts)
+        )
         return [Use(decision_seq=seq, target=of, at=at) for seq, of, at in rows]
 
     def uses_of_each(
@@ -265,19 +293,29 @@ class StoredDecisions:
     ) -> Mapping[str, Sequence[Use]]:
         wanted = self._session.array(targets)
         rows = self._session.rows(
-            _USES_OF_EACH, kind=kind, targets=wanted, since=since, dry_run=int(dry_run), limit=limit
+            _USES_OF_EACH,
+            kind=kind,
+            targets=wanted,
+            since=since,
+            dry_run=int(dry_run),
+            limit=limit,
+            **_accounts(SHARED),
         )
         found: dict[str, list[Use]] = {}
         for seq, of, at in rows:
             found.setdefault(of, []).append(Use(decision_seq=seq, target=of, at=at))
         return found
 
-    def targets(self, kind: str, since: Micros, *, dry_run: bool) -> Sequence[Use]:
+    def targets(self, kind: str, since: Micros, *, dry_run: bool, accounts: Accounts = SHARED) -> Sequence[Use]:
         newest: dict[str, Use] = {}  # picked here: a window function costs several times as much for each row
-        for seq, of, at in self._session.rows(_USES_OF_KIND, kind=kind, since=since, dry_run=int(dry_run)):
+        rows = self._session.rows(_USES_OF_KIND, kind=kind, since=since, dry_run=int(dry_run), **_accounts(accounts))
+        for seq, of, at in rows:
             if of not in newest:
                 newest[of] = Use(decision_seq=seq, target=of, at=at)
         return [*newest.values()]
+
+    def denials_of(self, account: str, since: Micros, *, limit: int) -> Sequence[ActionDecision]:
+        return [_decision(row) for row in self._session.rows(_DENIALS, account=account, since=since, limit=limit)]
 
     def targets_at_most(self, kind: str, since: Micros, *, dry_run: bool) -> int:
         [(count,)] = self._session.rows(_USES_COUNTED, kind=kind, since=since, dry_run=int(dry_run))

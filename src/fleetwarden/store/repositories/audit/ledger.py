@@ -27,8 +27,9 @@ _L, _EVENTS, _SEALS = schema.ledger, schema.ledger_events, schema.seals
 _APPROVALS, _VOTES = schema.approvals, schema.votes
 
 # Mutable columns, excluded from row digests. `xact` is server-local and is reset when a store is copied.
+# `account` repeats a sealed value, and rows that were sealed before it existed must keep their digests.
 CHANGING: Mapping[str, frozenset[str]] = {
-    "decisions": frozenset({"approval_seq", "action_seq"}),
+    "decisions": frozenset({"approval_seq", "action_seq", "account"}),
     "executions": frozenset(),
     "journal": frozenset({"xact"}),
     "approvals": frozenset({"status", "votes", "note", "ended_at", "superseded_by", "warned_at", "amendments"}),

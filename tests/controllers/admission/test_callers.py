@@ -1,0 +1,112 @@
+"""Rules per caller on a whole plane: budgets, the approval queue and the ledger."""
+
+import pytest
+
+from fleetwarden.app.auth.identity import Caller, local_admin
+from fleetwarden.controllers.admission import callers
+from fleetwarden.domain.errors import Refused
+from fleetwarden.ports.stores import Page
+from tests.app.site import site as site  # noqa: PLC0414
+
+BOT = Caller(person="ann", token="assistant", roles=("operator",))
+ANN = Caller(person="ann", token="laptop", roles=("operator",))
+GENERAL = "kind: restart_service, target: web, tier: auto, rate_limit: {max: 1, window_s: 1h}"
+ASKS = 'caller: assistant, kind: "*", target: "*", tier: approval_required'
+
+
+def start(site, *rules):
+    rules = ('kind: start_service, target: "*", tier: auto', *rules)
+    site.write("policy.yml", "rules:\n" + "".join(f"  - {{{rule}}}\n" for rule in rules))
+    site.restart()
+
+
+def propose(site, caller, kind, **params):
+    return site.plane.proposing.propose(caller, kind=f"{kind}_service", target="web", params=params, reason="test")
+
+
+def restart(site, caller):
+    verdict = propose(site, caller, "restart")["decision"]
+    site.run()
+    return verdict
+
+
+def decisions(site):
+    return site.plane.store.read(lambda tx: tx.decisions.list(Page(limit=500)))
+
+
+@pytest.mark.parametrize("rule", ["kind: restart_service, target: '*'", "kind: stop_service, target: other"])
+def test_a_named_caller_does_not_spend_the_shared_budget(site, rule):
+    start(site, GENERAL, f"caller: assistant, {rule}, tier: auto")
+    assert [restart(site, caller) for caller in (BOT, BOT, ANN, ANN)] == ["allow", "deny", "allow", "deny"]
+
+
+def test_an_approved_action_uses_the_budget_of_its_requester(site):
+    start(site, GENERAL, ASKS)
+    approval = propose(site, BOT, "restart")["approval_id"]
+    site.plane.approving.answer(local_admin(), approval, decision="approved", reason="")
+    site.run()
+    assert "restart" in site.calls()
+    assert [restart(site, caller) for caller in (BOT, ANN)] == ["deny", "allow"]
+
+
+def test_pending_approvals_are_limited_and_the_last_can_be_granted(site):
+    start(site, ASKS + ", max_pending: 1")
+    approval = propose(site, BOT, "restart")["approval_id"]
+    assert "assistant has 1 pending" in propose(site, BOT, "stop")["reason"]
+    site.run()
+    site.plane.approving.answer(local_admin(), approval, decision="approved", reason="")
+    site.run()
+    assert "restart" in site.calls()
+    assert propose(site, BOT, "stop")["decision"] == "queue_approval"
+
+
+def test_a_caller_cannot_supersede_another_request(site):
+    start(site, ASKS)
+    approval = propose(site, ANN, "scale", replicas=3)["approval_id"]
+    site.clock.advance(600)
+    assert propose(site, BOT, "scale", replicas=4)["decision"] == "deny"
+    assert [each.id for each in site.pending()] == [approval]
+
+
+def test_a_caller_replaces_its_own_request_only_after_a_delay(site):
+    start(site, ASKS + ", max_pending: 1")
+    propose(site, BOT, "scale", replicas=3)
+    assert propose(site, BOT, "scale", replicas=4)["decision"] == "deny"
+    site.clock.advance(callers.REPLACE_AFTER_S)
+    assert propose(site, BOT, "scale", replicas=4)["decision"] == "queue_approval"
+
+
+@pytest.mark.parametrize("rejected", [False, True])
+def test_a_repair_is_queued_whatever_the_caller_requested(site, rejected):
+    start(site, ASKS)
+    approval = propose(site, BOT, "restart")["approval_id"]
+    if rejected:
+        site.plane.approving.answer(local_admin(), approval, decision="denied", reason="")
+    site.substrate.crash("web")
+    site.run(30)
+    assert [each.request.source for each in site.pending()] == ["reconciler"]
+
+
+def test_recorded_denials_are_bounded(site, monkeypatch):
+    monkeypatch.setattr(callers, "DENIALS_MAX", 2)
+    start(site, "caller: assistant, kind: scale_service, target: web, tier: forbidden")
+    before = len(decisions(site))
+    assert len({propose(site, BOT, "scale", replicas=count)["decision_id"] for count in (3, 4, 3, 4)}) == 2
+    with pytest.raises(Refused, match=r"is forbidden.*not recorded"):
+        propose(site, BOT, "scale", replicas=5)
+    assert len(decisions(site)) == before + 2
+
+
+def test_a_service_override_does_not_bypass_the_rules_of_its_caller(site):
+    start(site, ASKS)
+    override = {"replicas": None, "state": "stopped", "for_s": None, "reason": "test"}
+    with pytest.raises(Refused, match="approval_required for assistant"):
+        site.plane.wishes.put_override(BOT, "web", **override)
+    site.plane.wishes.put_override(ANN, "web", **override)
+    with pytest.raises(Refused, match="start_service on web"):
+        site.plane.wishes.clear_override(BOT, "web", reason="test")
+
+
+def test_an_implied_kind_is_decided_for_the_caller(site):
+    start(site, "kind: '*', target: web, tier: auto", "caller: assistant, kind: stop_service, tier: forbidden")
+    assert [propose(site, caller, "scale", replicas=0)["decision"] for caller in (BOT, ANN)] == ["deny", "allow"]

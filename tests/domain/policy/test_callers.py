@@ -1,0 +1,104 @@
+"""Precedence, inheritance and budgets of rules per caller."""
+
+import re
+from importlib.resources import files
+
+import pytest
+
+from fleetwarden.adapters.files.yaml_tree import parse
+from fleetwarden.domain.errors import Misconfigured
+from fleetwarden.domain.policy.engine import Situation, decide, read_override, read_policy
+from fleetwarden.domain.policy.explain import explain
+from fleetwarden.domain.policy.inputs import Rows, micros_of, request_of
+
+NOW = "2026-12-02T12:00:00Z"
+ASKS = 'caller: bot, kind: "*", target: "*", tier: approval_required'
+ACTS = 'caller: bot, kind: restart_service, target: "*", tier: auto'
+
+
+def policy(*rules):
+    return read_policy(parse("rules:\n" + "".join(f"- {{{rule}}}\n" for rule in rules), "p.yml"), text_digest="")
+
+
+def ruling(rules, *, used_by=(), overrides=(), **fields):
+    request = request_of({"kind": "restart_service", "target": "web", "caller": "bot", **fields}, {})
+    row = {"kind": request.kind, "target": "web", "verdict": "allow", "at": NOW}
+    ledger = Rows([{**row, "caller": name} for name in used_by])
+    stored = [read_override(f"o{place}", rule, active=True) for place, rule in enumerate(overrides)]
+    return decide(rules, stored, request, ledger, Situation(), micros_of(NOW))
+
+
+@pytest.mark.parametrize(
+    ("rules", "verdict"),
+    [
+        ((ASKS, "target: web, tier: auto"), "queue_approval"),
+        ((ACTS, "target: web, tier: approval_required"), "allow"),
+        ((ACTS, "target: web, tier: approval_required, final: true"), "queue_approval"),
+        ((ASKS, "target: web, tier: forbidden"), "deny"),
+        ((ACTS, "target: '*', tier: forbidden"), "allow"),
+        ((ACTS, "target: web, tier: auto, maintenance_window: '02:00-03:00'"), "queue_approval"),
+        ((ACTS, "caller: '*', kind: restart_service, tier: forbidden"), "allow"),
+    ],
+)
+def test_precedence(rules, verdict):
+    assert ruling(policy(*rules)).verdict == verdict
+
+
+@pytest.mark.parametrize(("rule", "tier"), [(ASKS, "auto"), (ACTS, "approval_required")])
+def test_the_stricter_of_a_general_override_and_a_callers_rule_decides(rule, tier):
+    assert ruling(policy(rule), overrides=[{"target": "web", "tier": tier}]).verdict == "queue_approval"
+
+
+def test_approvers_are_inherited():
+    assert ruling(policy(ASKS, "target: web, tier: approval_required, approvers: {count: 2}")).approvers.count == 2
+
+
+@pytest.mark.parametrize(
+    ("selector", "fields", "account"),
+    [
+        ("caller: 'ci:*'", {"requested_by": "ann", "token": "ci:deploy"}, "ci:deploy"),
+        ("caller: ann", {"requested_by": "ann", "token": "laptop"}, "ann"),
+        ("team: 'ops-*'", {"teams": ["dev", "ops-eu"]}, "bot"),
+        ("team: ops", {}, None),
+        ("caller: '*'", {"source": "reconciler"}, None),
+    ],
+)
+def test_selectors_choose_the_budget(selector, fields, account):
+    result = ruling(policy(f"{selector}, kind: restart_service, tier: auto"), **fields)
+    assert (result.numbers.get("budget_of"), result.allows) == (account, account is not None)
+
+
+@pytest.mark.parametrize(
+    ("rules", "used"),
+    [((ACTS,), 1), (("caller: bot, kind: noop, tier: auto",), 2), ((ACTS, "target: web, tier: auto, final: true"), 3)],
+)
+def test_whose_uses_count(rules, used):
+    assert ruling(policy(*rules), used_by=("bot", "", "other")).numbers["rate"]["used"] == used
+
+
+def test_explain_puts_the_callers_rule_first():
+    request = request_of({"kind": "restart_service", "target": "web", "caller": "bot"}, {})
+    found = explain(policy("target: web, tier: auto", ASKS), (), request, Rows(()), Situation(), 0).considered
+    assert [(each.source, each.why) for each in found[:2]] == [
+        ("p.yml:3", "the most specific rule for this caller"),
+        ("p.yml:2", "a rule for this caller matches"),
+    ]
+
+
+def test_max_pending_needs_a_caller():
+    with pytest.raises(Misconfigured, match="max_pending needs a caller or team"):
+        policy("target: web, tier: auto, max_pending: 1")
+
+
+@pytest.mark.parametrize(
+    ("kind", "target", "verdict"),
+    [
+        ("restart", "staging-a", "allow_notify"),
+        ("restart", "web", "queue_approval"),
+        ("stop", "staging-a", "queue_approval"),
+    ],
+)
+def test_the_starter_example_holds_with_every_other_example_enabled(kind, target, verdict):
+    text = re.sub(r"# (- \{)", r"\1", files("fleetwarden").joinpath("data/starter/policy.yml").read_text())
+    starter = read_policy(parse(text, "policy.yml"), text_digest="")
+    assert ruling(starter, kind=f"{kind}_service", target=target, caller="assistant").verdict == verdict
