@@ -46,7 +46,7 @@ class Offline:
         self.store = open_migrated(settings, clock)
         self._mark = HighWaterMark(settings)
         self.epochs = EpochOperations(self.store)
-        configuration = configuration_of(settings, clock)
+        self.configuration = configuration = configuration_of(settings, clock)
         observations = ObservationCollector(self.store, [], max_age_s=evidence_age_s(settings))
         recovery = Recovery(
             self.store, configuration, observations, Wakeups(), frozenset, watch_window_s=settings.deploy_watch_window

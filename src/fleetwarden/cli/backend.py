@@ -6,17 +6,20 @@ never used while a plane holds the store.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+import time
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from datetime import datetime
 from typing import Any, Protocol, cast
 
 from fleetwarden.cli.client import PlaneClient, quoted
+from fleetwarden.domain.errors import Retryable
 from fleetwarden.presentation.times import instant_of
 
 __all__ = ["Backend", "LocalBackend", "RemoteBackend", "opened"]
 
 Item = dict[str, Any]
+POLL_S = 0.25
 
 
 class Backend(Protocol):
@@ -35,6 +38,9 @@ class Backend(Protocol):
 
     def ledger_text(self, digest: str) -> Item:
         """Return a configuration snapshot."""
+
+    def suggestions(self, progress: Callable[[float], None]) -> Item:
+        """Analyse the ledger for policy suggestions. `progress` gets 0 to 1."""
 
     def freeze_status(self) -> Item: ...
 
@@ -92,6 +98,17 @@ class RemoteBackend:
     def ledger_text(self, digest: str) -> Item:
         return self._get(f"/ledger/texts/{quoted(digest)}")
 
+    def suggestions(self, progress: Callable[[float], None]) -> Item:
+        state = self._post("/policy/suggestions", {})
+        while state["running"] or not (state["report"] or state["error"]):
+            progress(state["progress"])
+            time.sleep(POLL_S)
+            state = self._get("/policy/suggestions")
+        if state["error"]:
+            raise Retryable(f"no suggestions: {state['error']}")
+        progress(1.0)
+        return cast("Item", state["report"])
+
     def freeze_status(self) -> Item:
         return self._get("/freeze")
 
@@ -133,7 +150,7 @@ class LocalBackend:
 
         self._lists, self._administration = offline.lists, offline.administration
         self._incidents, self._updates = offline.incidents, offline.updates
-        self._store = offline.store
+        self._store, self._configuration = offline.store, offline.configuration
         self._ledger = offline.ledger
         self._caller = local_admin()
 
@@ -168,6 +185,17 @@ class LocalBackend:
         if topic == "incidents":
             return dict(self._incidents.show(self._caller, name))
         return dict(self._lists.show(self._caller, topic, name))
+
+    def suggestions(self, progress: Callable[[float], None]) -> Item:
+        from fleetwarden.app.actions.suggestion_report import suggestion_report
+        from fleetwarden.domain.errors import Misconfigured
+
+        configuration = self._configuration.current()
+        if problems := configuration.policy_problems or configuration.last_good_fleet.error:
+            raise Misconfigured(
+                f"no suggestions: {problems if isinstance(problems, str) else problems[0]}", hint="fleetwarden validate"
+            )
+        return dict(suggestion_report(self._store, configuration, progress))
 
     def ledger_page(self, cursor: str | None) -> Item:
         return dict(self._ledger.page(self._caller, cursor))

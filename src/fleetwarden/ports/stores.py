@@ -27,6 +27,7 @@ from fleetwarden.domain.actions import (
 from fleetwarden.domain.identifiers import JsonValue, Micros
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState, WorkState
 from fleetwarden.domain.policy.budgets import SHARED, Accounts, Use
+from fleetwarden.domain.policy.track_record import DecisionResult
 from fleetwarden.domain.reconciliation.backoff import Streak
 from fleetwarden.domain.records import Record
 from fleetwarden.ports.allocations import Allocations
@@ -114,6 +115,9 @@ class Decisions(Protocol):
 
     def targets(self, kind: str, since: Micros, *, dry_run: bool, accounts: Accounts = SHARED) -> Sequence[Use]:
         """The newest use of each distinct target of that kind after `since` (exclusive)."""
+
+    def results(self, after: int, upto: int, *, limit: int) -> Sequence[DecisionResult]:
+        """The decisions numbered above `after` and at most `upto`, oldest first, each with what came of it."""
 
     def denials_of(self, account: str, since: Micros, *, limit: int) -> Sequence[ActionDecision]:
         """The denials of a caller with its own budgets after `since` (exclusive), newest first."""

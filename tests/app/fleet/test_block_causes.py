@@ -464,6 +464,23 @@ def negative_count(fleet):
     return lambda: fleet.propose("scale", replicas=2)
 
 
+@scenario(Cause.PENDING_LIMIT, "scale", Stage.ADMIT)
+def caller_has_a_full_queue(fleet):
+    rules = [{"caller": "*", "tier": "approval_required", "max_pending": 1}]
+    fleet.write("policy.yml", json.dumps({"rules": rules}))
+    fleet.start()
+    fleet.propose("restart")
+    fleet.propose("scale", replicas=2)
+
+    def approve_in_turn():
+        approver = msgspec.structs.replace(ADMIN, person="bob")
+        fleet.plane.approving.answer(approver, fleet.pending()[0].id, decision="denied", reason="")
+        approval = fleet.propose("scale", replicas=2)["approval_id"]
+        fleet.plane.approving.answer(approver, approval, decision="approved", reason="")
+
+    return approve_in_turn
+
+
 @scenario(Cause.OTHER_WRITER, "scale", Stage.ADMIT)
 def count_belongs_to_an_hpa(fleet):
     fleet.substrate = FakeSubstrate(fleet.clock, "kubernetes")

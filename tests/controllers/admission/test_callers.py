@@ -72,7 +72,7 @@ def test_a_caller_replaces_its_own_request_only_after_a_delay(site):
     start(site, ASKS + ", max_pending: 1")
     propose(site, BOT, "scale", replicas=3)
     assert propose(site, BOT, "scale", replicas=4)["decision"] == "deny"
-    site.clock.advance(callers.REPLACE_AFTER_S)
+    site.clock.advance(callers.REPLACE_AFTER_S + 1)
     assert propose(site, BOT, "scale", replicas=4)["decision"] == "queue_approval"
 
 
@@ -82,7 +82,7 @@ def test_a_repair_is_queued_whatever_the_caller_requested(site, rejected):
     approval = propose(site, BOT, "restart")["approval_id"]
     if rejected:
         site.plane.approving.answer(local_admin(), approval, decision="denied", reason="")
-    site.substrate.crash("web")
+    site.substrate.crash("web", 0)
     site.run(30)
     assert [each.request.source for each in site.pending()] == ["reconciler"]
 

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 from fleetwarden.app.actions.external import ExternalOperations
 from fleetwarden.app.actions.rollout_gates import RolloutGates
+from fleetwarden.app.actions.suggestions import SuggestionOperations
 from fleetwarden.app.context import Component, ComponentContext
 from fleetwarden.app.events.playbooks import Playbooks
 from fleetwarden.app.events.setup import EventIntake
@@ -43,6 +44,7 @@ class Components:
         self.playbooks = Playbooks(parts)
         self.outside = ExternalOperations(parts)
         self.gates = RolloutGates(parts, self.outside.desk)
+        self.suggestions = SuggestionOperations(parts)
         self.incidents = Incidents(parts)
         self.updates = Updates(parts)
         self.telling = Notifications(parts)
@@ -54,6 +56,7 @@ class Components:
             self.events,
             self.outside,
             self.playbooks,
+            self.suggestions,
             SelfMonitoring(parts),
             Retention(parts),
         )

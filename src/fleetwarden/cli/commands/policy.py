@@ -9,6 +9,7 @@ import typer
 
 from fleetwarden.cli.commands import policy_test
 from fleetwarden.cli.commands.policy_replay import replay
+from fleetwarden.cli.commands.policy_suggest import suggest
 from fleetwarden.cli.context import Call, connected
 from fleetwarden.cli.invocation import from_here
 from fleetwarden.domain.errors import FleetError
@@ -57,6 +58,7 @@ def check(
 
 policy.command("explain")(connected(policy_test.explain))
 policy.command("replay")(connected(replay))
+policy.command("suggest")(connected(suggest))
 policy.command("test")(connected(policy_test.try_cases))
 
 

@@ -11,7 +11,7 @@ from itertools import islice, takewhile
 
 import msgspec
 
-from fleetwarden.domain.actions import ActionRequest, Evidence, Kind, Verdict
+from fleetwarden.domain.actions import ActionDecision, ActionRequest, Evidence, Kind, Verdict
 from fleetwarden.domain.identifiers import JsonValue, Micros
 from fleetwarden.domain.policy.budgets import SHARED, Accounts, Use
 from fleetwarden.domain.policy.difference import (
@@ -95,20 +95,39 @@ class Replay:
             evidence=Evidence(facts=recorded["evidence"]),
             break_glass=bool(recorded.get("break_glass")),
         )
-        at, code, key = micros_of(recorded["at"]), recorded["code"], (request.kind, request.target)
-        allowed = recorded["verdict"] in (Verdict.ALLOW, Verdict.ALLOW_NOTIFY)
-        granted = code == "grant" or (allowed and recorded["approval_id"] is not None)
-        if granted or code not in _POLICY_CODES or recorded["rule_source"].startswith("override:"):
+        decision = ActionDecision(
+            seq=0,
+            at=micros_of(recorded["at"]),
+            request=request,
+            request_digest="",
+            verdict=Verdict(recorded["verdict"]),
+            code=recorded["code"],
+            reason=recorded["reason"],
+            rule="",
+            rule_source=recorded["rule_source"],
+            policy_digest="",
+            numbers=recorded["numbers"],
+            approval_seq=None if recorded["approval_id"] is None else 0,
+        )
+        return self.decide_stored(decision)
+
+    def decide_stored(self, recorded: ActionDecision) -> Ruling | None:
+        """Like `decide`, for a decision as the store returns it."""
+        request, at, code = recorded.request, recorded.at, recorded.code
+        key, allowed = (request.kind, request.target), recorded.verdict in (Verdict.ALLOW, Verdict.ALLOW_NOTIFY)
+        granted = code == "grant" or (allowed and recorded.approval_seq is not None)
+        if granted or code not in _POLICY_CODES or recorded.rule_source.startswith("override:"):
             if allowed and not (granted and key in self._charged):
                 self._budgets.add(request, account_of(self._policy, (), request), at)
             return None
+        irreversible = request.irreversible or (code, recorded.rule_source) == ("tier", BUILT_IN)
         situation = Situation(
-            min_healthy=recorded["reason"] if code == "min_healthy" else "",
-            irreversible="as recorded" if (code, recorded["rule_source"]) == ("tier", BUILT_IN) else "",
+            min_healthy=recorded.reason if code == "min_healthy" else "",
+            irreversible="as recorded" if irreversible else "",
         )
         waives = frozenset({"window"} if request.break_glass else ())
         ruling = decide(self._policy, (), request, self._budgets, situation, at, waives=waives)
-        for effect in _effects(request, recorded["numbers"]):
+        for effect in _effects(request, recorded.numbers):
             waived = waives | effect.waives(self._policy, ())
             implied = decide(self._policy, (), effect.request, self._budgets, Situation(), at, waives=waived)
             ruling = strictest(ruling, implied, effect)

@@ -332,7 +332,13 @@ def _output_after(plane: ServedPlane, caller: Caller, deploy: Values) -> Mapping
 
 @_page("/policy", "policy.html")
 def policy(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> Values:
-    return {"policy": plane.fleet.policy(caller), "offset": _number(query, "offset"), "size": 200}
+    suggestions = plane.remedies.suggestions.latest(caller)
+    return {
+        "policy": plane.fleet.policy(caller),
+        "suggestions": suggestions,
+        "offset": _number(query, "offset"),
+        "size": 200,
+    }
 
 
 @_page("/freezes", "freezes.html")

@@ -8,6 +8,7 @@ from fastapi import APIRouter, Depends
 from starlette.responses import Response
 
 from fleetwarden.app.responses import core
+from fleetwarden.app.responses.suggestions import PolicySuggestions
 from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.identifiers import name_problem
 from fleetwarden.web.api.auth import AnyCaller, Plane
@@ -78,6 +79,24 @@ def get_policy(caller: AnyCaller, plane: Plane) -> Response:
     Role: viewer.
     """
     return answer(plane.fleet.policy(caller))
+
+
+@router.get("/policy/suggestions", response_model=PolicySuggestions)
+def get_suggestions(caller: AnyCaller, plane: Plane) -> Response:
+    """The latest rule suggestions. Starts an analysis if they are an hour old or the policy has changed.
+
+    Role: viewer.
+    """
+    return answer(plane.remedies.suggestions.latest(caller))
+
+
+@router.post("/policy/suggestions", response_model=PolicySuggestions)
+def refresh_suggestions(caller: AnyCaller, plane: Plane) -> Response:
+    """Start an analysis of the ledger, unless one is running. It changes nothing.
+
+    Role: viewer.
+    """
+    return answer(plane.remedies.suggestions.latest(caller, refresh=True))
 
 
 @router.get("/policy/overrides/{id}", response_model=core.Override)

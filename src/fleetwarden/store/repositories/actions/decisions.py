@@ -16,6 +16,7 @@ from fleetwarden.domain.actions import ActionDecision, ActionRequest, Verdict
 from fleetwarden.domain.errors import Conflict, NotFound, Refused
 from fleetwarden.domain.identifiers import Micros, show_id
 from fleetwarden.domain.policy.budgets import ACCOUNT, CHARGED, SHARED, Accounts, Use
+from fleetwarden.domain.policy.track_record import DecisionResult
 from fleetwarden.ports.stores import DecisionDraft, Page
 from fleetwarden.store import schema
 from fleetwarden.store.repositories.audit import ledger
@@ -144,6 +145,28 @@ def _uses_of_each_target() -> Statement:
     )
 
 
+def _results() -> Statement:
+    """A queued decision's action is the latest one of its approval."""
+    approvals, votes, watches, latest = schema.approvals, schema.votes, schema.deploy_watches, _O.alias("latest")
+    approved_at = sa.select(sa.func.max(votes.c.at)).where(
+        votes.c.approval_seq == _D.c.approval_seq, votes.c.decision == sa.literal_column("'approved'")
+    )
+    granted = sa.select(sa.func.max(latest.c.seq)).where(latest.c.approval_seq == _D.c.approval_seq).correlate(_D)
+    joined = (
+        _D.outerjoin(approvals, approvals.c.seq == _D.c.approval_seq)
+        .outerjoin(_O, _O.c.seq == sa.func.coalesce(granted.scalar_subquery(), _D.c.action_seq))
+        .outerjoin(watches, watches.c.action_seq == _O.c.seq)
+    )
+    return Statement(
+        sa.select(approvals.c.status, approved_at.scalar_subquery(), _O.c.state, watches.c.status, *_D.c)
+        .select_from(joined)
+        .where(_D.c.seq > param("after"), _D.c.seq <= param("upto"))
+        .order_by(_D.c.seq)
+        .limit(param("limit"))
+    )
+
+
+_RESULTS = _results()
 _LATEST_BY_TARGET = _latest_by_target()
 _LINK_APPROVAL = _link("approval_seq")
 _LINK_ACTION = _link("action_seq")
@@ -313,6 +336,18 @@ class StoredDecisions:
             if of not in newest:
                 newest[of] = Use(decision_seq=seq, target=of, at=at)
         return [*newest.values()]
+
+    def results(self, after: int, upto: int, *, limit: int) -> Sequence[DecisionResult]:
+        return [
+            DecisionResult(
+                decision=_decision(row[4:]),
+                approval=row[0] or "",
+                approved_at=row[1],
+                action=row[2] or "",
+                watch=row[3] or "",
+            )
+            for row in self._session.rows(_RESULTS, after=after, upto=upto, limit=limit)
+        ]
 
     def denials_of(self, account: str, since: Micros, *, limit: int) -> Sequence[ActionDecision]:
         return [_decision(row) for row in self._session.rows(_DENIALS, account=account, since=since, limit=limit)]

@@ -1,0 +1,172 @@
+"""Builds the report of `policy suggest`: one pass over the ledger for evidence, then a replay of the patched policy."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from pathlib import PurePath
+from typing import cast
+
+import msgspec
+
+from fleetwarden.adapters.files.yaml_tree import parse
+from fleetwarden.app.responses.suggestions import PolicyFinding, PolicyReplay, SuggestionReport
+from fleetwarden.domain.actions import Verdict
+from fleetwarden.domain.errors import Misconfigured
+from fleetwarden.domain.identifiers import rfc3339
+from fleetwarden.domain.policy import patch
+from fleetwarden.domain.policy.document import SHIPPED, SHIPPED_TEXT, Policy
+from fleetwarden.domain.policy.parser import read_override, read_policy
+from fleetwarden.domain.policy.replay import Replay, change_of
+from fleetwarden.domain.policy.suggestions import APPROVALS_MIN, Finding, suggest
+from fleetwarden.domain.policy.track_record import DecisionResult, TrackRecord
+from fleetwarden.ports.configuration import Configuration
+from fleetwarden.ports.stores import Page, Store
+from fleetwarden.presentation.labels import counted
+from fleetwarden.presentation.times import spelled
+
+__all__ = ["suggestion_report"]
+
+PAGE = 500
+EVIDENCE_SHARE = 0.3  # of the progress; the replay takes longer
+
+
+def suggestion_report(
+    store: Store, configuration: Configuration, progress: Callable[[float], None]
+) -> SuggestionReport:
+    """Analyse the ledger as it is now, in short read transactions. `progress` gets 0 to 1, and may raise to stop.
+
+    Raises StoreUnavailable, or Misconfigured if a stored override is invalid or the file cannot be patched.
+    """
+    now, newest, stored = store.read(lambda tx: (tx.now(), tx.decisions.list(Page(limit=1)), tx.overrides.all()))
+    last, policy = newest[0].seq if newest else 0, configuration.policy
+    overrides = [rule for each in stored if (rule := read_override(each.id, each.rule, active=each.active))]
+    record, decisions = TrackRecord(), 0
+    for result in _results(store, last, lambda share: progress(share * EVIDENCE_SHARE)):
+        record.add(result)
+        decisions += 1
+    tokens = [(each.name, each.person) for each in store.read(lambda tx: tx.tokens.all()) if each.revoked_at is None]
+    findings = suggest(record, policy, overrides, configuration.last_good_fleet.services, tokens)
+    source = next((text for text in configuration.texts if text.kind == "policy" and text.name != SHIPPED.source), None)
+    name, before = (PurePath(source.name).name, source.body) if source else ("policy.yml", None)
+    diff = replay = None
+    while any(finding.rule for finding in findings):  # each further round has fewer rules
+        after, candidate = _patched(name, before or SHIPPED_TEXT, findings)
+        results = _results(store, last, lambda share: progress(EVIDENCE_SHARE + share * (1 - EVIDENCE_SHARE)))
+        counts, unsafe = _replayed(candidate, results)
+        checked = [_without_rule(finding) if _allows(finding, unsafe) else finding for finding in findings]
+        if checked == findings:
+            diff, replay = patch.unified_diff(name, before, after), counts
+            break
+        findings = checked
+    return {
+        "at": rfc3339(now),
+        "policy_digest": policy.digest,
+        "decisions": decisions,
+        "summary": _summary(findings, decisions, replay),
+        "findings": [_view(finding) for finding in findings],
+        "patch": diff,
+        "replay": replay,
+    }
+
+
+def _results(store: Store, last: int, progress: Callable[[float], None]) -> Iterator[DecisionResult]:
+    after = 0
+
+    def page() -> Sequence[DecisionResult]:
+        return store.read(lambda tx: tx.decisions.results(after, last, limit=PAGE))
+
+    while results := page():
+        yield from results
+        after = results[-1].decision.seq
+        progress(after / last)
+
+
+def _patched(name: str, text: str, findings: Sequence[Finding]) -> tuple[str, Policy]:
+    """The text with the suggested rules, checked to differ from the present policy by exactly those."""
+    rules = [(_evidence(finding), finding.rule) for finding in findings if finding.rule]
+    tree = parse(text, name)
+    present, after = read_policy(tree, text_digest=""), patch.with_rules(text, tree, rules)
+    problem = Misconfigured(f"rules cannot be added to {name}", hint="write rules: as a plain list, without an alias")
+    try:
+        candidate = read_policy(parse(after, name), text_digest="")
+    except Misconfigured as error:
+        raise problem from error
+    expected = sorted(rule.words for rule in (*present.rules, *(rule for _, rule in rules)))
+    if sorted(rule.words for rule in candidate.rules) != expected:
+        raise problem
+    return after, candidate
+
+
+def _replayed(candidate: Policy, results: Iterable[DecisionResult]) -> tuple[PolicyReplay, set[str]]:
+    """The replay's counts, and the targets of rejected requests that the candidate allows."""
+    replay, unsafe = Replay(candidate), set()
+    counts = dict.fromkeys(PolicyReplay.__annotations__, 0)
+    for result in results:
+        decision = result.decision
+        ruling = replay.decide_stored(decision)
+        counts[change_of(decision.verdict, ruling)] += 1
+        if decision.verdict is Verdict.QUEUE_APPROVAL:
+            allowed = ruling is not None and ruling.allows
+            counts["approvals"] += 1
+            counts["approvals_removed"] += allowed
+            if allowed and result.rejected:
+                counts["rejected_allowed"] += 1
+                unsafe.add(decision.request.target)
+    return cast("PolicyReplay", counts), unsafe
+
+
+def _allows(finding: Finding, targets: set[str]) -> bool:
+    rule = finding.rule
+    return rule is not None and finding.change == "loosen" and any(map(rule.target_glob.matches, targets))
+
+
+def _without_rule(finding: Finding) -> Finding:
+    reason = "in the replay, a request that a person rejected for this service was allowed"
+    return msgspec.structs.replace(finding, change="keep", rule=None, reason=reason)
+
+
+def _evidence(finding: Finding) -> str:
+    selection = finding.selection
+    noun = {"up": "scale-up", "down": "scale-down"}[selection.direction] if selection.kind == "scale_service" else ""
+    actions = f"{counted(finding.count, noun or selection.kind.removesuffix('_service'))} of {selection.target}"
+    failed = f"{finding.failed:,} failed or reversed"
+    if finding.change == "tighten":
+        return f"{actions} ran automatically; {finding.healthy:,} ended healthy, {failed}"
+    answers = f"{actions} approved and {finding.rejected or 'none'} rejected"
+    results = f"{finding.healthy:,} ended healthy" + (f", {failed}" if finding.failed else "")
+    return f"{answers}; {results}; waited {spelled(finding.waited_s)} in all" if finding.count else answers
+
+
+def _view(finding: Finding) -> PolicyFinding:
+    selection = finding.selection
+    return {
+        "change": finding.change,
+        "kind": selection.kind,
+        "target": selection.target,
+        "targets": list(finding.targets),
+        "source": selection.source,
+        "caller": selection.caller or None,
+        "direction": selection.direction or None,
+        "rule": None if finding.rule is None else patch.rule_text(finding.rule),
+        "reason": finding.reason or None,
+        "evidence": _evidence(finding),
+        "count": finding.count,
+        "rejected": finding.rejected,
+        "healthy": finding.healthy,
+        "failed": finding.failed,
+        "waited_s": finding.waited_s,
+    }
+
+
+def _summary(findings: Sequence[Finding], decisions: int, replay: PolicyReplay | None) -> str:
+    ledger = counted(decisions, "decision")
+    if replay is None and findings:
+        return f"No rule is suggested from {ledger}."
+    if replay is None:
+        return f"Too little evidence in {ledger}: a rule needs {APPROVALS_MIN} approved actions that ended healthy."
+    rules = counted(sum(finding.rule is not None for finding in findings), "rule")
+    return (
+        f"{rules} suggested from {ledger}. In a replay, the patched policy removes {replay['approvals_removed']:,} of "
+        f"{counted(replay['approvals'], 'approval')}, tightens {counted(replay['tightened'], 'decision')} and allows "
+        f"{counted(replay['rejected_allowed'], 'rejected request')}."
+    )

@@ -1,0 +1,164 @@
+"""The track record of each kind of request, accumulated from the ledger in one pass.
+
+Memory depends on the number of services and callers, not on the length of the ledger.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict, defaultdict, deque
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from fleetwarden.domain.actions import ACTUATED_KINDS, ActionDecision, ActionRequest, Kind, Source, Verdict
+from fleetwarden.domain.identifiers import SECOND, Micros
+from fleetwarden.domain.policy.budgets import CHARGED
+from fleetwarden.domain.policy.difference import IMPLIED_KIND, IMPLIES
+from fleetwarden.domain.policy.engine import BUILT_IN
+from fleetwarden.domain.policy.validation import is_irreversible
+from fleetwarden.domain.records import Record
+
+__all__ = ["WINDOW_S", "DecisionResult", "Outcomes", "Selection", "Tally", "TrackRecord"]
+
+WINDOW_S = 3600  # of the observed rates, and within which an action counts as reversed
+_WINDOW: Micros = WINDOW_S * SECOND
+
+
+class DecisionResult(Record, gc=False):
+    """A decision with what came of it. The states are those of its approval, action and watch, or "" for none."""
+
+    decision: ActionDecision
+    approval: str = ""
+    approved_at: Micros | None = None  # of the last vote in favour
+    action: str = ""
+    watch: str = ""
+
+    @property
+    def rejected(self) -> bool:
+        return self.approval == "rejected"
+
+
+class Selection(NamedTuple):
+    """What a rule can tell apart. `caller` is the token's name, or the person if none was recorded."""
+
+    kind: str
+    target: str
+    source: str
+    direction: str
+    group: str
+    substrate: str
+    caller: str
+
+
+@dataclass(slots=True)
+class Outcomes:
+    """`failed` counts actions that failed, failed their watch or were reversed. The rest have no known result."""
+
+    count: int = 0
+    healthy: int = 0
+    failed: int = 0
+
+
+@dataclass(slots=True)
+class Tally:
+    """The requests of one selection. `request` is the latest."""
+
+    request: ActionRequest
+    approved: Outcomes
+    automatic: Outcomes
+    queued: int = 0
+    waited: Micros = 0
+
+
+class _Healthy(NamedTuple):
+    """A target's latest action, which a later one may still reverse."""
+
+    request: ActionRequest
+    at: Micros
+    outcomes: Outcomes
+
+
+class TrackRecord:
+    """Takes decisions oldest first. Dry runs and external kinds are no evidence, but every rejection counts."""
+
+    def __init__(self) -> None:
+        self.tallies: dict[Selection, Tally] = {}
+        self.rejected: defaultdict[tuple[str, str], int] = defaultdict(int)  # by kind and target, as are the next two
+        self.irreversible: set[tuple[str, str]] = set()
+        self.peak_rate: defaultdict[tuple[str, str], int] = defaultdict(int)
+        self.peak_targets: defaultdict[str, int] = defaultdict(int)  # by kind
+        self._recent: defaultdict[tuple[str, str], deque[Micros]] = defaultdict(deque)
+        self._waves: defaultdict[str, OrderedDict[str, Micros]] = defaultdict(OrderedDict)
+        self._latest: dict[str, _Healthy] = {}
+
+    def add(self, result: DecisionResult) -> None:
+        decision, request = result.decision, result.decision.request
+        if request.kind not in ACTUATED_KINDS or decision.verdict is Verdict.DENY or decision.code == CHARGED:
+            return
+        queued = decision.verdict is Verdict.QUEUE_APPROVAL
+        if not queued and decision.approval_seq is not None:  # a grant, which is counted with its request
+            return
+        if result.rejected:
+            implied = (*decision.numbers.get(IMPLIES, ()), decision.numbers.get(IMPLIED_KIND))
+            for kind in {request.kind, *filter(None, implied)}:
+                self.rejected[kind, request.target] += 1
+        if request.irreversible or is_irreversible(request) or (decision.code, decision.rule_source) == _BUILT_IN_TIER:
+            self.irreversible.add((request.kind, request.target))
+        if request.dry_run or request.break_glass:
+            return
+        tally = self._tally(request)
+        tally.queued += queued
+        if not queued:
+            self._count(result, tally.automatic)
+        elif result.approved_at is not None and result.approval in ("granted", "closed"):
+            tally.waited += max(0, result.approved_at - decision.at)
+            self._count(result, tally.approved)
+
+    def _tally(self, request: ActionRequest) -> Tally:
+        caller = (request.token or request.requested_by) if request.is_manual else ""
+        key = Selection(
+            request.kind, request.target, request.source, request.direction, request.group, request.substrate, caller
+        )
+        if (tally := self.tallies.get(key)) is None:
+            tally = self.tallies[key] = Tally(request, Outcomes(), Outcomes())
+        tally.request = request
+        return tally
+
+    def _count(self, result: DecisionResult, outcomes: Outcomes) -> None:
+        request, at = result.decision.request, result.decision.at
+        outcomes.count += 1
+        if result.action in ("", "abandoned"):
+            return
+        self._note_rates(request, at)
+        earlier = self._latest.pop(request.target, None)
+        if earlier is not None and at - earlier.at < _WINDOW and _reverses(request, earlier.request):
+            earlier.outcomes.healthy -= 1
+            earlier.outcomes.failed += 1
+        if "failed" in (result.action, result.watch):
+            outcomes.failed += 1
+        elif result.action == "succeeded" and result.watch in ("", "success"):
+            outcomes.healthy += 1
+            self._latest[request.target] = _Healthy(request, result.approved_at or at, outcomes)
+
+    def _note_rates(self, request: ActionRequest, at: Micros) -> None:
+        key = (request.kind, request.target)
+        recent, wave = self._recent[key], self._waves[request.kind]
+        recent.append(at)
+        while recent[0] <= at - _WINDOW:
+            recent.popleft()
+        wave[request.target] = at
+        wave.move_to_end(request.target)
+        while next(iter(wave.values())) <= at - _WINDOW:
+            wave.popitem(last=False)
+        self.peak_rate[key] = max(self.peak_rate[key], len(recent))
+        self.peak_targets[request.kind] = max(self.peak_targets[request.kind], len(wave))
+
+
+_BUILT_IN_TIER = ("tier", BUILT_IN)  # an approval that no rule can waive
+
+
+def _reverses(later: ActionRequest, earlier: ActionRequest) -> bool:
+    """A rollback reverses a deploy. Another person or a watch reverses a count by moving it the other way."""
+    if later.kind == Kind.ROLLBACK:
+        return earlier.kind == Kind.DEPLOY
+    corrects = later.source == Source.DEPLOY_WATCH or (later.is_manual and later.asked_by != earlier.asked_by)
+    return corrects and {later.direction, earlier.direction} == {"up", "down"}
