@@ -2,12 +2,15 @@
 
 import json
 from collections import Counter
+from functools import partial
 
 import pytest
 from msgspec.structs import replace
 
 from fleetwarden.app.auth.identity import local_admin
+from fleetwarden.domain.actions import Outcome
 from fleetwarden.domain.images import RunningImage, digest_in
+from fleetwarden.domain.specs import follow
 from fleetwarden.ports.stores import Page
 from fleetwarden.testing import FakeSubstrate
 from tests.app.site import PASSES, Site
@@ -42,11 +45,11 @@ class Fleet(Site):
         rules = [{"kind": "deploy_service", "target": "*", **rule} for rule in rules]
         self.write("policy.yml", json.dumps({"version": 1, "defaults": {"tier": tier, **LIMITS}, "rules": rules}))
 
-    def start(self, *names, tag="latest", track="digest", entries=None, **follow):
+    def start(self, *names, tag="latest", track="digest", entries=None, **settings):
         self.substrate.pulled[f"{self.image}:{tag}"] = self.registry.push("shop", tag, "first")
-        follow = {"track": track, "interval_s": 4, **follow}
+        block = {"track": track, "interval_s": 4, **settings}
         services = [
-            {"name": name, "docker": {"container": name}, "follow": follow, "watch": WATCH}
+            {"name": name, "docker": {"container": name}, "follow": block, "watch": WATCH}
             | (entries or {}).get(name, {})
             for name in names or ("web",)
         ]
@@ -150,6 +153,17 @@ def test_a_rejected_image_is_not_requested_again_for_any_service(fleet):
     assert len(fleet.pending()) == 1
 
 
+def test_an_approval_that_policy_no_longer_requires_is_withdrawn(fleet):
+    fleet.policy(tier="approval_required")
+    fleet.start()
+    fleet.push("2")
+    fleet.run()
+    assert fleet.pending()
+    fleet.policy()
+    fleet.run()
+    assert (fleet.deployed(), fleet.pending()) == (["web"], [])
+
+
 def test_a_service_that_needs_no_approval_goes_first(fleet):
     fleet.policy({"target": "a", "tier": "approval_required"})
     fleet.start("a", "b")
@@ -187,6 +201,7 @@ def test_age_counts_from_first_sight_across_a_restart_and_an_outage(fleet):
     assert fleet.deployed() == ["web"]
 
 
+@pytest.mark.deep
 def test_versions_are_followed_through_ten_thousand_tags(fleet):
     fleet.start(tag="1.2.0-alpine", track="minor")
     fleet.registry.tags["shop"] |= {f"0.{number}.0-alpine": "" for number in range(10_000)}
@@ -195,6 +210,40 @@ def test_versions_are_followed_through_ten_thousand_tags(fleet):
     newest, *_ = (fleet.push(tag, tag) for tag in ("1.10.0-alpine", "1.9.0-alpine", "2.0.0-alpine", "1.11.0"))
     fleet.run()
     assert fleet.running() == newest
+
+
+def test_higher_tags_of_an_earlier_numbering_are_passed_over(fleet):
+    fleet.start(tag="4.6.5", track="major")
+    for stray in ("20.04.1", "14.3.9", "14.3.8", "4.8.1259"):
+        fleet.push(stray, stray, built="2021-01-01")
+    fleet.run()
+    assert fleet.state() == ("current", "")
+    newest = fleet.push("5", "5.0.1", built="2025-12-01")
+    fleet.run(8)
+    assert fleet.running() == newest
+    assert not any("14.3.8" in request for request in fleet.registry.requests)
+
+
+@pytest.mark.parametrize("of_selector", [True, False])
+def test_a_pin_of_the_user_is_followed_only_on_request(fleet, monkeypatch, of_selector):
+    monkeypatch.setattr(follow, "FollowBlock", partial(follow.FollowBlock, of_selector=of_selector))
+    fleet.start("a", "b")
+    fleet.substrate.deployed("a", fleet.push("first"))
+    for version in "23":
+        new = fleet.push(version)
+        fleet.run(30)
+        assert (fleet.running("a") == new, fleet.running("b")) == (not of_selector, new)
+
+
+def test_a_refusal_that_passes_only_delays_an_update(fleet):
+    fleet.start()
+    fleet.substrate.refusal = lambda *_: "not_ready: it has not answered yet"
+    fleet.push("2")
+    fleet.run()
+    assert (fleet.state(), fleet.pending(), fleet.notices()) == (("waiting", "it has not answered yet"), [], [])
+    del fleet.substrate.refusal
+    fleet.run(30, step=5)
+    assert fleet.deployed() == ["web"]
 
 
 def test_a_rebuild_for_another_platform_restarts_nothing(fleet):
@@ -263,6 +312,42 @@ def test_an_update_that_was_taken_back_is_not_deployed_again(fleet, by_hand):
         fleet.substrate.deployed("web", f"{fleet.image}:latest")
     fleet.run(30)
     assert (fleet.deployed(), fleet.running(), fleet.state()[0]) == (["web"], f"{fleet.image}:latest", "held")
+
+
+def test_an_update_that_is_undone_during_its_watch_is_repeated_once(fleet):
+    fleet.start(entries={"web": {"watch": WATCH | {"window_s": 14}}})
+    new = fleet.push("2")
+    for _ in range(2):
+        assert any(fleet.run(2) or fleet.running() == new for _ in range(30))
+        fleet.run(2)
+        fleet.substrate.deployed("web", f"{fleet.image}:latest")
+    fleet.run(40, step=4)
+    assert (fleet.deployed(), fleet.state()[0]) == (["web", "web"], "held")
+
+
+def test_a_failed_pull_is_an_error_that_pages_nobody_and_is_retried_later(fleet):
+    def fail(call):
+        pulls.append(call.request.target)
+        return Outcome(ok=False, code="image_missing", detail="it cannot be pulled (HTTP 429)")
+
+    pulls, fleet.substrate.actuate = [], fail
+    fleet.start("a", "b")
+    fleet.push("2")
+    fleet.run(20, step=4)
+    assert (pulls, fleet.state("b")) == (["a"], ("error", "a could not pull it: HTTP 429"))
+    for _ in range(2):
+        fleet.clock.advance(1800)
+        fleet.run(8)
+    assert (len(pulls), fleet.plane.remedies.incidents.views.page(ADMIN, Page())["items"]) == (3, [])
+
+
+def test_a_failed_image_that_another_tool_has_released_is_listed_as_failed(fleet):
+    fleet.start("a", "b")
+    broken = fleet.push("2", broken=True)
+    fleet.run(16)
+    fleet.substrate.pulled[f"{fleet.image}:latest"] = digest_in(broken)
+    fleet.run(4)
+    assert fleet.state("b")[1].startswith("it runs an image that has failed on a")
 
 
 def test_a_cleared_quarantine_lets_the_image_be_tried_again(fleet):

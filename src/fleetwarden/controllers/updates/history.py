@@ -6,18 +6,21 @@ from collections.abc import Collection
 from enum import Enum, auto
 
 from fleetwarden.controllers.state.image_verdicts import has_passed
-from fleetwarden.domain.actions import ActionApproval, Kind, Source
+from fleetwarden.domain.actions import ActionApproval, Kind, Revision, Source
 from fleetwarden.domain.identifiers import SECOND, Micros
-from fleetwarden.domain.images import digest_in
+from fleetwarden.domain.images import digest_in, same_tag
 from fleetwarden.domain.lifecycles import ApprovalState
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.rollouts.watch import WatchStatus
+from fleetwarden.domain.rollouts.releases import running_revisions
+from fleetwarden.domain.rollouts.versions import IMAGE_MISSING
+from fleetwarden.domain.rollouts.watch import DeployWatch, WatchStatus
 from fleetwarden.domain.updates.candidates import Follower
 from fleetwarden.ports.stores import Tx
 
-__all__ = ["Attempt", "Stage", "attempt_of", "change_in_progress"]
+__all__ = ["Attempt", "Stage", "attempt_of", "change_in_progress", "watch_of_tag"]
 
 ASK_AGAIN: Micros = 86_400 * SECOND  # after an approval has expired
+PULL_AGAIN: Micros = 1_800 * SECOND  # so that retries use up no rate limit of the registry or the policy
 
 
 class Stage(Enum):
@@ -28,6 +31,7 @@ class Stage(Enum):
     DECLINED = auto()  # a person rejected it or rolled it back, or it failed in a release by another tool
     UNDONE = auto()  # another tool has replaced it
     EXPIRED = auto()
+    NOT_PULLED = auto()
 
 
 class Attempt(Record):
@@ -56,10 +60,12 @@ def attempt_of(tx: Tx, follower: Follower, digests: Collection[str], requested_a
     for approval in tx.approvals.open_of(name, Kind.DEPLOY):
         if _names(approval, digests):
             if approval.status is ApprovalState.PENDING:
-                return Attempt(stage=Stage.APPROVAL, reason="it requires approval", approval=approval.id)
+                why = approval.request.evidence.facts.get("unconfirmed")
+                reason = f"it requires approval: {why}" if why else "it requires approval"
+                return Attempt(stage=Stage.APPROVAL, reason=reason, approval=approval.id)
             return Attempt(stage=Stage.IN_PROGRESS, reason="it is approved", approval=approval.id)
     if any(each in digests for each in follower.image.digests):
-        return _running(tx, name, digests)
+        return _running(tx, follower, digests)
     return _left(tx, follower, digests) or _answered(tx, name, digests, requested_at) or Attempt()
 
 
@@ -67,15 +73,23 @@ def _names(approval: ActionApproval, digests: Collection[str]) -> bool:
     return digest_in(str(approval.request.params.get("version", ""))) in digests
 
 
-def _running(tx: Tx, name: str, digests: Collection[str]) -> Attempt:
-    """The latest change of a service that runs the image is what brought it, also if that named only a tag."""
-    watch = tx.watches.newest_change(name)
-    if has_passed(tx, name, digests) or (watch is not None and watch.proven and not digest_in(watch.version)):
+def watch_of_tag(tx: Tx, follower: Follower) -> DeployWatch | None:
+    """The watch of a release that named only a tag, if its revision shows that it judged the running image."""
+    watch = tx.watches.newest_change(follower.service.name)
+    if watch is None or digest_in(watch.version) or not follower.service.capabilities.resolves_tags:
+        return None
+    watched = Revision(version=watch.version, definition=watch.definition)
+    return watch if running_revisions(follower.observed) == [watched] else None
+
+
+def _running(tx: Tx, follower: Follower, digests: Collection[str]) -> Attempt:
+    name, watch = follower.service.name, watch_of_tag(tx, follower)
+    if has_passed(tx, name, digests) or (watch is not None and watch.proven):
         return Attempt(stage=Stage.PASSED)
     if watch is not None and watch.status is WatchStatus.RUNNING:
         return Attempt(stage=Stage.IN_PROGRESS, reason="it is being watched")
-    if watch is not None and watch.status is WatchStatus.FAILED and not digest_in(watch.version):
-        return Attempt(stage=Stage.DECLINED, reason=f"it failed on {name}, in a release outside fleetwarden")
+    if watch is not None and watch.status is WatchStatus.FAILED:
+        return Attempt(stage=Stage.DECLINED, reason=f"it failed on {name}, where it was released by its tag")
     return Attempt()
 
 
@@ -96,16 +110,33 @@ def _left(tx: Tx, follower: Follower, digests: Collection[str]) -> Attempt | Non
             return None
         elif rolled_back:
             return Attempt(stage=Stage.DECLINED, reason=f"it was rolled back on {name}")
-        elif ran.complete:
-            reason = "it was deployed, and another tool has replaced it: update the file that names the image"
+        elif ran.complete and not _lost_by_accident(tx, follower, ran.version):
+            reason = (
+                "it was deployed, and another tool has replaced it: pull it there, or update the file that names it"
+            )
             return Attempt(stage=Stage.UNDONE, reason=reason)
         else:
             return None
     return None
 
 
+def _lost_by_accident(tx: Tx, follower: Follower, version: str) -> bool:
+    """Until an update has passed, its tag names the old image on the engine, which any `compose up` returns to."""
+    service, running = follower.service, follower.observed.version
+    if not service.capabilities.stepped or digest_in(running) or not same_tag(running, version):
+        return False
+    deploys = sum(each.version == version for each in tx.versions.of_service(service.name, 10))
+    return deploys == 1 and not has_passed(tx, service.name, {digest_in(version)})
+
+
 def _answered(tx: Tx, name: str, digests: Collection[str], requested_at: Micros) -> Attempt | None:
     decision = tx.decisions.latest(Kind.DEPLOY, name, Source.FOLLOW)
+    record = tx.outbox.last_called(name)
+    if record is not None and record.outcome is not None and record.outcome.code == IMAGE_MISSING:
+        ended_at, version = record.finished_at or 0, str(record.request.params.get("version"))
+        if digest_in(version) in digests and requested_at < ended_at > tx.now() - PULL_AGAIN:
+            reason = f"{name} could not pull it: {record.outcome.detail.rpartition(' (')[2].rstrip(')')[:300]}"
+            return Attempt(stage=Stage.NOT_PULLED, reason=reason, until=ended_at + PULL_AGAIN)
     approval = None if decision is None or decision.approval_seq is None else tx.approvals.get(decision.approval_seq)
     if approval is None or not _names(approval, digests):
         return None

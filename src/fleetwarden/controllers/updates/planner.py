@@ -16,7 +16,8 @@ from fleetwarden.controllers.admission.context import PolicyContext
 from fleetwarden.controllers.admission.gate import precheck
 from fleetwarden.controllers.reconciler.backoff import ProposalFilter
 from fleetwarden.controllers.state.image_verdicts import quarantined_digests
-from fleetwarden.controllers.updates.history import Attempt, Stage, attempt_of, change_in_progress
+from fleetwarden.controllers.state.versions import HISTORY_MAX, as_it_ran
+from fleetwarden.controllers.updates.history import Attempt, Stage, attempt_of, change_in_progress, watch_of_tag
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, Source, Verdict
 from fleetwarden.domain.blocks import Block, Cause
 from fleetwarden.domain.fleet import DesiredState, Presence, ServiceStatus
@@ -49,6 +50,12 @@ class _Member:
     def set(self, state: UpdateState, reason: str, *, until: Micros | None = None, command: str = "") -> None:
         self.update = replace(self.update, state=state, reason=reason, until=until, command=command)
 
+    def stop_at(self, attempt: Attempt) -> None:
+        if attempt.stage is Stage.NOT_PULLED:
+            self.set(UpdateState.ERROR, attempt.reason, until=attempt.until, command="fleetwarden updates check")
+        else:
+            self.set(UpdateState.HELD, attempt.reason, until=attempt.until, command=self.by_hand)
+
     @property
     def by_hand(self) -> str:
         return f"fleetwarden deploy {self.name} --version {self.update.available} --reason …"
@@ -57,7 +64,7 @@ class _Member:
 class UpdatePlanner:
     """`request_of` builds a follower's request. `unready` says why a service has to wait for the plane, or None.
 
-    `refused` has, by service, why its actuator has lately refused an update.
+    `refused` has, by service, the state and reason after its actuator has lately refused an update.
     """
 
     def __init__(
@@ -66,7 +73,7 @@ class UpdatePlanner:
         deferrals: ProposalFilter,
         request_of: Callable[[Follower, Update], ActionRequest],
         unready: Callable[[str], str | None],
-        refused: Mapping[str, str],
+        refused: Mapping[str, tuple[UpdateState, str]],
         requested_at: Micros,
     ) -> None:
         self._context, self._tx, self._deferrals = context, context.tx, deferrals
@@ -97,7 +104,11 @@ class UpdatePlanner:
                 continue
             for digest in follower.image.digests:
                 running[digest].append(member)
-            if (known := before.get(member.name)) is None or known.state is not UpdateState.CURRENT or known != update:
+            known = before.get(member.name)
+            settled = known is not None and replace(known, verified=()) == update and not self._quarantined(follower)
+            if known is not None and settled and known.verified == follower.image.digests:
+                member.update = known
+            elif not (settled and follower.reference.digest):
                 self._after_update(member)
         for digest, cohort in cohorts.items():
             self._cohort(digest, cohort, running.get(digest, ()))
@@ -114,24 +125,34 @@ class UpdatePlanner:
     def _after_update(self, member: _Member) -> None:
         """A service that runs the newest image may still be watched, or wait for its rollback."""
         follower = member.follower
-        if (row := self._quarantines.get(follower.reference.digest)) is not None and row.service == member.name:
-            command = f"fleetwarden explain {member.name}"
-            member.set(UpdateState.FAILED, f"it still runs the image that failed: {row.reason[:200]}", command=command)
-        elif follower.reference.digest and member.update.state is not UpdateState.ERROR:
+        if (row := self._quarantined(follower)) is not None:
+            reason = f"it runs an image that has failed on {row.service}: {row.reason[:200]}"
+            member.set(UpdateState.FAILED, reason, command=f"fleetwarden explain {member.name}")
+        elif not follower.reference.digest:
+            if (watch := watch_of_tag(self._tx, follower)) is not None and watch.proven:
+                member.update = replace(member.update, verified=follower.image.digests)
+        elif member.update.state is not UpdateState.ERROR:
             version, reason = change_in_progress(self._tx, member.name)
             if digest_in(version) == follower.reference.digest:
                 member.set(UpdateState.UPDATING, reason)
 
+    def _quarantined(self, follower: Follower) -> Quarantine | None:
+        return next(filter(None, map(self._quarantines.get, follower.image.digests)), None)
+
     def _cohort(self, digest: str, cohort: Sequence[_Member], running: Collection[_Member]) -> None:
         for member in (*cohort, *running):
             member.attempt = attempt_of(self._tx, member.follower, {digest}, self._requested_at)
+        for member in cohort:
+            if member.attempt.stage is Stage.APPROVAL and self._is_allowed_now(member):
+                member.attempt = Attempt()  # the gate withdraws the approval
         first = {member.attempt.stage: member for member in reversed((*cohort, *running))}
         ready = [member for member in cohort if self._is_open(member)]
         trial = None if Stage.PASSED in first else first.get(Stage.IN_PROGRESS) or first.get(Stage.APPROVAL)
         objection = None if Stage.PASSED in first else first.get(Stage.DECLINED) or first.get(Stage.EXPIRED)
+        objection = objection or (None if Stage.PASSED in first else first.get(Stage.NOT_PULLED))
         if trial is None and objection is not None:
             for member in ready:
-                member.set(UpdateState.HELD, objection.attempt.reason, command=member.by_hand)
+                member.stop_at(objection.attempt)
             return
         if trial is None:
             ready = [member for member in ready if self._is_permitted(member)]
@@ -141,6 +162,10 @@ class UpdatePlanner:
                 member.set(UpdateState.WAITING, f"{trial.name} takes it first")
             elif self._choose(member) and Stage.PASSED not in first:
                 trial = member
+
+    def _is_allowed_now(self, member: _Member) -> bool:
+        """Whether the cause of its approval has gone, as after an edit of the policy."""
+        return precheck(self._context, self._request_of(member.follower, member.update))[1] is None
 
     def _runs_no_failed_image(self, member: _Member) -> bool:
         return member.follower.observed.version not in member.follower.service.aside
@@ -158,9 +183,12 @@ class UpdatePlanner:
             member.set(UpdateState.WAITING, attempt.reason, command=f"fleetwarden approvals grant {attempt.approval}")
             member.update = replace(member.update, approval=attempt.approval)
         elif attempt.stage is not Stage.NONE:
-            member.set(UpdateState.HELD, attempt.reason, until=attempt.until, command=member.by_hand)
+            member.stop_at(attempt)
         elif member.update.state is not UpdateState.AVAILABLE:
             return False
+        elif self._is_pinned(member.follower):
+            reason = "its image is pinned to a digest: remove that, or set follow on the service itself"
+            member.set(UpdateState.HELD, reason)
         elif observed.presence is not Presence.STARTED or service.desired is DesiredState.STOPPED or not observed.total:
             member.set(UpdateState.HELD, "it is not running")
         elif (reason := change_in_progress(self._tx, member.name)[1]) or observed.rolling_out:
@@ -174,6 +202,18 @@ class UpdatePlanner:
             return True
         return False
 
+    def _is_pinned(self, follower: Follower) -> bool:
+        """A digest that no action of the plane has set is the user's choice, which a whole selector does not undo."""
+        if not (follower.block.of_selector and follower.reference.digest):
+            return False
+        history = self._tx.versions.of_service(follower.service.name, HISTORY_MAX)
+        running = follower.observed.version
+        deploys = [each for each in history if each.kind == Kind.DEPLOY]
+        restored = (
+            as_it_ran(self._tx, follower.service.name, each.before) for each in deploys if "@" not in each.before
+        )
+        return all(each.version != running for each in deploys) and running not in restored
+
     def _is_permitted(self, member: _Member) -> bool:
         """Whether policy would allow the update or ask for approval. Nothing is written for one that it would deny."""
         service, request = member.follower.service, self._request_of(member.follower, member.update)
@@ -181,8 +221,11 @@ class UpdatePlanner:
             reason = f"its mode is {service.mode}" if service.mode != "live" else "FLEET_ACTUATOR leaves it out"
             member.set(UpdateState.AVAILABLE, f"{reason}, so it is not deployed")
             return False
-        if reason := self._refused.get(member.name) or self._unready(member.name) or "":
-            member.set(UpdateState.HELD if member.name in self._refused else UpdateState.WAITING, reason)
+        if member.name in self._refused:
+            member.set(*self._refused[member.name])
+            return False
+        if (reason := self._unready(member.name)) is not None:
+            member.set(UpdateState.WAITING, reason)
             return False
         deferral = self._deferrals.one(self._tx, request, self._fleet.services, {})
         subject, block = precheck(self._context, request)
@@ -220,5 +263,5 @@ class UpdatePlanner:
 
 
 def _outdated(approval: ActionApproval) -> bool:
-    """Whether it is for an earlier image, and is about to be withdrawn."""
+    """Whether it is for an earlier image, or no longer required, and so is about to be withdrawn."""
     return approval.request.source == Source.FOLLOW and approval.status is ApprovalState.PENDING

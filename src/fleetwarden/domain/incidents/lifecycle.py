@@ -21,6 +21,7 @@ __all__ = ["CRITICAL", "REMIND_AFTER", "advanced", "merged", "notified", "resolv
 CRITICAL, ERROR = "critical", "error"
 GATHER: Micros = 3 * SECOND  # without a new service, before the first notification
 GATHER_MAX: Micros = 30 * SECOND
+ONSET: Micros = 15 * SECOND  # a failure this close to the opening of a breaker stands for its storm
 UPDATE_AFTER: Micros = 60 * SECOND
 PAGE_AGAIN_AFTER: Micros = 900 * SECOND  # an earlier update is only an error: the person is still awake
 REMIND_AFTER: Micros = 4 * 3600 * SECOND
@@ -78,6 +79,7 @@ def _with_services(incident: Incident, group: Group, now: Micros) -> Incident:
             total=fault.total,
             version=fault.version,
             failing=fault.healthy_since is None,
+            withdrawn=fault.withdrawn,
         )
     affected = max(incident.affected, len(services))
     scopes = {scope.partition(":")[2] for scope in group.storms}
@@ -106,6 +108,10 @@ def _with_cause(incident: Incident, group: Group) -> Incident:
         kind, output = incident.kind if worst else root.kind, root.output or incident.output
         kind = kind if root.failed_version is None else IncidentKind.FAILED_RELEASE
         return replace(incident, subject=root.service, kind=kind, cause=root.cause, output=output, release=root.release)
+    if group.storms and incident.paged_at is None:  # an earlier failure may have joined it first
+        onset = min(breaker.since for breaker in group.storms.values()) - ONSET
+        roots = [fault for fault in roots if fault.since >= onset] or roots
+        root, incident = roots[0], replace(incident, cause="", output=None)
     awaited = {fault.waits_for for fault in roots}
     cause = incident.cause if incident.seq and not incident.subject else ""
     cause = next((fault.cause for fault in roots if fault.observer), cause)  # a lost engine explains the rest
@@ -123,7 +129,8 @@ def _title(incident: Incident, group: Group, failing: Sequence[Fault], leading: 
     if group.storms:
         breaker = next(iter(group.storms.values()))
         state = f"{_services(len(failing))} failing ({names})" if failing else "its services have recovered"
-        if not incident.services:  # they are not recorded yet, or have incidents of their own
+        if 2 * len(incident.services) < min(breaker.sick, SERVICES_MAX) and incident.failing == len(incident.services):
+            # The others are not recorded yet, or have incidents of their own.
             state = f"{breaker.sick} services have failed ({listed(breaker.names, breaker.sick)})"
         return f"Storm: {state}, and the circuit breaker is open"
     if len(leading) == 1:
@@ -143,6 +150,8 @@ def _title(incident: Incident, group: Group, failing: Sequence[Fault], leading: 
 def _recovered(incident: Incident) -> str:
     if incident.affected <= 1:
         return f"{incident.subject} no longer fails" if incident.subject else "The storm is over"
+    if all(each.withdrawn for each in incident.services):
+        return f"{listed([each.name for each in incident.services], incident.affected)} were stopped or removed"
     others = sum(each.name != incident.subject for each in incident.services)
     if incident.subject and incident.kind is not IncidentKind.STORM:
         return f"{incident.subject} and its {f'{others} dependants' if others > 1 else 'dependant'} no longer fail"
@@ -196,14 +205,20 @@ def severity_due(incident: Incident, group: Group, now: Micros) -> str:
     if incident.notified_at is None:
         unexplained = all(fault.waits_for for fault in _roots(group.faults)) and not group.storms
         gathering = now - incident.grew_at < GATHER or unexplained
-        return "" if gathering and now - incident.opened_at < GATHER_MAX else severity
+        opened_at = min((fault.opens_at for fault in group.faults if fault.opens_at <= now), default=0)
+        began_at = max([incident.opened_at, opened_at, *(breaker.since for breaker in group.storms.values())])
+        gathering = gathering or now - began_at < GATHER * bool(group.storms)
+        return "" if gathering and now - began_at < GATHER_MAX else severity
     if severity == CRITICAL and incident.paged_at is None:
         # A repair that was announced gets its time, also if a change of leader hides its outcome for a moment.
         repairing = wide and not group.storms and now - incident.notified_at < UPDATE_AFTER
         return "" if repairing else severity
     if now - incident.notified_at >= REMIND_AFTER and (incident.failing or incident.storms):
         return severity
-    news = _asks(incident.steps) not in ("", incident.notified_of) and incident.steps[0].action not in _OWN_CHOICE
+    news = _asks(incident.steps) not in ("", incident.notified_of)
+    unanswered = incident.notified_of.startswith(Remedy.APPROVE) and not any(fault.declined for fault in group.faults)
+    expired = news and unanswered and incident.steps[0].action is Remedy.ROLL_BACK and not incident.progress
+    news = news and (expired or incident.steps[0].action not in _OWN_CHOICE)
     news = news and (incident.steps[0].action is not Remedy.CLEAR_BREAKER or bool(group.storms))
     news = news and not any(fault.requested == incident.steps[0].ref != "" for fault in group.faults)
     if not news or now - incident.notified_at < UPDATE_AFTER:
