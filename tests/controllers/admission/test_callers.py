@@ -2,9 +2,11 @@
 
 import pytest
 
+from fleetwarden.app import serializers
 from fleetwarden.app.auth.identity import Caller, local_admin
 from fleetwarden.controllers.admission import callers
 from fleetwarden.domain.errors import Refused
+from fleetwarden.domain.policy.replay import Replay, change_of
 from fleetwarden.ports.stores import Page
 from tests.app.site import site as site  # noqa: PLC0414
 
@@ -110,3 +112,31 @@ def test_a_service_override_does_not_bypass_the_rules_of_its_caller(site):
 def test_an_implied_kind_is_decided_for_the_caller(site):
     start(site, "kind: '*', target: web, tier: auto", "caller: assistant, kind: stop_service, tier: forbidden")
     assert [propose(site, caller, "scale", replicas=0)["decision"] for caller in (BOT, ANN)] == ["deny", "allow"]
+
+
+def test_verified_on_of_an_outranked_rule_binds(site):
+    site.declare(", version: v1")
+    start(site, "kind: deploy_service, target: web, tier: auto, verified_on: {target: staging}", ASKS)
+    answer = propose(site, BOT, "deploy", version="v1")
+    assert (answer["decision"], decisions(site)[0].code) == ("deny", "verified")
+
+
+def test_external_actions_and_team_overrides_know_the_caller(site):
+    start(site, "kind: migrate, target: '*', tier: auto")
+    rule = {"team": "bots", "kind": "migrate", "tier": "approval_required", "max_pending": 1}
+    site.plane.administration.put_override(local_admin(), "bots", rule, active=True)
+    member = Caller(person="ci", token="ci:deploy", roles=("operator",), teams=("bots",))
+    answers = [
+        site.plane.remedies.outside.propose(caller, kind="migrate", target=target, params={}, reason="test")
+        for caller, target in ((member, "a"), (member, "b"), (ANN, "b"))
+    ]
+    assert [answer["decision"] for answer in answers] == ["queue_approval", "deny", "allow"]
+
+
+def test_a_replay_keeps_the_budgets_apart(site):
+    start(site, GENERAL, "caller: assistant, kind: restart_service, target: web, tier: auto")
+    for caller in (BOT, BOT, ANN, ANN):
+        restart(site, caller)
+    replay = Replay(site.plane.configuration.current().policy)
+    recorded = [serializers.decision(each) for each in reversed(decisions(site))]
+    assert {change_of(each["verdict"], replay.decide(each)) for each in recorded} == {"unchanged"}
