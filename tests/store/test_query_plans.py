@@ -24,6 +24,8 @@ QUERIES = {
     "uses": lambda tx: tx.decisions.uses("restart_service", "web", 5, dry_run=False, limit=3),
     "targets": lambda tx: tx.decisions.targets("restart_service", 5, dry_run=False),
     "uses of each": lambda tx: tx.decisions.uses_of_each("restart_service", ["web"], 5, dry_run=False, limit=3),
+    "denials of a caller": lambda tx: tx.decisions.denials_of("bot", 5, limit=3),
+    "results of decisions": lambda tx: tx.decisions.results(1, 9, limit=3),
     "decision by key": lambda tx: tx.decisions.by_key("k"),
     "latest decision": lambda tx: tx.decisions.latest("restart_service", "web"),
     "latest decision of a source": lambda tx: tx.decisions.latest("restart_service", "web", "reconciler"),
