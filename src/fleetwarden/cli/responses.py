@@ -23,6 +23,7 @@ _FIELDS: dict[str, dict[str, Any]] = {  # by method and path; the first match wi
     r"\w+ /updates(/check)?": {"items": list, "checking": bool},
     r"GET /plan": {"steps": list, "at_rest": dict},
     r"GET /policy": {"rules": list, "digest": str},
+    r"\w+ /policy/suggestions": {"running": bool, "report": dict | None},
     r"GET /playbooks": {"items": list, "problems": list},
     r"GET /notify": {"targets": list, "routes": list},
     r"GET /ledger/texts/.+": {"digest": str, "body": str},

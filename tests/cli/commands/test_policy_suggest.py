@@ -74,7 +74,9 @@ def test_a_running_plane_analyses_once_for_the_command_and_the_console(shell, si
     shell.setenv("FLEET_TOKEN", token["secret"])
     with served(site.plane) as url:
         shell.setenv("FLEET_URL", url)
-        report = json.loads(shell("policy", "suggest", "--json").out)
+        ran = shell("policy", "suggest", "--json")
+    assert ran.code == 0, ran
+    report = json.loads(ran.out)
     assert report["replay"]["approvals_removed"] == 10
     site.clock.advance(60)
     browser = Browser(SimpleNamespace(app=create_app(site.plane, on_shutdown=lambda: None)))
