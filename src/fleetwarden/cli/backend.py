@@ -6,7 +6,7 @@ never used while a plane holds the store.
 
 from __future__ import annotations
 
-import time
+import threading
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from datetime import datetime
@@ -102,7 +102,7 @@ class RemoteBackend:
         state = self._post("/policy/suggestions", {})
         while state["running"] or not (state["report"] or state["error"]):
             progress(state["progress"])
-            time.sleep(POLL_S)
+            threading.Event().wait(POLL_S)
             state = self._get("/policy/suggestions")
         if state["error"]:
             raise Retryable(f"no suggestions: {state['error']}")

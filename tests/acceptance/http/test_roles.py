@@ -77,6 +77,8 @@ MATRIX: dict[tuple[str, str], tuple[set[Role], Any]] = {
     ("get", "/recover"): (LOOK, None),
     ("post", "/recover/{id}"): (OPERATE, {"as": "failed", "reason": "looked"}),
     ("get", "/policy"): (LOOK, None),
+    ("get", "/policy/suggestions"): (LOOK, None),
+    ("post", "/policy/suggestions"): (LOOK, None),
     ("get", "/policy/overrides/{id}"): (LOOK, None),
     ("put", "/policy/overrides/{id}"): (ADMINISTER, RULE),
     ("delete", "/policy/overrides/{id}"): (ADMINISTER, None),
