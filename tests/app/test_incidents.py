@@ -10,6 +10,7 @@ from fleetwarden.controllers.admission.gate import withdraw
 from fleetwarden.controllers.incidents import controller
 from fleetwarden.domain.errors import FleetError, Retryable
 from fleetwarden.domain.fleet import ServiceStatus
+from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.incidents.lifecycle import REMIND_AFTER
 from fleetwarden.ports.stores import Page
 from fleetwarden.presentation.postmortem import markdown
@@ -182,6 +183,26 @@ def test_a_hung_database_with_ten_dependants_is_one_incident_also_across_restart
     fleet.run(60)
     assert fleet.messages()[1:] == [("info", "Resolved: db and its 10 dependants no longer fail")]
     assert [(each["service"], each["state"]) for each in fleet.incidents()] == [("db", "resolved")]
+
+
+def test_a_dependency_that_fails_its_probes_after_its_dependants_has_not_relapsed(fleet):
+    def probed(service, at):
+        seen = observe(service, at)
+        run = (at - 60 * SECOND, at - 50 * SECOND) if service.name == "db" else (at - 5 * SECOND, at)
+        return replace(seen, instances=tuple(replace(each, probed=run) for each in seen.instances))
+
+    observe, fleet.substrate._seen = fleet.substrate._seen, probed
+    fleet.policy(restart="approval_required")
+    fleet.stack()
+    for name in DEPENDANTS:
+        fleet.substrate.sicken(name, 0)
+    fleet.run(6)
+    assert "that depend on db" in fleet.incidents()[0]["title"]
+    fleet.substrate.sicken("db", 0)
+    fleet.run(6)
+    assert [each["title"] for each in fleet.incidents()] == [
+        "db is down, 0 of 1 ready; 10 services are failing with it"
+    ]
 
 
 def test_unrelated_failures_are_separate_incidents(fleet):
