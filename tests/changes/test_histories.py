@@ -29,6 +29,7 @@ def missing(counted, *names):
     return [name for name in names if not counted[name]]
 
 
+@pytest.mark.slow
 def test_every_change_was_allowed(tmp_path):
     happened, held = audit(tmp_path, range(8))
     assert missing(happened, *KINDS) == []

@@ -77,6 +77,7 @@ def test_two_good_releases_in_a_row(scenario):
     assert scenario.items("/quarantines") == []
 
 
+@pytest.mark.deep
 def test_overload(scenario):
     scenario.load = {"queue": 300, "request": 0}
     scenario.start(scaling=SCALING, watch={"checks": [{"signal": "errors", "max": 0.01}]})

@@ -45,7 +45,7 @@ def test_init_from_docker_only_simulates(world, rig):
     shutil.rmtree(world.config)
     assert "cannot reach Docker" in world.run("init", "--from", "docker", "--endpoint", f"unix://{rig.folder}/x").err
     assert "needs --from" in world.run("init", "--selector", "a").err
-    assert "invalid selector" in world.run("init", "--from", "docker", "--selector", "a!=b").err
+    assert "invalid selector" in world.run("init", "--from", "docker", "--selector", "a,=b").err
     assert not world.config.exists()
     assert "Services found: 1" in world.run("init", "--from", "docker").out
     assert f"\nDOCKER_HOST={world.env.pop('DOCKER_HOST')}\n" in (world.config / ".env").read_text()

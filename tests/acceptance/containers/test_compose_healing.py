@@ -37,7 +37,6 @@ def await_passes(world):
     eventually(lambda: passes() >= before + 3)
 
 
-@pytest.mark.smoke
 def test_only_the_unhealthy_replica_is_restarted_once_and_explain_says_why(world, rig):
     project, names = rig.compose()
     before = rig.started(*names)

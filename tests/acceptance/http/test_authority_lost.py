@@ -63,6 +63,7 @@ CONSOLE_PAGES = {
     "/records/{id}": ["/records/A-1", "/records/D-1", "/records/X-1"],
     "/policy": ["/policy"],
     "/freezes": ["/freezes"],
+    "/updates": ["/updates"],
 }
 
 

@@ -55,12 +55,14 @@ WITHOUT_INPUT = {
         "/storm",
         "/plan",
         "/policy",
+        "/policy/suggestions",
         "/recover",
         "/services",
         "/status",
         "/tokens",
+        "/updates",
     )
-}
+} | {("post", "/policy/suggestions"), ("post", "/updates/check")}
 CASES = [
     (method, path, mode)
     for method, path in sorted(set(MATRIX) - NOT_GENERATED)
