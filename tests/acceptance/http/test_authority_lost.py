@@ -8,6 +8,7 @@ import pytest
 
 from fleetwarden.app.auth.identity import Role
 from fleetwarden.web.console import pages
+from tests.acceptance.cli.world import eventually
 from tests.acceptance.http.test_roles import MATRIX, address
 from tests.acceptance.http.world import World
 
@@ -77,6 +78,8 @@ def test_a_console_page_is_a_503_if_any_one_of_its_reads_fails(world: World) -> 
     world.client().post("/actions", json={"kind": "stop_service", "target": "web", "reason": "retired"})
     browser = world.browser(Role.OPERATOR)
     assert "needs the role approver" in browser.page("approvals")
+    # The analysis of the ledger reads in the background, and the Policy page shows its failure in place.
+    eventually(lambda: world.client().get("/policy/suggestions").json()["report"])
     for path in itertools.chain(*CONSOLE_PAGES.values()):
         for reads_before in itertools.count():
             world.store.breaks_after(reads_before, once=True)
