@@ -21,11 +21,13 @@ def check(module, recording, *options):
 
 
 @pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.slow
 def test_released_interfaces_still_work(release):
     assert "0 breaks in" in check("surface", f"{release}.json")
 
 
 @pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.slow
 def test_the_released_sqlite_store_backup_and_ledger_export_open_whole(release):
     assert "0 losses in" in check("stored", release)
 

@@ -132,9 +132,8 @@ class History:
         return {name for name, happened in effects.items() if happened}
 
 
-@pytest.mark.parametrize(
-    "first", [0, *(pytest.param(first, marks=pytest.mark.slow) for first in range(4, HISTORIES, 4))]
-)
+@pytest.mark.slow
+@pytest.mark.parametrize("first", range(0, HISTORIES, 4))
 def test_both_invariants_hold(tmp_path, first):
     histories = {seed: History(tmp_path / str(seed), seed) for seed in range(first, first + 4)}
     assert {seed: findings for seed, history in histories.items() if (findings := history.run())} == {}
