@@ -48,7 +48,7 @@ class ProviderUnavailable(Retryable):
 
 
 class Access(Record):
-    """What a group or a job is granted."""
+    """The access granted to a group or a job."""
 
     roles: tuple[str, ...] = ()
     teams: tuple[str, ...] = ()

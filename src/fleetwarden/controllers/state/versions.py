@@ -167,7 +167,7 @@ def rollback_after(
 
 
 def as_it_ran(tx: Tx, service: str, version: str) -> str:
-    """A tag with the digest that it named when a deploy replaced it, where the platform would resolve it anew."""
+    """A tag with the digest that it named when a deploy replaced it, where the platform would resolve it again."""
     for ran in tx.versions.of_service(service, HISTORY_MAX) if version and "@" not in version else ():
         if (ran.kind, ran.before) == (Kind.DEPLOY, version):
             digest = tx.outbox.get(ran.action_seq).request.evidence.facts.get(revisions.DIGEST)

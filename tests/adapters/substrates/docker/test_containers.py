@@ -226,7 +226,7 @@ def test_a_container_that_shares_a_network_is_restarted_after_its_owner(bench, r
     owner = container(bench)
     client = container(bench, "--network=container:app", name="client", script="sleep 600")
     refusal = bench.act(Kind.DEPLOY, owner, version=NEXT_IMAGE).detail
-    assert f"client shares a namespace of app; recreate them together, with {NEXT_IMAGE} pulled anew" in refusal
+    assert f"client shares a namespace of app; recreate them together, with {NEXT_IMAGE} pulled again" in refusal
     succeeds(bench.act(Kind.RESTART, owner))
     assert "lost its network when app restarted" in converge(client, bench.see(client)).reason
     succeeds(bench.act(Kind.RESTART, client))

@@ -103,7 +103,7 @@ def _by_hand(request: ActionRequest, owner: Container) -> str:
     version = str(request.params.get("version", "")) if request.kind in ROLLOUTS else ""
     version = unpinned(version) if request.source == Source.FOLLOW else version
     if NUMBER not in owner.labels:
-        return "recreate them together" + f", with {version} pulled anew" * bool(version)
+        return "recreate them together" + f", with {version} pulled again" * bool(version)
     if request.source == Source.FOLLOW and same_tag(version, owner.version):
         return "run docker compose pull, and recreate them together with docker compose up"
     return f"put {version} into the file, and " * bool(version) + "recreate them together with docker compose up"
