@@ -1,10 +1,13 @@
 """Rules per caller on a whole plane: budgets, the approval queue and the ledger."""
 
 import pytest
+from msgspec.structs import replace
 
 from fleetwarden.app import serializers
 from fleetwarden.app.auth.identity import Caller, local_admin
 from fleetwarden.controllers.admission import callers
+from fleetwarden.controllers.admission.context import Lock, PolicyInputs
+from fleetwarden.controllers.admission.escalation import escalate_for_approval
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.policy.replay import Replay, change_of
 from fleetwarden.ports.stores import Page
@@ -87,6 +90,30 @@ def test_a_repair_is_queued_whatever_the_caller_requested(site, rejected):
     site.substrate.crash("web", 0)
     site.run(30)
     assert [each.request.source for each in site.pending()] == ["reconciler"]
+
+
+@pytest.mark.parametrize(("load", "source"), [(60, "autoscaler"), (5, "operator")])
+def test_only_a_scale_up_of_the_autoscaler_supersedes_a_callers_count(site, load, source):
+    site.declare(", scaling: {min: 1, max: 9, signal: q, target: 10, cooldown_s: 0}")
+    site.signals.set("web", "q", 20)
+    start(site, ASKS)
+    assert propose(site, BOT, "scale", replicas=3)["decision"] == "queue_approval"
+    site.signals.set("web", "q", load)
+    site.run(600, step=10)
+    assert [each.request.source for each in site.pending()] == [source]
+
+
+def test_an_escalation_is_not_covered_by_a_callers_request(site):
+    start(site, ASKS)
+    propose(site, BOT, "restart")
+    request = replace(site.pending()[0].request, source="playbook", requested_by="oom", key="oom.1", token="")
+
+    def escalate(tx):
+        context = PolicyInputs(site.plane.configuration).open(tx, ["web"], lock=Lock.EXCLUSIVE)
+        return escalate_for_approval(context, site.plane.gate.texts, request, "it keeps failing")
+
+    assert [site.plane.store.transact("test", escalate).fresh for _ in range(2)] == [True, False]
+    assert [each.request.source for each in site.pending()] == ["playbook"]
 
 
 def test_recorded_denials_are_bounded(site, monkeypatch):

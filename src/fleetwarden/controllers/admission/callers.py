@@ -27,9 +27,9 @@ def account_of_approval(tx: Tx, approval: ActionApproval) -> str:
 
 
 def yields_to(tx: Tx, pending: ActionApproval, request: ActionRequest) -> bool:
-    """Whether a controller's repair takes the place of a caller's pending approval that has no votes."""
-    is_repair = not request.is_manual and request.kind in _REPAIRS
-    return is_repair and not pending.votes and bool(account_of_approval(tx, pending))
+    """Whether a controller's repair or scale-up takes the place of a caller's pending approval that has no votes."""
+    is_urgent = not request.is_manual and (request.kind in _REPAIRS or request.direction == "up")
+    return is_urgent and not pending.votes and bool(account_of_approval(tx, pending))
 
 
 def slot_denial(tx: Tx, request: ActionRequest, ruling: Ruling, pending: ActionApproval) -> Ruling | None:

@@ -10,13 +10,13 @@ from collections.abc import Sequence
 
 import msgspec
 
+from fleetwarden.controllers.admission.callers import yields_to
 from fleetwarden.controllers.admission.context import PolicyContext
-from fleetwarden.controllers.admission.gate import draft_of, request_approval
+from fleetwarden.controllers.admission.gate import draft_of, request_approval, withdraw
 from fleetwarden.controllers.state.config_snapshots import ConfigSnapshots
 from fleetwarden.domain.actions import ActionRequest, Evidence, Kind, Source, Verdict
 from fleetwarden.domain.events.model import StoredEvent
 from fleetwarden.domain.identifiers import JsonValue
-from fleetwarden.domain.lifecycles import ApprovalState
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.notifications.wording import headline
 from fleetwarden.domain.records import Record
@@ -46,8 +46,9 @@ def escalate_for_approval(
     Runs in the caller's transaction, under the exclusive admission lock.
     """
     tx, configuration = context.tx, context.configuration
-    for known in tx.approvals.open_of(request.target, request.kind):
-        if known.status in (ApprovalState.PENDING, ApprovalState.GRANTED):
+    waiting = tx.approvals.open_of(request.target, request.kind)
+    for known in waiting:
+        if not yields_to(tx, known, request):
             return Escalated(approval=known.id, reason=f"{known.id} already covers it")
     ruling = context.evaluate(request)
     if ruling.permanent:
@@ -59,7 +60,11 @@ def escalate_for_approval(
         ruling, verdict=Verdict.QUEUE_APPROVAL, code=CODE, reason=f"escalated: {reason}", queued_by=queued
     )
     decision = tx.decisions.append(draft_of(request, escalated))
+    for old in waiting:
+        withdraw(tx, old, f"replaced by another request ({decision.id})", None)
     approval = request_approval(tx, configuration, decision, escalated.reason, queued, ruling.approvers)
+    for old in waiting:
+        tx.approvals.replaced(old.seq, approval.seq)
     return Escalated(approval=approval.id, reason=reason, fresh=True)
 
 

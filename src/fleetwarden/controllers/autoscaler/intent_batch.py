@@ -11,8 +11,9 @@ from enum import StrEnum
 
 import msgspec
 
+from fleetwarden.controllers.admission.callers import yields_to
 from fleetwarden.controllers.admission.context import PolicyContext
-from fleetwarden.controllers.admission.gate import draft_of, repeated_denial, request_approval
+from fleetwarden.controllers.admission.gate import draft_of, repeated_denial, request_approval, withdraw
 from fleetwarden.controllers.admission.preconditions import (
     IntentLimits,
     Stage,
@@ -244,11 +245,10 @@ class IntentBatch:
             return self._deny(proposal, request, ruling)
         open_one = self._approvals.get((request.kind, request.target))
         needs_approval = ruling.verdict is Verdict.QUEUE_APPROVAL
-        if needs_approval and open_one is not None and (latest is None or latest.approval_seq != open_one.seq):
-            requester = open_one.request.requested_by
-            return _answer(
-                proposal, WriteStatus.WAITING, f"{requester} has requested another count: approval {open_one.id}"
-            )
+        other = open_one if open_one is not None and (latest is None or latest.approval_seq != open_one.seq) else None
+        if needs_approval and other is not None and not yields_to(tx, other, request):
+            reason = f"{other.request.requested_by} has requested another count: approval {other.id}"
+            return _answer(proposal, WriteStatus.WAITING, reason)
         if needs_approval and (until := self._too_soon(proposal, latest)) is not None:
             reason = "approval requests for this service are rate limited"
             return _answer(proposal, WriteStatus.WAITING, reason, row=latest, until=until)
@@ -266,6 +266,8 @@ class IntentBatch:
             latest = supersede(tx, latest, f"{proposal.desired} is now recommended ({decision.id})")
         approval = None
         if needs_approval:
+            if other is not None:
+                withdraw(tx, other, f"replaced by another request ({decision.id})", None)
             waives = tuple(sorted(ruling.queued_by))
             approval = request_approval(tx, self._configuration, decision, ruling.reason, waives, ruling.approvers)
             if open_one is not None:
