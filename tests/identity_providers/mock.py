@@ -22,6 +22,7 @@ class MockProvider:
         self.accounts, self.codes, self.access, self.refresh = {}, {}, {}, {}
         self.discovery, self.overrides, self.signing, self.userinfo = {}, {}, {}, {}
         self.refreshable, self.in_id_token, self.down, self.redirects = True, True, False, False
+        self.expects_post = False
         self.responding = threading.Event()
         self.responding.set()
         self.rotate()
@@ -62,9 +63,7 @@ class MockProvider:
 
     def token(self, form, authorization):
         basic = authorization == "Basic " + b64encode(f"{CLIENT}:{SECRET}".encode()).decode()
-        if not (
-            form.get("client_secret") == SECRET if "token_endpoint_auth_methods_supported" in self.discovery else basic
-        ):
+        if not (form.get("client_secret") == SECRET if self.expects_post else basic):
             return 401, {"error": "invalid_client"}
         if form["grant_type"] == "refresh_token":
             subject, query = self.refresh.pop(form["refresh_token"], None), {}

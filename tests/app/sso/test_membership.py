@@ -101,7 +101,7 @@ def test_a_slow_provider_gets_one_recheck_and_delays_no_other_request(fleet):
         assert not first.done()
         fleet.provider.responding.set()
         assert first.result() == second
-    assert fleet.provider.requests == ["/token"]
+    assert fleet.provider.requests == ["/token", "/userinfo"]
 
 
 def test_tokens_work_and_no_request_waits_while_the_provider_is_down(fleet):

@@ -152,11 +152,65 @@ def test_one_person_is_one_voter_by_token_and_by_sign_in(fleet):
     ]
 
 
-def test_keys_rotate_and_the_secret_may_be_posted(fleet):
-    fleet.provider.discovery = {"token_endpoint_auth_methods_supported": ["client_secret_post"]}
+def diagnosed(fleet):
+    findings = fleet.plane.diagnosis.examine(local_admin())["findings"]
+    return " ".join(each["told"] for each in findings if each["check"] == "sso" and each["level"] != "ok")
+
+
+def test_keys_rotate_and_the_secret_is_sent_as_the_client_is_registered(fleet):
+    fleet.provider.discovery = {"token_endpoint_auth_methods_supported": ["client_secret_basic", "client_secret_post"]}
+    fleet.provider.expects_post = True
     assert fleet.sign_in("alice").status == 200
     fleet.provider.rotate()
     assert fleet.sign_in("alice").status == 200
+    assert fleet.provider.requests.count("/token") == 3
+
+
+def test_a_wrong_secret_and_an_unknown_scope_are_explained(fleet, monkeypatch):
+    fleet.provider.discovery = {"scopes_supported": ["openid", "email"]}
+    fleet.configure({"scopes": ["email", "groups"]})
+    user = fleet.visitor()
+    user.text = user.open(fleet.callback_for(user, "alice") + "&error=invalid_scope&error_description=<b>No+groups")
+    assert_refused(user, "remove the scopes")
+    assert "&lt;b&gt;No groups" in user.page
+    assert "does not list these scopes: groups" in diagnosed(fleet)
+    monkeypatch.setattr("tests.identity_providers.mock.SECRET", "another")
+    assert_refused(fleet.sign_in("alice"), "FLEET_OIDC_CLIENT_SECRET")
+    assert "rejected the client's credentials" in diagnosed(fleet)
+
+
+def test_groups_may_be_the_keys_of_an_object_and_a_refusal_says_what_arrived(fleet):
+    for claims, hint in [
+        ({"groups": ["/sre"]}, "no access to '/sre'"),
+        ({"groups": []}, "is empty"),
+        ({"groups": None}, "sent no groups claim"),
+        ({"groups": None, "_claim_names": {"groups": "src1"}}, "too many groups"),
+    ]:
+        fleet.provider.account("carol", **claims)
+        assert_refused(fleet.sign_in("carol"), hint)
+    fleet.provider.account("carol", groups={"staff": {"1": "example.com"}})
+    assert fleet.caller(fleet.sign_in("carol")).roles == ("viewer",)
+
+
+def test_an_address_grants_access_only_if_the_token_or_userinfo_verifies_it(fleet):
+    fleet.configure({"groups_claim": "email", "person_claim": "sub"}, groups={"bob@example.com": {"roles": ["viewer"]}})
+    fleet.provider.account("bob", email_verified=None)
+    assert_refused(fleet.sign_in("bob"), "trust_person_claim")
+    fleet.provider.userinfo = {"email": "other@example.com", "email_verified": True}
+    assert_refused(fleet.sign_in("bob"), "is not verified")
+    fleet.provider.userinfo = {"email_verified": True}
+    assert fleet.caller(fleet.sign_in("bob")).roles == ("viewer",)
+
+
+def test_userinfo_outweighs_a_refreshed_id_token_with_stale_groups(fleet):
+    fleet.propose("restart")
+    fleet.approve_as(fleet.sign_in("alice"))
+    fleet.provider.userinfo = {"sub": "unusable"}
+    fleet.wait(300)
+    assert fleet.voters() == ["alice@example.com"]
+    fleet.provider.userinfo = {"groups": ["staff"]}
+    fleet.wait(90)
+    assert fleet.voters() == []
 
 
 def test_no_secret_reaches_the_store_the_log_or_a_page(fleet, capsys, caplog):

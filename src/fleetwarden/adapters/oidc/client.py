@@ -7,13 +7,15 @@ import re
 from base64 import b64encode, urlsafe_b64encode
 from collections.abc import Mapping
 from typing import Any
-from urllib.parse import quote, urlencode
+from urllib.parse import quote, urlencode, urlsplit
 
 from fleetwarden.adapters.oidc.issuer import Issuer
-from fleetwarden.domain.oidc import Claims, InvalidToken, ProviderSpec, ProviderUnavailable, SignInRefused, claim_at
+from fleetwarden.domain.oidc import Claims, InvalidToken, ProviderSpec, ProviderUnavailable, SignInRefused
 from fleetwarden.domain.records import Record
 
 __all__ = ["Client", "Grant", "error_code"]
+
+_BASIC, _POST = "client_secret_basic", "client_secret_post"
 
 
 class Grant(Record):
@@ -60,7 +62,10 @@ class Client:
     def redeem(self, response: Mapping[str, str], redirect_uri: str, *, nonce: str, verifier: str) -> Grant:
         """Exchange the code in an authorization response whose state has been checked."""
         if "error" in response or not response.get("code"):
-            raise SignInRefused(f"the identity provider refused the sign-in: {error_code(response.get('error'))}")
+            code, description = error_code(response.get("error")), response.get("error_description", "")[:200]
+            detail = f" ({description})" if description and description.isprintable() else ""
+            hint = "remove the scopes that it does not offer from sso.yml" if code == "invalid_scope" else ""
+            raise SignInRefused(f"the identity provider refused the sign-in: {code}{detail}", hint=hint)
         promised = self._issuer.metadata().get("authorization_response_iss_parameter_supported") is True
         if response.get("iss", None if promised else self._issuer.url) != self._issuer.url:  # RFC 9207
             raise SignInRefused("the authorization response names the wrong issuer")
@@ -79,37 +84,61 @@ class Client:
             raise InvalidToken("wrong subject")
         return grant
 
-    def claims_with(self, path: str, grant: Grant, subject: str) -> Claims:
-        """The ID token's claims if they include `path`, and otherwise those of the userinfo endpoint."""
-        if claim_at(grant.claims, path) is not None or "userinfo_endpoint" not in self._issuer.metadata():
-            return grant.claims
+    def has_userinfo_on_token_host(self) -> bool:
+        url = self._issuer.metadata().get("userinfo_endpoint")
+        token_endpoint = urlsplit(self._issuer.endpoint("token_endpoint"))
+        return isinstance(url, str) and url.startswith(f"{token_endpoint.scheme}://{token_endpoint.netloc}/")
+
+    def userinfo(self, grant: Grant, subject: str) -> Claims:
+        """The claims from the userinfo endpoint, or none if the provider has no such endpoint."""
+        if "userinfo_endpoint" not in self._issuer.metadata():
+            return {}
         url = self._issuer.endpoint("userinfo_endpoint")
         status, claims = self._issuer.transport.request(url, authorization=f"Bearer {grant.access_token}")
         if status != 200 or not claims:
-            raise SignInRefused(f"the ID token lacks the claim {path}, and userinfo sent no JSON (status {status})")
+            raise SignInRefused(
+                f"the ID token lacks the person or groups claim, and userinfo sent no JSON (status {status})",
+                hint="add the claims to the ID token, or turn off signed userinfo for this client",
+            )
         if claims.get("sub") != subject:
             raise SignInRefused("userinfo describes another subject than the ID token")
         return claims
 
     def _grant(self, **form: str) -> Grant:
-        methods = self._issuer.metadata().get("token_endpoint_auth_methods_supported")
-        client_id, authorization = self._spec.client_id, ""
-        if isinstance(methods, list) and "client_secret_basic" not in methods:
-            form |= {"client_id": client_id, "client_secret": self._secret}
-        else:
-            pair = f"{quote(client_id, safe='')}:{quote(self._secret, safe='')}"
-            authorization = f"Basic {b64encode(pair.encode()).decode()}"
-        url = self._issuer.endpoint("token_endpoint")
-        status, body = self._issuer.transport.request(url, form=form, authorization=authorization)
+        client_id, (status, body) = self._spec.client_id, self._request_token(form)
         if status != 200 or not _text(body, "access_token"):
             code = error_code(body.get("error"))
             hint = "check client_id and FLEET_OIDC_CLIENT_SECRET" if "client" in code else ""
             raise SignInRefused(f"the identity provider issued no token: {code} (status {status})", hint=hint)
         claims = self._issuer.verify(_text(body, "id_token"), [client_id]) if body.get("id_token") else {}
         shared = isinstance(claims.get("aud"), list) and len(claims["aud"]) > 1
-        if claims.get("azp", None if shared else client_id) != client_id:
+        if shared and "azp" not in claims:
+            raise InvalidToken("wrong audience: it has several, and no azp claim names this client")
+        if claims.get("azp", client_id) != client_id:
             raise InvalidToken("wrong audience: it was issued to another client")
         return Grant(claims=claims, access_token=body["access_token"], refresh_token=_text(body, "refresh_token"))
+
+    def _request_token(self, form: Mapping[str, str]) -> tuple[int, dict[str, Any]]:
+        """Try each way to send the secret, the last accepted first. Discovery does not tell which one a client has."""
+        issuer, client_id, url = self._issuer, self._spec.client_id, self._issuer.endpoint("token_endpoint")
+        offered = issuer.metadata().get("token_endpoint_auth_methods_supported")
+        methods = [each for each in (_BASIC, _POST) if isinstance(offered, list) and each in offered] or [_BASIC, _POST]
+        for method in sorted(methods, key=lambda each: each != issuer.auth_method):
+            if method == _BASIC:
+                pair = b64encode(f"{quote(client_id, safe='')}:{quote(self._secret, safe='')}".encode()).decode()
+                fields, authorization = form, f"Basic {pair}"
+            else:
+                fields, authorization = {**form, "client_id": client_id, "client_secret": self._secret}, ""
+            status, body = issuer.transport.request(url, form=fields, authorization=authorization)
+            code = body.get("error")
+            if code != "invalid_client" and (status != 401 or code == "invalid_grant"):
+                issuer.auth_method, issuer.rejects_client = method, False
+                return status, body
+        issuer.rejects_client = True
+        raise SignInRefused(
+            "the identity provider rejected the client's credentials",
+            hint="check client_id and FLEET_OIDC_CLIENT_SECRET",
+        )
 
 
 def _text(body: Mapping[str, Any], name: str) -> str:

@@ -7,6 +7,7 @@ asymmetric algorithms are accepted, and only keys from the issuer's `jwks_uri`: 
 from __future__ import annotations
 
 import threading
+from collections.abc import Iterable
 from contextlib import suppress
 from typing import Any
 
@@ -48,6 +49,8 @@ class Issuer:
         self.url = url
         self.transport = Transport(ca_file)
         self.problem = ""
+        self.auth_method = ""  # the way to send the client secret that it last accepted
+        self.rejects_client = False  # at the last token request
         self._clock = clock
         self._loading = threading.Lock()
         self._metadata: dict[str, Any] = {}
@@ -75,6 +78,11 @@ class Issuer:
     def endpoint(self, name: str) -> str:
         """A URL from the discovery document. Raises Retryable."""
         return self._endpoint_in(self.metadata(), name)
+
+    def unlisted_scopes(self, scopes: Iterable[str]) -> list[str]:
+        """The scopes that the loaded discovery document omits, if it lists any. It sends no request."""
+        listed = self._metadata.get("scopes_supported")
+        return [scope for scope in scopes if scope not in listed] if isinstance(listed, list) else []
 
     def verify(self, token: str, audiences: list[str]) -> Claims:
         """Check signature, issuer, audience and lifetime, and return the claims. Raises InvalidToken or Retryable."""
@@ -140,12 +148,14 @@ class Issuer:
 
     def _load(self) -> None:
         try:
-            metadata = self._get(f"{self.url.rstrip('/')}/.well-known/openid-configuration")
+            discovery = f"{self.url.rstrip('/')}/.well-known/openid-configuration"
+            if not (metadata := self._get(discovery)):
+                raise ProviderUnavailable(f"{discovery} is not a JSON discovery document: check the issuer")
             if (named := metadata.get("issuer")) != self.url:
                 raise ProviderUnavailable(f"wrong issuer: discovery at {self.url} names {str(named)[:200]!r}")
             keys = self._get(self._endpoint_in(metadata, "jwks_uri")).get("keys")
             if not isinstance(keys, list):
-                raise ProviderUnavailable(f"the jwks_uri of {self.url} lists no keys")
+                raise ProviderUnavailable(f"the jwks_uri of {self.url} lists no keys: give the client a signing key")
         except Retryable as error:
             self.problem = error.message
             return
@@ -154,8 +164,8 @@ class Issuer:
 
     def _get(self, url: str) -> dict[str, Any]:
         status, body = self.transport.request(url, probe=True)
-        if status != 200 or not body:
-            raise ProviderUnavailable(f"{url} responded with status {status}; expected 200 and a JSON object")
+        if status != 200:
+            raise ProviderUnavailable(f"{url} responded with status {status}; expected 200")
         return body
 
     def _endpoint_in(self, metadata: dict[str, Any], name: str) -> str:

@@ -54,12 +54,19 @@ def examine_running(tx: Tx, providers: Providers) -> list[Finding]:
 
 
 def _issuers(providers: Providers) -> list[Finding]:
-    return [
-        _finding("error", problem, f"check the issuer in {SSO}; stored tokens work meanwhile")
-        if (problem := issuer.problem or issuer.transport.failure)
-        else _finding("ok", f"the issuer {issuer.url} has no known problem")
-        for issuer in providers.issuers()
-    ]
+    spec, found = providers.file.current().provider, []
+    for issuer in providers.issuers():
+        if problem := issuer.problem or issuer.transport.failure:
+            found.append(_finding("error", problem, f"check the issuer in {SSO}; stored tokens work meanwhile"))
+        elif issuer.rejects_client:
+            message = f"the issuer {issuer.url} rejected the client's credentials"
+            found.append(_finding("error", message, "check client_id and FLEET_OIDC_CLIENT_SECRET, then sign in"))
+        elif spec is not None and spec.issuer == issuer.url and (unlisted := issuer.unlisted_scopes(spec.scopes)):
+            message = f"the issuer {issuer.url} does not list these scopes: {', '.join(unlisted)}"
+            found.append(_finding("warning", message, f"if sign-in fails with invalid_scope, remove them from {SSO}"))
+        else:
+            found.append(_finding("ok", f"the issuer {issuer.url} has no known problem"))
+    return found
 
 
 def _unlinked(tx: Tx, config: SsoDocument) -> list[Finding]:

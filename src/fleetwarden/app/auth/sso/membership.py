@@ -14,6 +14,7 @@ import structlog
 from msgspec.structs import replace
 
 from fleetwarden.app.auth.identity import Caller, Role, SignInEnded
+from fleetwarden.app.auth.sso.claims import GrantClaims
 from fleetwarden.app.auth.sso.people import person_of
 from fleetwarden.app.auth.sso.providers import Providers
 from fleetwarden.controllers.state.votes import withdraw_votes
@@ -21,7 +22,7 @@ from fleetwarden.domain.actions import ActionApproval, Vote
 from fleetwarden.domain.errors import Retryable
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.lifecycles import OPEN_APPROVALS
-from fleetwarden.domain.oidc import SIGN_IN_PREFIX, SignInRefused, claim_values
+from fleetwarden.domain.oidc import SIGN_IN_PREFIX, SignInRefused
 from fleetwarden.domain.policy.approvers import vote_problem
 from fleetwarden.ports.console import ConsoleSession, SignIn
 from fleetwarden.ports.stores import Store, Tx
@@ -151,7 +152,7 @@ class Membership:
             if grant.refresh_token:  # kept even if the next call fails, since the old one may be spent
                 rotated = self._providers.encrypt(spec, REFRESH_TOKEN, grant.refresh_token.encode())
                 sign_in = replace(sign_in, refresh_token=rotated)
-            groups = claim_values(client.claims_with(spec.groups_claim, grant, sign_in.subject), spec.groups_claim)
+            groups = GrantClaims(client, spec, grant, sign_in.subject).current_groups()
             mapped = tuple(group for group in groups if group in self._providers.file.current().groups)
             if not mapped:
                 raise SignInRefused("none of the account's groups has access")

@@ -7,25 +7,10 @@ account that changes its address therefore stays the same voter, and one that ta
 from __future__ import annotations
 
 from fleetwarden.domain.identifiers import digest
-from fleetwarden.domain.oidc import JOB_PREFIX, Claims, ProviderSpec, SignInRefused, SsoDocument, claim_at, fold
+from fleetwarden.domain.oidc import ProviderSpec, SignInRefused, SsoDocument, fold
 from fleetwarden.ports.stores import Tx
 
-__all__ = ["bind", "login_in", "person_of", "signed_in_as"]
-
-LOGIN_MAX = 254
-
-
-def login_in(spec: ProviderSpec, claims: Claims) -> str:
-    """The value of the person claim. Raises SignInRefused."""
-    name, login = spec.person_claim, claim_at(claims, spec.person_claim)
-    if not isinstance(login, str) or not login:
-        raise SignInRefused(f"the identity provider sent no claim {name}", hint="check scopes in sso.yml")
-    malformed = len(login) > LOGIN_MAX or not login.isprintable() or " " in login or fold(login).startswith(JOB_PREFIX)
-    if malformed or (name == "email" and "@" not in login):
-        raise SignInRefused(f"the claim {name} is not a valid name for a person")
-    if name == "email" and not spec.trust_person_claim and claims.get("email_verified") not in (True, "true"):
-        raise SignInRefused(f"the e-mail address {login} is not verified", hint="verify it at the identity provider")
-    return login if name == "sub" else fold(login)
+__all__ = ["bind", "person_of", "signed_in_as"]
 
 
 def bind(tx: Tx, config: SsoDocument, spec: ProviderSpec, subject: str, login: str) -> str:

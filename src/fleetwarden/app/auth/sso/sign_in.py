@@ -15,10 +15,11 @@ import msgspec
 from fleetwarden.app.auth import sessions
 from fleetwarden.app.auth.identity import Caller, Role
 from fleetwarden.app.auth.sso import people
+from fleetwarden.app.auth.sso.claims import GrantClaims
 from fleetwarden.app.auth.sso.membership import REFRESH_TOKEN
 from fleetwarden.app.auth.sso.providers import Providers
 from fleetwarden.domain.identifiers import SECOND, Micros
-from fleetwarden.domain.oidc import SIGN_IN_PREFIX, SignInRefused, claim_values
+from fleetwarden.domain.oidc import SIGN_IN_PREFIX, SignInRefused
 from fleetwarden.domain.records import Record
 from fleetwarden.ports.console import ConsoleSession, SignIn
 from fleetwarden.ports.stores import Store, Tx
@@ -78,12 +79,11 @@ class SignInFlow:
         client = self._providers.client(spec)
         grant = client.redeem(response, self._redirect_uri, nonce=attempt.nonce, verifier=attempt.verifier)
         subject = str(grant.claims["sub"])
-        login = people.login_in(spec, client.claims_with(spec.person_claim, grant, subject))
-        groups = claim_values(client.claims_with(spec.groups_claim, grant, subject), spec.groups_claim)
+        claims = GrantClaims(client, spec, grant, subject)
+        login, groups = claims.login(), claims.groups()
         access = config.access_of(groups)
         if not Caller(person=login, token="", roles=access.roles).may(Role.VIEWER):
-            hint = "ask an administrator" if groups else f"the identity provider sent no {spec.groups_claim} claim"
-            raise SignInRefused(f"{login} is in no group that has access to the console", hint=hint)
+            raise SignInRefused(f"{login} is in no group that has access to the console", hint=claims.groups_hint())
         key, refresh = SIGN_IN_PREFIX + secrets.token_hex(16), grant.refresh_token.encode()
         lifetime_s = sessions.LIFETIME_S if refresh else WITHOUT_REFRESH_S
 
