@@ -38,11 +38,12 @@ def findings(events, rules="", services=(), tokens=()):
 
 
 def test_a_rule_is_narrow_and_keeps_the_present_conditions():
-    rules = "{kind: '*', tier: approval_required, approvers: {count: 2}, rate_limit: {max: 9, window_s: 1h}}"
+    rules = "{kind: '*', tier: approval_required, approvers: {teams: [sre]}, rate_limit: {max: 9, window_s: 1h}}"
     [finding] = findings([{"group": "shop"}] * 10, rules)
     assert patch.rule_text(finding.rule) == (
         '{kind: restart_service, target: "web-1", group: "shop", source: reconciler, tier: auto_notify, '
-        "rate_limit: {max: 4, window_s: 3600}, blast_radius: {max_targets: 1, window_s: 3600}, approvers: {count: 2}}"
+        "rate_limit: {max: 4, window_s: 3600}, blast_radius: {max_targets: 1, window_s: 3600}, "
+        'approvers: {teams: ["sre"], count: 1}}'
     )
 
 
@@ -57,6 +58,7 @@ def test_a_rule_is_narrow_and_keeps_the_present_conditions():
         ),
         ({"irreversible": True}, "", "irreversible"),
         ({}, "{target: '*', tier: forbidden}", "forbidden"),
+        ({}, "{target: '*', tier: approval_required, approvers: {count: 2}}", "needs 2 approvers"),
         ({}, "{target: '*', tier: approval_required, final: true}", "final"),
         ({}, "{kind: restart_service, target: web-1, source: reconciler, tier: approval_required}", "change its tier"),
     ],
@@ -65,6 +67,18 @@ def test_obstacles_outweigh_any_number_of_approvals(extra, rules, reason):
     found = findings([{}] * 50 + [extra], rules)
     assert not any(finding.rule for finding in found)
     assert reason in found[0].reason
+
+
+def test_a_quorum_that_a_callers_rule_inherits_is_kept():
+    rules = "{target: web-1, tier: approval_required, approvers: {count: 2}}, {caller: bot, tier: approval_required}"
+    [finding] = findings([{"source": "operator", "requested_by": "ann", "token": "bot"}] * 10, rules)
+    assert (finding.rule, finding.reason) == (None, "it needs 2 approvers")
+
+
+@pytest.mark.parametrize(("source", "change"), [("operator", "keep"), ("autoscaler", "loosen")])
+def test_scaling_is_loosened_only_where_the_count_is_bounded(source, change):
+    event = {"kind": "scale_service", "direction": "up", "params": {"replicas": 2}, "source": source}
+    assert [finding.change for finding in findings([event | {"requested_by": "ann"}] * 10)] == [change]
 
 
 def test_dry_runs_are_no_evidence():

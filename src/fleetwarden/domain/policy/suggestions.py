@@ -14,6 +14,7 @@ from typing import Literal
 from fleetwarden.domain.actions import ActionRequest, Kind, Tier
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.oidc import SIGN_IN_PREFIX
+from fleetwarden.domain.policy.approvers import Approvers
 from fleetwarden.domain.policy.budgets import BlastRadius, RateLimit
 from fleetwarden.domain.policy.document import Policy, deciding_rule, general_rule
 from fleetwarden.domain.policy.rules import STRICTNESS, Rule
@@ -102,6 +103,11 @@ class _Advisor:
     def _present(self, key: Selection) -> Rule | None:
         return deciding_rule(self._policy, self._overrides, self._record.tallies[key].request)
 
+    def _approvers(self, key: Selection) -> Approvers | None:
+        """Those of the deciding rule, or else of the general rule that it inherits from."""
+        rules = (self._present(key), general_rule(self._policy, (), self._record.tallies[key].request))
+        return next((rule.approvers for rule in rules if rule is not None and rule.approvers is not None), None)
+
     def _obstacle(self, key: Selection, tier: Tier) -> str:
         """Why no amount of approvals would loosen these requests, or ""."""
         tally, present = self._record.tallies[key], self._present(key)
@@ -110,10 +116,14 @@ class _Advisor:
         for rule in finals:
             if rule.matches(request) and STRICTNESS[rule.tier] >= STRICTNESS[Tier.APPROVAL_REQUIRED]:
                 return f"the rule at {rule.where} is final"
+        approvers = self._approvers(key)
+        quorum = 1 if approvers is None else approvers.count
         obstacles = (
             (tier is Tier.FORBIDDEN, "it is forbidden"),
             (present in self._overrides, "a runtime override decides it"),
             (pair in self._record.irreversible, "some of these always require approval, such as irreversible ones"),
+            (quorum > 1, f"it needs {quorum} approvers"),
+            (request.is_manual and key.kind == Kind.SCALE, "a rule cannot limit the count that is requested"),
             (pair in self._record.rejected, "a person rejected this action"),
             (_failed_share(tally.approved) > FAILED_SHARE_MAX, "too many failed or were reversed"),
             (self._failed_unattended(key), "it failed when it was automatic"),
