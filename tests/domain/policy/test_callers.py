@@ -32,8 +32,11 @@ def ruling(rules, *, used_by=(), overrides=(), **fields):
     ("rules", "verdict"),
     [
         ((ASKS, "target: web, tier: auto"), "queue_approval"),
-        ((ACTS, "target: web, tier: approval_required"), "allow"),
-        ((ACTS, "target: web, tier: approval_required, final: true"), "queue_approval"),
+        ((ACTS, "target: web, tier: approval_required"), "queue_approval"),
+        ((ACTS, "kind: restart_service, source: [api, operator], tier: forbidden"), "deny"),
+        ((ACTS, "kind: restart_service, tier: approval_required"), "allow"),
+        (("caller: bot, target: web, tier: auto", "target: web, tier: approval_required"), "allow"),
+        ((ACTS, "target: '*', tier: approval_required, final: true"), "queue_approval"),
         ((ASKS, "target: web, tier: forbidden"), "deny"),
         ((ACTS, "target: '*', tier: forbidden"), "allow"),
         ((ACTS, "target: web, tier: auto, maintenance_window: '02:00-03:00'"), "queue_approval"),

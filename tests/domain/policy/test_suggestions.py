@@ -81,6 +81,13 @@ def test_scaling_is_loosened_only_where_the_count_is_bounded(source, change):
     assert [finding.change for finding in findings([event | {"requested_by": "ann"}] * 10)] == [change]
 
 
+def test_a_callers_glob_is_not_suggested_where_an_exact_rule_would_outrank_it():
+    rules = "{target: web-1, tier: approval_required}, {caller: bot, tier: approval_required}"
+    manual = {"source": "operator", "requested_by": "ann", "token": "bot"}
+    found = findings([manual, manual | {"target": "web-2"}] * 10, rules)
+    assert [finding.rule.target for finding in found] == ["web-1", "web-2"]
+
+
 def test_dry_runs_are_no_evidence():
     assert findings([{"dry_run": True}] * 50) == []
 

@@ -25,6 +25,7 @@ __all__ = [
     "deciding_rule",
     "general_rule",
     "pending_limit",
+    "restricts_caller",
 ]
 
 SHIPPED_TEXT = """\
@@ -132,8 +133,8 @@ def general_rule(policy: Policy, overrides: Sequence[Rule], request: ActionReque
 def deciding_rule(policy: Policy, overrides: Sequence[Rule], request: ActionRequest) -> Rule | None:
     """Return the deciding rule, or None if the defaults apply.
 
-    A caller's rule outranks the general one, unless that is a stricter override, or forbids the request more
-    specifically in the same source. So "everything else requires approval" never lifts a prohibition.
+    A caller's rule outranks the general one, unless that is a stricter override, or restricts the request more
+    specifically in the same source. So a broad permission never lifts the protection of one service or group.
     """
     general = general_rule(policy, overrides, request)
     if not (request.is_manual and (overrides or policy.callers)):
@@ -143,7 +144,15 @@ def deciding_rule(policy: Policy, overrides: Sequence[Rule], request: ActionRequ
         return own or general
     if (own in overrides) != (general in overrides):
         return own if own in overrides or STRICTNESS[own.tier] >= STRICTNESS[general.tier] else general
-    return general if general.tier is Tier.FORBIDDEN and general.specificity > own.specificity else own
+    return general if restricts_caller(general, own) else own
+
+
+def restricts_caller(general: Rule, own: Rule) -> bool:
+    """Whether a general rule holds what a caller's rule permits, and is more specific apart from who is asking."""
+    if general.tier in (Tier.AUTO, Tier.AUTO_NOTIFY) or STRICTNESS[general.tier] <= STRICTNESS[own.tier]:
+        return False
+    selectors = own.selectors - bool(own.caller) - bool(own.team)
+    return (*general.specificity[:4], general.selectors) > (*own.specificity[:4], selectors)
 
 
 def account_of(policy: Policy, overrides: Sequence[Rule], request: ActionRequest) -> str:

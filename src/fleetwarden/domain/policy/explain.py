@@ -143,7 +143,7 @@ def _role(level: str, rule: Rule | None, winner: Rule | None, before: tuple[str,
     if rule is not None and winner is not None and rule.per_caller != winner.per_caller:
         if winner.per_caller:
             return "outranked", "a rule for this caller matches"
-        return "outranked", "a stricter override or a more specific prohibition applies to every caller"
+        return "outranked", "a stricter override or a more specific restriction applies to every caller"
     if before is not None and rule is not None and before[1].per_caller != rule.per_caller and winner is not None:
         before = (before[0], winner)
     if before is None or before[0] != level or rule is None:

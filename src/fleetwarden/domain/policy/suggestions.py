@@ -16,7 +16,7 @@ from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.oidc import SIGN_IN_PREFIX
 from fleetwarden.domain.policy.approvers import Approvers
 from fleetwarden.domain.policy.budgets import BlastRadius, RateLimit
-from fleetwarden.domain.policy.document import Policy, deciding_rule, general_rule
+from fleetwarden.domain.policy.document import Policy, deciding_rule, general_rule, restricts_caller
 from fleetwarden.domain.policy.rules import STRICTNESS, Rule
 from fleetwarden.domain.policy.track_record import WINDOW_S, Outcomes, Selection, TrackRecord
 from fleetwarden.domain.records import Record
@@ -171,9 +171,13 @@ class _Advisor:
         if others:  # the token has its person's name, which a rule cannot tell apart
             reason = f"a rule for {caller} would also match that person's token {min(others)}"
             return self._finding("keep" if change == "loosen" else change, selection, keys, reason=reason)
-        if present is None or (present not in self._overrides and _outranks(rule, present)):
+        generals = (general_rule(self._policy, (), self._record.tallies[key].request) for key in keys if caller)
+        stronger = next((each for each in generals if each is not None and restricts_caller(each, rule)), None)
+        if present is not None and (present in self._overrides or not _outranks(rule, present)):
+            stronger = present
+        if stronger is None:
             return self._finding(change, selection, keys, rule=rule)
-        reason = f"no added rule outranks {present.where}: change its tier to {rule.tier.value}"
+        reason = f"no added rule outranks {stronger.where}: change its tier to {rule.tier.value}"
         return self._finding(change, selection, keys, reason=reason)
 
     def _rule(self, selection: Selection, example: Selection, tier: Tier) -> Rule:
