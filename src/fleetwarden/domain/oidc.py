@@ -77,13 +77,15 @@ class JobSpec(Record):
     claims: Mapping[str, tuple[Glob, ...]]
     access: Access
     ca_file: str = ""
+    jwks_file: str = ""  # the issuer's keys, in place of discovery
 
-    def matches(self, claims: Claims) -> bool:
-        """Whether a verified token of this issuer belongs to this job."""
-        return self.audience in claim_values(claims, "aud") and all(
-            any(pattern.matches(value) for pattern in patterns for value in claim_values(claims, path))
+    def mismatches(self, claims: Claims) -> list[str]:
+        """The claims that keep a verified token of this issuer from belonging to this job."""
+        return ["aud"] * (self.audience not in claim_values(claims, "aud")) + [
+            path
             for path, patterns in self.claims.items()
-        )
+            if not any(pattern.matches(value) for pattern in patterns for value in claim_values(claims, path))
+        ]
 
 
 class SsoDocument(Record):

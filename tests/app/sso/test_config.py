@@ -16,6 +16,7 @@ from tests.identity_providers.mock import MockProvider, mock_provider
 SETTINGS = {"FLEET_PUBLIC_URL": "https://fleet.example.com", "FLEET_OIDC_CLIENT_SECRET": "s" * 32}
 PROVIDER = "provider: {issuer: 'https://id.example.com', client_id: c%s}\ngroups: {sre: {roles: [approver]}}"
 JOB = "jobs: [{name: a, issuer: 'https://id.example.com', audience: c, claims: %s, roles: [%s]}]"
+GITHUB = JOB.replace("id.example.com", "token.actions.githubusercontent.com")
 
 
 def errors(folder, text, settings=SETTINGS):
@@ -38,6 +39,9 @@ def errors(folder, text, settings=SETTINGS):
         ("provider: [1]", "must be a mapping"),
         (JOB % ("{}", "viewer"), "would match every token"),
         (JOB % ("{sub: [x, '*']}", "viewer"), "would match every token"),
+        (GITHUB % ("{ref: refs/heads/main}", "viewer"), "anyone's repository"),
+        (GITHUB % ("{sub: ['repo:acme/*', 'repo:acme*']}", "viewer"), "anyone's repository"),
+        (PROVIDER % ", client_secret: x", "FLEET_OIDC_CLIENT_SECRET"),
         (JOB % ("{sub: x}", "approver"), "only people vote"),
     ],
 )

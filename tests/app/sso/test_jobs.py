@@ -1,5 +1,6 @@
 """CI jobs authenticate with their platform's OIDC token."""
 
+import json
 import time
 
 import pytest
@@ -42,6 +43,16 @@ def test_a_job_is_matched_by_issuer_audience_and_claims(fleet, provider):
     for malformed in ("..", "a.b.c", "é.é.é", token[:-4], token.rpartition(".")[0] + "."):
         with pytest.raises(Unauthenticated):
             fleet.plane.authenticate(malformed)
+
+
+def test_keys_from_a_file_need_no_discovery(fleet, provider):
+    job = {"name": "pod", "issuer": provider.url, "audience": "plane", "claims": {"sub": "job"}, "roles": "viewer"}
+    provider.down = True
+    for _ in range(2):
+        provider.rotate()
+        fleet.write("keys.json", json.dumps(provider.respond("/keys", {}, "")[1]))
+        fleet.configure(jobs=[job | {"jwks_file": "keys.json"}])
+        assert fleet.plane.authenticate(provider.sign(**CLAIMS)).token == "ci:pod"
 
 
 def test_keys_are_cached_reloaded_sparingly_and_dropped_when_withdrawn(fleet, provider):

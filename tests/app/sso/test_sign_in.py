@@ -152,6 +152,20 @@ def test_one_person_is_one_voter_by_token_and_by_sign_in(fleet):
     ]
 
 
+@pytest.mark.parametrize("link", [{"login": "bob@example.com"}, {"subject": "bob"}])
+def test_a_token_under_a_linked_address_is_the_linked_person(fleet, link):
+    secret = fleet.token_of("bob@example.com")
+    fleet.configure(people={"robert": link})
+    assert fleet.caller(fleet.sign_in("bob")).person == fleet.plane.authenticate(secret).person == "robert"
+
+
+def test_another_account_can_be_chosen(fleet):
+    fleet.configure({"parameters": {"prompt": "consent"}})
+    user = fleet.visitor()
+    assert "Use another account" in user.open("/")
+    assert "prompt=login%20consent" in user.http.get("/sso/start?other=1", follow_redirects=False).headers["location"]
+
+
 def diagnosed(fleet):
     findings = fleet.plane.diagnosis.examine(local_admin())["findings"]
     return " ".join(each["told"] for each in findings if each["check"] == "sso" and each["level"] != "ok")

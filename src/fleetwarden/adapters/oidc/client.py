@@ -42,7 +42,9 @@ class Client:
         self._spec = spec
         self._secret = secret
 
-    def authorization_url(self, redirect_uri: str, *, state: str, nonce: str, verifier: str) -> str:
+    def authorization_url(
+        self, redirect_uri: str, *, state: str, nonce: str, verifier: str, other_account: bool = False
+    ) -> str:
         endpoint = self._issuer.endpoint("authorization_endpoint")
         if self._issuer.transport.failure:
             raise ProviderUnavailable(self._issuer.transport.failure)
@@ -57,6 +59,8 @@ class Client:
             "code_challenge": urlsafe_b64encode(hashlib.sha256(verifier.encode()).digest()).decode().rstrip("="),
             "code_challenge_method": "S256",
         }
+        if other_account:
+            query["prompt"] = " ".join(dict.fromkeys(("login", *query.get("prompt", "").split())))
         return f"{endpoint}{'&' if '?' in endpoint else '?'}{urlencode(query, quote_via=quote)}"
 
     def redeem(self, response: Mapping[str, str], redirect_uri: str, *, nonce: str, verifier: str) -> Grant:

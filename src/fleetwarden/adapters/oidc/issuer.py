@@ -9,9 +9,11 @@ from __future__ import annotations
 import threading
 from collections.abc import Iterable
 from contextlib import suppress
+from pathlib import Path
 from typing import Any
 
 import jwt
+import msgspec
 
 from fleetwarden.adapters.oidc.transport import Transport
 from fleetwarden.domain.errors import Retryable
@@ -29,7 +31,6 @@ ALGORITHMS = ("RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES
 _REASONS: dict[type[Exception], str] = {
     jwt.ExpiredSignatureError: "it has expired",
     jwt.ImmatureSignatureError: "it is not valid yet; check the clocks",
-    jwt.InvalidAudienceError: "wrong audience",
     jwt.InvalidIssuerError: "wrong issuer",
     jwt.InvalidKeyError: "its signing key is too weak",
 }
@@ -45,13 +46,14 @@ def claimed_issuer(token: str) -> str:
 class Issuer:
     """Thread-safe. `problem` is the reason why the last load failed, or ""."""
 
-    def __init__(self, clock: Clock, url: str, ca_file: str) -> None:
+    def __init__(self, clock: Clock, url: str, ca_file: str, jwks_file: str = "") -> None:
         self.url = url
         self.transport = Transport(ca_file)
         self.problem = ""
         self.auth_method = ""  # the way to send the client secret that it last accepted
         self.rejects_client = False  # at the last token request
         self._clock = clock
+        self._jwks_file = jwks_file
         self._loading = threading.Lock()
         self._metadata: dict[str, Any] = {}
         self._keys: list[dict[str, Any]] = []
@@ -123,6 +125,9 @@ class Issuer:
                 )
             except jwt.InvalidSignatureError:
                 continue
+            except jwt.InvalidAudienceError:
+                sent = jwt.decode(token, options={"verify_signature": False}).get("aud")
+                raise InvalidToken(f"wrong audience {str(sent)[:200]!r}") from None
             except jwt.MissingRequiredClaimError as error:
                 raise InvalidToken(f"it lacks the claim {error.claim}") from None
             except (jwt.PyJWTError, ValueError, TypeError, RecursionError) as error:
@@ -148,22 +153,35 @@ class Issuer:
 
     def _load(self) -> None:
         try:
-            discovery = f"{self.url.rstrip('/')}/.well-known/openid-configuration"
-            if not (metadata := self._get(discovery)):
-                raise ProviderUnavailable(f"{discovery} is not a JSON discovery document: check the issuer")
-            if (named := metadata.get("issuer")) != self.url:
-                raise ProviderUnavailable(f"wrong issuer: discovery at {self.url} names {str(named)[:200]!r}")
-            keys = self._get(self._endpoint_in(metadata, "jwks_uri")).get("keys")
-            if not isinstance(keys, list):
-                raise ProviderUnavailable(f"the jwks_uri of {self.url} lists no keys: give the client a signing key")
+            metadata, key_set = ({}, self._read_keys()) if self._jwks_file else self._discover()
+            if not isinstance(keys := key_set.get("keys"), list):
+                source = self._jwks_file or f"the jwks_uri of {self.url}"
+                raise ProviderUnavailable(f"{source} lists no keys; tokens must be signed with an asymmetric key")
         except Retryable as error:
             self.problem = error.message
             return
         self._keys = [key for key in keys if isinstance(key, dict) and key.get("use", "sig") == "sig"]
         self._metadata, self._loaded_at, self.problem = metadata, self._clock.monotonic(), ""
 
+    def _discover(self) -> tuple[dict[str, Any], dict[str, Any]]:
+        """The discovery document and the key set."""
+        url = f"{self.url.rstrip('/')}/.well-known/openid-configuration"
+        if not (metadata := self._get(url)):
+            raise ProviderUnavailable(f"{url} is not a JSON discovery document: check the issuer")
+        if (named := metadata.get("issuer")) != self.url:
+            raise ProviderUnavailable(f"wrong issuer: discovery at {self.url} names {str(named)[:200]!r}")
+        return metadata, self._get(self._endpoint_in(metadata, "jwks_uri"))
+
+    def _read_keys(self) -> dict[str, Any]:
+        try:
+            return msgspec.json.decode(Path(self._jwks_file).read_text("utf-8-sig"), type=dict[str, Any])
+        except (OSError, UnicodeError, msgspec.MsgspecError) as error:
+            raise ProviderUnavailable(f"the jwks_file {self._jwks_file} is no JSON key set: {error}") from None
+
     def _get(self, url: str) -> dict[str, Any]:
         status, body = self.transport.request(url, probe=True)
+        if status in (401, 403):
+            raise ProviderUnavailable(f"{url} responded with status {status}: allow anonymous access, or set jwks_file")
         if status != 200:
             raise ProviderUnavailable(f"{url} responded with status {status}; expected 200")
         return body

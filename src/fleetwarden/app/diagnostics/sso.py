@@ -88,4 +88,5 @@ def _without_refresh(tx: Tx) -> list[Finding]:
     if all(row.sign_in is None or row.sign_in.refresh_token for row in tx.console_sessions.active()):
         return []
     message = "the identity provider issued no refresh token, so sign-ins and their votes last under five minutes"
-    return [_finding("warning", message, "allow the refresh grant for the client, or add offline_access to scopes")]
+    hint = "allow the refresh grant, add offline_access to scopes, and if that fails set parameters: {prompt: consent}"
+    return [_finding("warning", message, hint)]

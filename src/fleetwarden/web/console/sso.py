@@ -25,7 +25,7 @@ router = APIRouter(include_in_schema=False)
 def start(request: Request) -> Response:
     back = request.query_params.get("back", "/")
     try:
-        url, state, cookie = plane_of(request).sso.flow.begin(back)
+        url, state, cookie = plane_of(request).sso.flow.begin(back, other_account="other" in request.query_params)
     except FleetError as error:
         return _refusal(request, error, back)
     response = RedirectResponse(url, 303)

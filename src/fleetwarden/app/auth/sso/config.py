@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterator
 from importlib.util import find_spec
 from pathlib import Path
@@ -24,7 +25,15 @@ __all__ = ["SSO", "SsoFile"]
 SSO = "sso.yml"
 _PROVIDER_TEXTS = ("client_id", "name", "groups_claim", "person_claim")
 _PROVIDER_KEYS = ("issuer", *_PROVIDER_TEXTS, "trust_person_claim", "scopes", "parameters", "ca_file")
-_JOB_KEYS = ("name", "issuer", "audience", "claims", "roles", "teams", "ca_file")
+_JOB_KEYS = ("name", "issuer", "audience", "claims", "roles", "teams", "ca_file", "jwks_file")
+_OWNER_CLAIMS = {  # issuers that sign for anyone's repository, with the claims that say whose it is
+    "https://token.actions.githubusercontent.com": (
+        *("repository_id", "repository_owner_id", "repository", "repository_owner", "sub"),
+        *("workflow_ref", "enterprise", "enterprise_id"),
+    ),
+    "https://gitlab.com": ("project_id", "namespace_id", "project_path", "namespace_path", "sub"),
+}
+_ONE_OWNER = re.compile(r"[^*?\[]+(/.*)?")  # no wildcard before the first slash
 _FLOW_PARAMETERS = (
     *("client_id", "code_challenge", "code_challenge_method", "nonce", "redirect_uri", "request", "request_uri"),
     *("response_mode", "response_type", "scope", "state"),
@@ -69,6 +78,11 @@ class _Reader:
         return SsoDocument(provider=provider, groups=groups, by_login=by_login, by_subject=by_subject, jobs=jobs)
 
     def _provider(self, node: Node) -> ProviderSpec:
+        for key, _ in node.pairs() if node.mapping else ():
+            if key.value == "client_secret":
+                self._problem(
+                    key, "the client secret belongs in the setting FLEET_OIDC_CLIENT_SECRET, not in this file"
+                )
         parts = self._mapping("provider", node, _PROVIDER_KEYS, ("issuer", "client_id"))
         fields: dict[str, Any] = {"client_id": "", **self._issuer("provider", parts)}
         fields |= {key: self._text(f"provider.{key}", parts[key]) for key in _PROVIDER_TEXTS if key in parts}
@@ -121,8 +135,11 @@ class _Reader:
             job = self._job(parts)
             if any(job.name == other.name for other in jobs):
                 self._problem(parts["name"], f"the job {job.name} appears twice")
-            if any(job.issuer == other.issuer and job.ca_file != other.ca_file for other in jobs):
-                self._problem(item, f"jobs.{job.name}: jobs of one issuer must have the same ca_file")
+            if any(
+                job.issuer == other.issuer and (job.ca_file, job.jwks_file) != (other.ca_file, other.jwks_file)
+                for other in jobs
+            ):
+                self._problem(item, f"jobs.{job.name}: jobs of one issuer must have the same ca_file and jwks_file")
             if provider is not None and (job.issuer, job.audience) == (provider.issuer, provider.client_id):
                 reason = "is the console's client_id, so a person's ID token would match: use another"
                 self._problem(parts["audience"], f"jobs.{job.name}.audience {reason}")
@@ -141,22 +158,30 @@ class _Reader:
         if not any(all(each.literals for each in claims[path]) for path in claims.keys() - {"iss", "aud"}):
             reason = "would match every token of the issuer: require a claim such as sub or repository"
             self._problem(parts["claims"], f"{field}.claims {reason}")
+        issuer = self._issuer(field, parts)
+        owners = _OWNER_CLAIMS.get(issuer["issuer"], ())
+        if owners and not any(
+            all(_ONE_OWNER.fullmatch(each.pattern) for each in claims[path]) for path in claims.keys() & owners
+        ):
+            reason = f"would match anyone's repository: require one of {', '.join(owners[:4])}"
+            self._problem(parts["claims"], f"{field}.claims {reason}")
         access = self._access(field, parts)
         if any(role.partition(":")[0] in (Role.APPROVER, Role.ADMIN) for role in access.roles):
             self._problem(parts["roles"], f"{field}.roles: a job cannot be approver or admin, since only people vote")
         audience = self._text(f"{field}.audience", parts["audience"])
-        return JobSpec(name=name, audience=audience, claims=claims, access=access, **self._issuer(field, parts))
+        return JobSpec(name=name, audience=audience, claims=claims, access=access, **issuer)
 
     def _issuer(self, field: str, parts: dict[str, Node]) -> dict[str, str]:
         issuer = self._text(f"{field}.issuer", parts["issuer"]) if "issuer" in parts else ""
         if issuer and (problem := url_problem(issuer)):
             self._problem(parts["issuer"], f"invalid {field}.issuer: {problem}")
-        if "ca_file" not in parts:
-            return {"issuer": issuer}
-        ca_file = Path(self._settings.config_dir, self._text(f"{field}.ca_file", parts["ca_file"]))
-        if not ca_file.is_file():
-            self._problem(parts["ca_file"], f"{field}.ca_file: {ca_file} is not a file")
-        return {"issuer": issuer, "ca_file": str(ca_file)}
+        fields = {"issuer": issuer}
+        for key in ("ca_file", "jwks_file"):
+            if key in parts:
+                fields[key] = str(path := Path(self._settings.config_dir, self._text(f"{field}.{key}", parts[key])))
+                if not path.is_file():
+                    self._problem(parts[key], f"{field}.{key}: {path} is not a file")
+        return fields
 
     def _access(self, field: str, parts: dict[str, Node]) -> Access:
         def checked(key: str, check: Callable[[tuple[str, ...]], tuple[str, ...]]) -> tuple[str, ...]:

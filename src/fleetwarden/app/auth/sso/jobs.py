@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import structlog
+
 from fleetwarden.app.auth.identity import Caller, Unauthenticated
 from fleetwarden.app.auth.sso.providers import Providers
 from fleetwarden.domain.oidc import JOB_PREFIX, InvalidToken
 
 __all__ = ["authenticate_job"]
+
+log = structlog.get_logger(__name__)
 
 
 def authenticate_job(providers: Providers, token: str) -> Caller:
@@ -17,11 +21,14 @@ def authenticate_job(providers: Providers, token: str) -> Caller:
     jobs = [job for job in providers.file.current().jobs if job.issuer == issuer]
     try:
         if not jobs:
-            raise InvalidToken("wrong issuer")
-        claims = providers.issuer(issuer, jobs[0].ca_file).verify(token, [job.audience for job in jobs])
-        if (job := next((job for job in jobs if job.matches(claims)), None)) is None:
-            raise InvalidToken(f"the claims of {str(claims['sub'])[:200]!r} match no job")
+            raise InvalidToken(f"wrong issuer {issuer[:200]!r}")
+        claims = providers.issuer_of(jobs[0]).verify(token, [job.audience for job in jobs])
+        job = min(jobs, key=lambda job: len(job.mismatches(claims)))
+        if differing := job.mismatches(claims):
+            subject = str(claims["sub"])[:200]
+            log.warning("a job's token matches no job", sub=subject, nearest=job.name, differs_in=differing)
+            raise InvalidToken(f"the claims of {subject!r} match no job; the plane's log names the nearest")
     except InvalidToken as error:
-        raise Unauthenticated(error.message, hint="send a fresh token that matches a job in sso.yml") from None
+        raise Unauthenticated(error.message, hint="use a current token that matches a job in sso.yml") from None
     name = JOB_PREFIX + job.name
     return Caller(person=name, token=name, roles=job.access.roles, teams=job.access.teams)

@@ -10,7 +10,7 @@ from fleetwarden.domain.identifiers import digest
 from fleetwarden.domain.oidc import ProviderSpec, SignInRefused, SsoDocument, fold
 from fleetwarden.ports.stores import Tx
 
-__all__ = ["bind", "person_of", "signed_in_as"]
+__all__ = ["bind", "linked_person", "person_of", "signed_in_as"]
 
 
 def bind(tx: Tx, config: SsoDocument, spec: ProviderSpec, subject: str, login: str) -> str:
@@ -37,6 +37,14 @@ def person_of(tx: Tx, config: SsoDocument, subject: str, login: str) -> str:
     if name == subject:  # subjects are case-sensitive
         return name
     return next((token.person for token in tx.tokens.all() if fold(token.person) == fold(name)), name)
+
+
+def linked_person(tx: Tx, config: SsoDocument, name: str) -> str:
+    """The person of a token. If it is named by a login that `people` links, it is that entry, as the sign-in is."""
+    owner = tx.facts.get(_login_fact(name))
+    subject = "" if owner is None else str(owner["subject"])
+    is_linked = subject in config.by_subject or fold(name) in config.by_login
+    return person_of(tx, config, subject, name) if is_linked else name
 
 
 def signed_in_as(tx: Tx, person: str) -> str | None:

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 from fleetwarden.app.auth.sso.config import SsoFile
 from fleetwarden.app.settings import Settings
 from fleetwarden.app.settings.secret_files import read_secret
-from fleetwarden.domain.oidc import ProviderSpec, SignInRefused
+from fleetwarden.domain.oidc import JobSpec, ProviderSpec, SignInRefused
 from fleetwarden.ports.system import Clock
 
 if TYPE_CHECKING:
@@ -34,7 +34,7 @@ class Providers:
         self._secret_file = settings.fleet_oidc_client_secret_file
         secret = settings.fleet_oidc_client_secret
         self._secret = "" if secret is None else secret.get_secret_value()
-        self._issuers: dict[tuple[str, str], Issuer] = {}
+        self._issuers: dict[tuple[str, str, str], Issuer] = {}
 
     def refresh(self) -> None:
         """Reload the file and the client secret. An unreadable secret file keeps the last secret."""
@@ -43,17 +43,16 @@ class Providers:
             with suppress(ValueError):
                 self._secret = read_secret(self._secret_file)
 
-    def issuer(self, url: str, ca_file: str) -> Issuer:
+    def issuer_of(self, spec: ProviderSpec | JobSpec) -> Issuer:
         from fleetwarden.adapters.oidc.issuer import Issuer
 
-        known = self._issuers.get((url, ca_file))
-        return known or self._issuers.setdefault((url, ca_file), Issuer(self._clock, url, ca_file))
+        key = (spec.issuer, spec.ca_file, spec.jwks_file if isinstance(spec, JobSpec) else "")
+        return self._issuers.get(key) or self._issuers.setdefault(key, Issuer(self._clock, *key))
 
     def issuers(self) -> list[Issuer]:
         """Every configured issuer."""
         config = self.file.current()
-        named = [(each.issuer, each.ca_file) for each in (config.provider, *config.jobs) if each is not None]
-        return [self.issuer(*key) for key in dict.fromkeys(named)]
+        return list(dict.fromkeys(self.issuer_of(each) for each in (config.provider, *config.jobs) if each is not None))
 
     def spec(self) -> ProviderSpec:
         """Raises SignInRefused."""
@@ -64,7 +63,7 @@ class Providers:
     def client(self, spec: ProviderSpec) -> Client:
         from fleetwarden.adapters.oidc.client import Client
 
-        return Client(self.issuer(spec.issuer, spec.ca_file), spec, self._secret)
+        return Client(self.issuer_of(spec), spec, self._secret)
 
     def encrypt(self, spec: ProviderSpec, purpose: str, plain: bytes) -> str:
         return self._cipher(spec, purpose).encrypt(plain).decode().rstrip("=")

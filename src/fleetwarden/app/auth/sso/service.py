@@ -6,12 +6,14 @@ import threading
 from collections.abc import Callable
 
 import structlog
+from msgspec.structs import replace
 
 from fleetwarden.app.auth import identity
 from fleetwarden.app.auth.identity import Caller, Unauthenticated
 from fleetwarden.app.auth.sso.config import SsoFile
 from fleetwarden.app.auth.sso.jobs import authenticate_job
 from fleetwarden.app.auth.sso.membership import Membership
+from fleetwarden.app.auth.sso.people import linked_person
 from fleetwarden.app.auth.sso.providers import Providers
 from fleetwarden.app.auth.sso.sign_in import SignInFlow
 from fleetwarden.app.settings import Settings
@@ -47,7 +49,7 @@ class SingleSignOn:
     def authenticate(self, secret: str) -> Caller:
         """The caller behind a stored token or a job's token. Raises Unauthenticated or Retryable."""
         try:
-            return identity.authenticate(self._store, secret)
+            return self._linked(identity.authenticate(self._store, secret))
         except Unauthenticated:
             if secret.count(".") != 2 or not self.providers.file.current().jobs:
                 raise
@@ -57,7 +59,13 @@ class SingleSignOn:
         """The caller behind a session's token digest or sign-in key. Raises Unauthenticated or Retryable."""
         if credential.startswith(SIGN_IN_PREFIX):
             return self.membership.caller(credential)
-        return identity.authenticate_digest(self._store, credential)
+        return self._linked(identity.authenticate_digest(self._store, credential))
+
+    def _linked(self, caller: Caller) -> Caller:
+        config = self.providers.file.current()
+        if not (config.by_login or config.by_subject):
+            return caller
+        return replace(caller, person=self._store.read(lambda tx: linked_person(tx, config, caller.person)))
 
     def sign_out(self, credential: str) -> None:
         if credential.startswith(SIGN_IN_PREFIX):

@@ -51,12 +51,12 @@ class SignInFlow:
         self._providers = providers
         self._redirect_uri = public_url.rstrip("/") + CALLBACK
 
-    def begin(self, back: str) -> tuple[str, str, str]:
+    def begin(self, back: str, *, other_account: bool = False) -> tuple[str, str, str]:
         """Return the provider's URL, the state, and the value of the attempt's cookie."""
         spec = self._providers.spec()
         state, nonce, verifier = (secrets.token_urlsafe(32) for _ in range(3))
         url = self._providers.client(spec).authorization_url(
-            self._redirect_uri, state=state, nonce=nonce, verifier=verifier
+            self._redirect_uri, state=state, nonce=nonce, verifier=verifier, other_account=other_account
         )
         ends_at = self._store.read(lambda tx: tx.now()) + ATTEMPT_S * SECOND
         back = back if len(back) <= BACK_MAX and back.isascii() else "/"
