@@ -29,6 +29,7 @@ from fleetwarden.app.assembly.components import Components
 from fleetwarden.app.assembly.observe_only import OBSERVATION, ObserveOnlyMode
 from fleetwarden.app.assembly.options import executor_limits, fleet_id, least_workers, plane_facts, restore_last_good
 from fleetwarden.app.auth import initial_token
+from fleetwarden.app.auth.caller_rules import CallerRules
 from fleetwarden.app.auth.identity import Caller
 from fleetwarden.app.auth.sessions import Sessions
 from fleetwarden.app.auth.sso.service import SingleSignOn
@@ -621,7 +622,11 @@ class Plane:
         self.lists, self.epochs, self.history = Lists(self.store), EpochOperations(self.store), History(self.store)
         self.ledger = LedgerExport(self.store, self.checkpoints)
         self.administration = Administration(
-            self.store, self.recovery, self.configuration.freeze_file, lambda: self.configuration.current().fleet
+            self.store,
+            self.recovery,
+            self.configuration.freeze_file,
+            lambda: self.configuration.current().fleet,
+            CallerRules(self.store, self.configuration),
         )
         self.approving = ApprovalOperations(self.desk, self.store, self.sso.membership.withdraw_unconfirmed_votes)
         self.proposing = ProposalOperations(

@@ -173,7 +173,8 @@ def as_error(status: int, body: Any, url: str) -> FleetError:
     if status in (404, 405, 501) and code is None:  # other statuses may come from a proxy in front of a plane
         return NotAPlane(url, f"status {status}: {detail[:200]}")
     if status == 401:
-        return Refused(f"{url} does not know this token: {detail}", code=code, hint=hint or _LOCKED_OUT)
+        hint = _LOCKED_OUT if not hint or "Authorization:" in hint else hint  # the header is no advice for the CLI
+        return Refused(f"{url} does not know this token: {detail}", code=code, hint=hint)
     if status == 403:
         return Refused(f"not allowed: {detail}", code=code, hint=hint or "use a token with that role")
     if status == 404:
@@ -204,4 +205,7 @@ def _findings(problem: Mapping[str, Any]) -> list[Problem]:
     return [Problem(str(entry.get("where", "")), 0, str(entry.get("reason", ""))) for entry in listed]
 
 
-_LOCKED_OUT = "give --token or FLEET_TOKEN; on the plane's machine: fleetwarden token create --local"
+_LOCKED_OUT = (
+    "give --token, FLEET_TOKEN or FLEET_TOKEN_FILE, or FLEET_OIDC_AUDIENCE in GitHub Actions; "
+    "on the plane's machine: fleetwarden token create --local"
+)

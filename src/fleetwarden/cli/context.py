@@ -176,6 +176,8 @@ class Call:
             audience = self._setting("fleet_oidc_audience")
             running = None if audience else self.running()
         except Misconfigured:
+            if os.environ.get("FLEET_TOKEN_FILE"):
+                raise
             return ""  # no local token; the remote plane will report that one is required
         if audience:
             from fleetwarden.app.storage.data_dir import system_clock

@@ -136,6 +136,34 @@ def test_a_service_override_does_not_bypass_the_rules_of_its_caller(site):
         site.plane.wishes.clear_override(BOT, "web", reason="test")
 
 
+def test_a_service_override_does_not_move_a_caller_to_the_shared_budget(site):
+    start(site, "caller: assistant, kind: scale_service, tier: auto")
+    with pytest.raises(Refused, match="would bypass a rule"):
+        site.plane.wishes.put_override(BOT, "web", replicas=3, state=None, for_s=None, reason="test")
+
+
+def test_commands_that_are_no_proposals_obey_the_rules_of_their_caller(site):
+    start(site, ASKS)
+    plane = site.plane
+    plane.administration.freeze(ANN, reason="test", for_s=None)
+    for kind, command in [
+        ("lift_freeze", lambda: plane.administration.thaw(BOT, reason="test")),
+        ("set_freeze", lambda: plane.administration.freeze(BOT, reason="test", for_s=None)),
+        ("clear_storm", lambda: plane.remedies.storms.clear(BOT, reason="test")),
+        ("deploy_service", lambda: plane.remedies.rollout_control.command(BOT, "web", "promote")),
+        ("rollback_service", lambda: plane.remedies.rollout_control.command(BOT, "web", "abort")),
+        ("deploy_service", lambda: plane.remedies.quarantining.clear(BOT, "web", reason="test")),
+        ("scale_service", lambda: plane.handovers.hand_over(BOT, "web", to="native", reason="test")),
+        ("resolve_drift", lambda: plane.wishes.reassert(BOT, "web", reason="test")),
+    ]:
+        with pytest.raises(Refused, match=f"{kind} on .* is approval_required for assistant"):
+            command()
+    assert plane.administration.freeze_status(BOT)["frozen"]
+    assert not plane.administration.thaw(replace(BOT, roles=("admin",)), reason="test")["frozen"]
+    start(site, ASKS, "caller: assistant, kind: set_freeze, tier: auto")
+    assert site.plane.administration.freeze(BOT, reason="test", for_s=None)["frozen"]
+
+
 def test_an_implied_kind_is_decided_for_the_caller(site):
     start(site, "kind: '*', target: web, tier: auto", "caller: assistant, kind: stop_service, tier: forbidden")
     assert [propose(site, caller, "scale", replicas=0)["decision"] for caller in (BOT, ANN)] == ["deny", "allow"]
@@ -158,6 +186,13 @@ def test_external_actions_and_team_overrides_know_the_caller(site):
         for caller, target in ((member, "a"), (member, "b"), (ANN, "b"))
     ]
     assert [answer["decision"] for answer in answers] == ["queue_approval", "deny", "allow"]
+
+    def retry():
+        return site.plane.remedies.outside.propose(member, kind="migrate", target="c", params={}, reason="r", key="c")
+
+    assert [retry()["state"] for _ in range(2)] == ["held", "held"]
+    site.plane.approving.answer(local_admin(), answers[0]["approval_id"], decision="denied", reason="")
+    assert retry()["decision"] == "queue_approval"
 
 
 def test_a_replay_keeps_the_budgets_apart(site):

@@ -52,6 +52,14 @@ def test_the_stricter_of_a_general_override_and_a_callers_rule_decides(rule, tie
     assert ruling(policy(rule), overrides=[{"target": "web", "tier": tier}]).verdict == "queue_approval"
 
 
+@pytest.mark.parametrize("token", ["bot", "bot.old"])
+def test_a_token_keeps_its_stricter_rule_and_its_budget_beside_its_persons_rule(token):
+    rules = policy(ASKS, "caller: ann, kind: restart_service, target: web, tier: auto")
+    result = ruling(rules, requested_by="ann", token=token)
+    assert (result.verdict, result.numbers["budget_of"]) == ("queue_approval", "bot")
+    assert ruling(rules, requested_by="ann", token="laptop").verdict == "allow"
+
+
 def test_approvers_are_inherited():
     assert ruling(policy(ASKS, "target: web, tier: approval_required, approvers: {count: 2}")).approvers.count == 2
 

@@ -18,11 +18,12 @@ def policy(text):
     return read_policy(parse(text, "policy.yml"), text_digest="")
 
 
-def findings(events, rules="", services=(), tokens=()):
+def findings(events, rules="", services=(), tokens=(), step_s=1800):
     record = TrackRecord()
     for number, event in enumerate(events):
         fields = {"kind": "restart_service", "target": "web-1", "source": "reconciler", "requested_by": "", **event}
-        approval, at = fields.pop("approval", "closed"), number * 1800 * SECOND
+        approval, at = fields.pop("approval", "closed"), number * step_s * SECOND
+        watch = fields.pop("watch", "")
         decision = ActionDecision(
             **dict.fromkeys(("request_digest", "code", "reason", "rule", "rule_source", "policy_digest"), ""),
             seq=number,
@@ -32,7 +33,7 @@ def findings(events, rules="", services=(), tokens=()):
             request=ActionRequest(key="", **fields),
         )
         action = "" if approval == "rejected" else "succeeded"
-        record.add(DecisionResult(decision=decision, approval=approval, approved_at=at, action=action))
+        record.add(DecisionResult(decision=decision, approval=approval, approved_at=at, action=action, watch=watch))
     names = {key.target for key in record.tallies} | set(services)
     return suggest(record, policy(f"rules: [{rules}]"), (), names, tokens)
 
@@ -86,6 +87,20 @@ def test_a_callers_glob_is_not_suggested_where_an_exact_rule_would_outrank_it():
     manual = {"source": "operator", "requested_by": "ann", "token": "bot"}
     found = findings([manual, manual | {"target": "web-2"}] * 10, rules)
     assert [finding.rule.target for finding in found] == ["web-1", "web-2"]
+
+
+@pytest.mark.parametrize(("watch", "rolled_back"), [("replaced", True), ("replaced", False), ("success", True)])
+def test_a_bad_release_counts_against_deploys_and_not_against_its_repairs(watch, rolled_back):
+    release = [{"kind": "deploy_service", "watch": watch}, {"approval": "", "watch": "failed"}]
+    release += [{"kind": "rollback_service", "approval": ""}] * rolled_back
+    rules = "{kind: [restart_service, rollback_service], target: '*', tier: auto}"
+    [finding] = findings([{"kind": "deploy_service"}] * 12 + release * 3, rules, step_s=60)
+    assert (finding.selection.kind, finding.change, finding.healthy, finding.failed) == (
+        "deploy_service",
+        "keep",
+        12,
+        3,
+    )
 
 
 def test_dry_runs_are_no_evidence():

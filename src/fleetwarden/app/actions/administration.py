@@ -10,6 +10,7 @@ from collections.abc import Callable, Mapping
 
 from fleetwarden.app import serializers
 from fleetwarden.app.actions.freezes import FreezeOperations
+from fleetwarden.app.auth.caller_rules import CallerRules
 from fleetwarden.app.auth.identity import (
     Caller,
     Role,
@@ -46,8 +47,9 @@ class Administration(FreezeOperations):
         recovery: Recovery,
         freeze_file: Callable[[], str],
         fleet: Callable[[], Fleet] | None = None,
+        rules: CallerRules | None = None,
     ) -> None:
-        super().__init__(store, freeze_file, fleet)
+        super().__init__(store, freeze_file, fleet, rules)
         self._recovery = recovery
 
     def unknown(self, caller: Caller) -> core.PageOf[core.Action]:
@@ -64,7 +66,9 @@ class Administration(FreezeOperations):
         if not reason.strip():
             raise Misconfigured("a settlement needs a reason", hint="describe what you checked")
         seq = parse_id("X", action)
-        require(caller, Role.OPERATOR, self._store.read(lambda tx: tx.outbox.get(seq)).request.group)
+        request = self._store.read(lambda tx: tx.outbox.get(seq)).request
+        require(caller, Role.OPERATOR, request.group)
+        self._caller_rules.require(caller, request.kind, request.target)
         record = self._recovery.settle_by_person(seq, succeeded=outcome == "succeeded", reason=reason, by=caller.person)
         return serializers.record(record)
 

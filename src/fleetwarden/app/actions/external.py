@@ -151,7 +151,7 @@ class ExternalOperations(Component):
         return self._proposed(self._shown(newest.seq))
 
     def _newest(self, caller: Caller, decision: ActionDecision) -> tuple[ActionDecision, str]:
-        """Return the latest decision for a key retried after a freeze or storm, and the key for the next retry."""
+        """Return the latest decision for a key retried after a temporary denial, and the key for the next retry."""
 
         def read(tx: Tx) -> tuple[ActionDecision, str]:
             newest = decision

@@ -11,6 +11,7 @@ from collections.abc import Callable, Sequence
 from difflib import get_close_matches
 
 from fleetwarden.app import serializers
+from fleetwarden.app.auth.caller_rules import CallerRules
 from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.responses import core
 from fleetwarden.domain.actions import KNOWN_KINDS, OutboxRecord
@@ -36,8 +37,15 @@ class FreezeOperations:
     are not validated.
     """
 
-    def __init__(self, store: Store, freeze_file: Callable[[], str], fleet: Callable[[], Fleet] | None = None) -> None:
+    def __init__(
+        self,
+        store: Store,
+        freeze_file: Callable[[], str],
+        fleet: Callable[[], Fleet] | None = None,
+        rules: CallerRules | None = None,
+    ) -> None:
         self._store = store
+        self._caller_rules = rules or CallerRules(store)
         self._freeze_file = freeze_file
         self._fleet = fleet or (lambda: Fleet(error="nothing was declared to this process"))
 
@@ -56,6 +64,7 @@ class FreezeOperations:
         service).
         """
         self._require(caller, scope, value)
+        self._caller_rules.require(caller, "set_freeze", value if scope == "service" else "")
         if len(reason) > REASON_MAX:
             raise Misconfigured(f"a reason of {len(reason)} characters is too long", hint=f"at most {REASON_MAX}")
         if for_s is not None and not 1 <= for_s <= FOR_MAX_S:
@@ -87,6 +96,7 @@ class FreezeOperations:
         NotFound if a named partial scope is not frozen.
         """
         self._require(caller, scope or "all", value)
+        self._caller_rules.require(caller, "lift_freeze", value if scope == "service" else "")
         file = self._freeze_file()
 
         def run(tx: Tx) -> core.FreezeStatus:

@@ -28,6 +28,7 @@ __all__ = ["suggestion_report"]
 
 PAGE = 500
 EVIDENCE_SHARE = 0.3  # of the progress; the replay takes longer
+_REJECTED = " The policy file has errors, so this is about the policy in force: run fleetwarden policy check."
 
 
 def suggestion_report(
@@ -62,7 +63,7 @@ def suggestion_report(
         "at": rfc3339(now),
         "policy_digest": policy.digest,
         "decisions": decisions,
-        "summary": _summary(findings, decisions, replay),
+        "summary": _summary(findings, decisions, replay) + (_REJECTED if configuration.policy_problems else ""),
         "findings": [_view(finding) for finding in findings],
         "patch": diff,
         "replay": replay,
@@ -167,6 +168,7 @@ def _summary(findings: Sequence[Finding], decisions: int, replay: PolicyReplay |
     rules = counted(sum(finding.rule is not None for finding in findings), "rule")
     return (
         f"{rules} suggested from {ledger}. In a replay, the patched policy removes {replay['approvals_removed']:,} of "
-        f"{counted(replay['approvals'], 'approval')}, tightens {counted(replay['tightened'], 'decision')} and allows "
+        f"{counted(replay['approvals'], 'approval')}, is stricter than {counted(replay['tightened'], 'past decision')} "
+        "and allows "
         f"{counted(replay['rejected_allowed'], 'rejected request')}."
     )

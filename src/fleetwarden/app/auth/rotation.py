@@ -12,12 +12,13 @@ from fleetwarden.app import serializers
 from fleetwarden.app.auth.identity import Caller, Role, new_secret, require, secret_digest
 from fleetwarden.domain.errors import Conflict, Misconfigured, NotFound
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, rfc3339
+from fleetwarden.domain.policy.rules import OLD_SECRET
 from fleetwarden.ports.stores import Store, StoredToken, Tx
 
 __all__ = ["FROM_SETTINGS", "OLD", "OVERLAP_MAX_S", "live_admins", "overlapping", "rotate"]
 
 OVERLAP_MAX_S = 30 * 86_400
-OLD = ".old"
+OLD = OLD_SECRET
 FROM_SETTINGS = "admin-env"
 NAME_MAX = 63
 

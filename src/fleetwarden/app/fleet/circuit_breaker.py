@@ -9,6 +9,7 @@ from collections.abc import Callable
 
 from fleetwarden.app import serializers
 from fleetwarden.app.actions.freezes import REASON_MAX
+from fleetwarden.app.auth.caller_rules import CallerRules
 from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.settings import Settings, evidence_age_s
 from fleetwarden.controllers.observation.circuit_breaker import cleared, describe_scope, known_storms
@@ -31,8 +32,9 @@ def condition_of(settings: Settings, store: Store) -> Condition:
 class CircuitBreakerOperations:
     """Circuit breaker operations. `fleet` returns the current registry."""
 
-    def __init__(self, store: Store, fleet: Callable[[], Fleet]) -> None:
+    def __init__(self, store: Store, fleet: Callable[[], Fleet], rules: CallerRules | None = None) -> None:
         self._store = store
+        self._caller_rules = rules or CallerRules(store)
         self._fleet = fleet
 
     def status(self, caller: Caller) -> dict[str, JsonValue]:
@@ -46,6 +48,7 @@ class CircuitBreakerOperations:
         Raises Forbidden or Misconfigured (missing or overlong reason).
         """
         require(caller, Role.OPERATOR)
+        self._caller_rules.require(caller, "clear_storm")
         if not reason.strip():
             raise Misconfigured("closing the breaker needs a reason", hint="describe the cause and the fix")
         if len(reason) > REASON_MAX:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from fleetwarden.app.auth.caller_rules import CallerRules
 from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.plugins.substrates import providers
 from fleetwarden.app.serializers import Item
@@ -11,6 +12,7 @@ from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.controllers.state.desired import effective_configuration, end_drift
 from fleetwarden.controllers.state.handovers import record_handover
 from fleetwarden.controllers.state.intents import supersede
+from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.autoscaling.parser import NATIVE, controller_mode
 from fleetwarden.domain.errors import Misconfigured, NotFound, Refused, Retryable, TargetBusy
 from fleetwarden.domain.fleet import ObservedService, Service
@@ -51,6 +53,7 @@ class HandoverOperations:
         require(caller, Role.OPERATOR, None if declared is None else declared.group)
         if declared is None:
             raise NotFound(f"no service {name!r} in the registry", hint="fleetwarden status lists them")
+        CallerRules(self._store, self._configuration).require(caller, Kind.SCALE, name)
         if (mode := controller_mode(to)) is None:
             raise Misconfigured(f"invalid mode: {to!r}; expected native, external_hpa or external_keda")
         self._check_support(declared, mode)

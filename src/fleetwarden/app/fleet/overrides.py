@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import cast
 
+from fleetwarden.app.auth.caller_rules import CallerRules, own_rule
 from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.auth.refusals import journaling_refusals
 from fleetwarden.app.plugins.substrates import check_count
@@ -17,7 +18,7 @@ from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.controllers.state.desired import end_drift, resolve_drift
 from fleetwarden.controllers.state.handovers import with_handovers
 from fleetwarden.controllers.state.overrides import note_override
-from fleetwarden.domain.actions import ActionRequest, Kind, Source, Tier
+from fleetwarden.domain.actions import Kind, Tier
 from fleetwarden.domain.errors import Misconfigured, NotFound, Refused
 from fleetwarden.domain.fleet import DesiredState, Mode, Service
 from fleetwarden.domain.identifiers import SECOND, JsonValue, rfc3339
@@ -98,7 +99,7 @@ class OverrideOperations:
         def run(tx: Tx) -> responses.ServiceOverride:
             tx.lock_admission(exclusive=True)
             self._refuse_over_quota(tx, service, replicas)
-            self._refuse_by_caller_rule(tx, caller, service, replicas, wanted)
+            self._refuse_by_caller_rule(tx, caller, service, replicas, wanted, repeatable=True)
             until = None if for_s is None else tx.now() + int(for_s * SECOND)
             created = tx.service_overrides.put(
                 OverrideDraft(
@@ -121,9 +122,19 @@ class OverrideOperations:
         return self._store.transact("put_service_override", run)
 
     def _refuse_by_caller_rule(
-        self, tx: Tx, caller: Caller, service: Service, replicas: int | None, state: DesiredState | None
+        self,
+        tx: Tx,
+        caller: Caller,
+        service: Service,
+        replicas: int | None,
+        state: DesiredState | None,
+        *,
+        repeatable: bool = False,
     ) -> None:
-        """The reconciler requests an override's actions in its own name, which would bypass the caller's rules."""
+        """The reconciler requests an override's actions in its own name, which would bypass the caller's rules.
+
+        A `repeatable` change is refused under an automatic rule too, since a loop would spend the shared budget.
+        """
         context = PolicyInputs(self._configuration).open(tx, [service.name])
         current = context.configuration.last_good_fleet.services.get(service.name, service).replicas
         changes = [] if replicas is None else [(Kind.SCALE, "up" if replicas > current else "down")]
@@ -132,23 +143,11 @@ class OverrideOperations:
         elif state is not None:
             changes.append((Kind.START, "up"))
         for kind, direction in changes:
-            request = ActionRequest(
-                kind=kind,
-                target=service.name,
-                source=Source.OPERATOR,
-                requested_by=caller.person,
-                token=caller.token,
-                teams=caller.teams,
-                key="",
-                group=service.group,
-                substrate=service.substrate,
-                direction=direction,
-            )
-            rule = context.caller_rule(request) if context.account(request) else None
-            if rule is not None and rule.tier not in (Tier.AUTO, Tier.AUTO_NOTIFY):
+            rule = own_rule(context, caller, kind, service.name, direction)
+            if rule is not None and (repeatable or rule.tier not in (Tier.AUTO, Tier.AUTO_NOTIFY)):
                 raise Refused(
-                    f"the override is unchanged: {kind} on {service.name} is {rule.tier.value} for "
-                    f"{context.account(request)} ({rule.where})",
+                    f"the override is unchanged, since it would bypass a rule: {kind} on {service.name} is "
+                    f"{rule.tier.value} for {caller.token} ({rule.where})",
                     code="caller_rule",
                     hint=f"propose the action instead: fleetwarden action propose {kind} {service.name}",
                 )
@@ -201,6 +200,7 @@ class OverrideOperations:
 
     def _answer(self, caller: Caller, name: str, to: ForeignState, reason: str) -> responses.ForeignAnswer:
         self._require(caller, name)
+        CallerRules(self._store, self._configuration).require(caller, "resolve_drift", name)
         _refuse_long(reason)
         ends = (ForeignState.HELD,) if to is ForeignState.ADOPTED else (ForeignState.HELD, ForeignState.ADOPTED)
 

@@ -6,11 +6,13 @@ from collections.abc import Callable
 
 from msgspec.structs import replace
 
+from fleetwarden.app.auth.caller_rules import CallerRules
 from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.controllers.execution.executor import CADENCE as EXECUTOR
 from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.controllers.state.watch_finish import end_watch
 from fleetwarden.controllers.state.watch_start import step_of
+from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import Conflict, Misconfigured, NotFound
 from fleetwarden.domain.fleet import Fleet, Service
 from fleetwarden.domain.identifiers import JsonValue
@@ -30,8 +32,11 @@ _EVERY_REPLICA = 1_000_000
 class RolloutControl:
     """`fleet` returns the current registry."""
 
-    def __init__(self, store: Store, fleet: Callable[[], Fleet], wakes: Wakeups) -> None:
+    def __init__(
+        self, store: Store, fleet: Callable[[], Fleet], wakes: Wakeups, rules: CallerRules | None = None
+    ) -> None:
         self._store = store
+        self._caller_rules = rules or CallerRules(store)
         self._fleet = fleet
         self._wakes = wakes
 
@@ -47,6 +52,7 @@ class RolloutControl:
             raise Misconfigured(
                 f"invalid rollout command; expected one of {', '.join(COMMANDS)}, and full only to promote"
             )
+        self._caller_rules.require(caller, Kind.ROLLBACK if command == "abort" else Kind.DEPLOY, name)
         why = f"{caller.person}: {reason}" if reason else caller.person
 
         def run(tx: Tx) -> str:

@@ -8,9 +8,11 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from fleetwarden.app.actions.freezes import REASON_MAX
+from fleetwarden.app.auth.caller_rules import CallerRules
 from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.responses import rollouts as responses
 from fleetwarden.controllers.runtime.wakeups import Wakeups
+from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import Misconfigured, NotFound
 from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.identifiers import JsonValue, rfc3339, seconds, show_id
@@ -84,8 +86,11 @@ def quarantine_view(quarantine: Quarantine) -> responses.Quarantine:
 class QuarantineOperations:
     """Clears quarantines. `fleet` returns the current registry."""
 
-    def __init__(self, store: Store, fleet: Callable[[], Fleet], wakes: Wakeups) -> None:
+    def __init__(
+        self, store: Store, fleet: Callable[[], Fleet], wakes: Wakeups, rules: CallerRules | None = None
+    ) -> None:
         self._store = store
+        self._caller_rules = rules or CallerRules(store)
         self._fleet = fleet
         self._wakes = wakes
 
@@ -96,6 +101,7 @@ class QuarantineOperations:
         """
         declared = self._fleet().services.get(service)
         require(caller, Role.OPERATOR, "" if declared is None else declared.group)
+        self._caller_rules.require(caller, Kind.DEPLOY, service)
         if not reason.strip():
             raise Misconfigured("clearing a quarantine needs a reason", hint="describe the cause and the fix")
         if len(reason) > REASON_MAX:

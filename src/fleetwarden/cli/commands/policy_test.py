@@ -80,6 +80,9 @@ def explain(
         "params": _params(param or []),
     }
     running = None if policy is not None else _overrides(call)
+    token = _token_named(call, caller) if caller and running is not None else None
+    if token is not None:
+        fields |= {"requested_by": token["person"], "teams": team or token["teams"]}
     fleet = policy_test.known_services(folder or (file or Path()).parent)
     explained, request = policy_test.explain(
         policy_test.policy_of(None if file is None else Path(from_here(file))),
@@ -90,6 +93,8 @@ def explain(
     )
     body = {"request": request, "at": at or None, "overrides_of_a_plane": running is not None}
     doubts = [] if own else policy_test.doubts(fields["kind"], target, fleet)
+    if caller and token is None:
+        doubts.append(f"the person and teams of a token {caller!r} are unknown here: only the name and --team match")
     show_explained(call, explained, {**body, "warnings": doubts})
 
 
@@ -144,3 +149,12 @@ def _overrides(call: Call) -> list[dict[str, Any]] | None:
     if found is None:
         return None
     return [{"id": override["id"], "active": override["active"], **override["rule"]} for override in found]
+
+
+def _token_named(call: Call, name: str) -> dict[str, Any] | None:
+    """The plane's token of that name. None if there is none, or the caller may not list tokens."""
+    try:
+        tokens = call.plane().get("/tokens")["items"]
+    except FleetError:
+        return None
+    return next((token for token in tokens if token["name"] == name and not token.get("revoked_at")), None)

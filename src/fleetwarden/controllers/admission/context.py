@@ -44,7 +44,7 @@ from fleetwarden.domain.policy.approvers import counted, needed_for
 from fleetwarden.domain.policy.budgets import ACCOUNT, BudgetLedger, Use
 from fleetwarden.domain.policy.circuit_breaker import Storms
 from fleetwarden.domain.policy.difference import IMPLIED_KIND, IMPLIES, Exemption, strictest
-from fleetwarden.domain.policy.document import account_of, general_rule, pending_limit
+from fleetwarden.domain.policy.document import account_of, caller_rule, general_rule, pending_limit
 from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.policy.rules import STRICTNESS, Rule
 from fleetwarden.domain.reconciliation.ownership import not_ours
@@ -149,7 +149,7 @@ class PolicyContext:
         """The strictest of the caller's own rules that apply to the request. Raises Misconfigured."""
         policy = self.configuration.policy
         finals = (*policy.finals.matching(request), *(each for each in self._rules if each.final))
-        rules = (policies.deciding_rule(policy, self._rules, request), *finals)
+        rules = (caller_rule(policy, self._rules, request), *finals)
         own = [rule for rule in rules if rule is not None and rule.per_caller and rule.matches(request)]
         return max(own, key=lambda rule: STRICTNESS[rule.tier], default=None)
 

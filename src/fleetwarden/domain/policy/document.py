@@ -13,7 +13,7 @@ from fleetwarden.domain.actions import OBSERVING_KINDS, ActionRequest, Tier
 from fleetwarden.domain.errors import Problem
 from fleetwarden.domain.identifiers import JsonValue, digest
 from fleetwarden.domain.policy import rules as policy_rules
-from fleetwarden.domain.policy.rules import SHIPPED_NAME, STRICTNESS, Defaults, Rule, RuleIndex
+from fleetwarden.domain.policy.rules import OLD_SECRET, SHIPPED_NAME, STRICTNESS, Defaults, Rule, RuleIndex
 from fleetwarden.domain.records import Record
 
 __all__ = [
@@ -22,6 +22,7 @@ __all__ = [
     "Options",
     "Policy",
     "account_of",
+    "caller_rule",
     "deciding_rule",
     "general_rule",
     "pending_limit",
@@ -139,12 +140,21 @@ def deciding_rule(policy: Policy, overrides: Sequence[Rule], request: ActionRequ
     general = general_rule(policy, overrides, request)
     if not (request.is_manual and (overrides or policy.callers)):
         return general
-    own = policy_rules.best([each for each in overrides if each.per_caller], request) or policy.callers.best(request)
+    own = caller_rule(policy, overrides, request)
     if own is None or general is None:
         return own or general
     if (own in overrides) != (general in overrides):
         return own if own in overrides or STRICTNESS[own.tier] >= STRICTNESS[general.tier] else general
     return general if restricts_caller(general, own) else own
+
+
+def caller_rule(policy: Policy, overrides: Sequence[Rule], request: ActionRequest) -> Rule | None:
+    """The most specific rule for the caller. A stricter one for its token outranks its person and teams."""
+    rules = [each for each in overrides if each.per_caller and each.matches(request)]
+    rules = rules or list(policy.callers.matching(request))
+    best = policy_rules.best(rules, request)
+    of_token = policy_rules.best([each for each in rules if each.singles_out_token(request)], request)
+    return of_token if best and of_token and STRICTNESS[of_token.tier] > STRICTNESS[best.tier] else best
 
 
 def restricts_caller(general: Rule, own: Rule) -> bool:
@@ -164,8 +174,8 @@ def account_of(policy: Policy, overrides: Sequence[Rule], request: ActionRequest
     if not request.is_manual:
         return ""
     named = [rule for rule in (*policy.caller_selections, *overrides) if rule.per_caller and rule.names_caller(request)]
-    if any(not rule.caller_glob.matches(request.requested_by) for rule in named):
-        return request.token
+    if any(rule.singles_out_token(request) for rule in named):
+        return request.token.removesuffix(OLD_SECRET)
     return request.requested_by if named else ""
 
 

@@ -149,6 +149,8 @@ def _role(level: str, rule: Rule | None, winner: Rule | None, before: tuple[str,
     if before is None or before[0] != level or rule is None:
         return "outranked", "a weaker source" if rule is not None else "a rule matches"
     above = before[1]
+    if winner is not None and winner.per_caller and rule.specificity > winner.specificity:
+        return "outranked", "a stricter rule names the token"
     for own, others, criterion in zip(rule.specificity, above.specificity, _STEPS, strict=True):
         if own != others:
             return "outranked", criterion

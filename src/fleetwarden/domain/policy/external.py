@@ -47,7 +47,7 @@ class ExternalState(StrEnum):
     LAPSED = "lapsed"  # allowed, and not claimed in time
 
 
-POSTPONED = frozenset({"freeze", "storm"})  # the codes of stored denials whose cause postpones a request
+POSTPONED = frozenset({"freeze", "storm", "pending"})  # the codes of stored denials whose cause postpones a request
 
 
 class ExternalLimits(Record):

@@ -19,7 +19,18 @@ from fleetwarden.domain.policy.approvers import Approvers
 from fleetwarden.domain.policy.budgets import BlastRadius, RateLimit
 from fleetwarden.domain.specs.windows import MaintenanceWindow
 
-__all__ = ["SELECTORS", "SHIPPED_NAME", "STRICTNESS", "Defaults", "Rule", "RuleIndex", "VerifiedOn", "best", "ranked"]
+__all__ = [
+    "OLD_SECRET",
+    "SELECTORS",
+    "SHIPPED_NAME",
+    "STRICTNESS",
+    "Defaults",
+    "Rule",
+    "RuleIndex",
+    "VerifiedOn",
+    "best",
+    "ranked",
+]
 
 SHIPPED_NAME = "shipped default"
 _ANY = Glob("*")
@@ -28,6 +39,7 @@ SHIPPED_BLAST = BlastRadius(max_targets=3, window_s=3600)
 STRICTNESS = {tier: place for place, tier in enumerate(Tier)}  # Tier is declared loosest first
 Specificity = tuple[bool, int, bool, int, int, tuple[bool, int]]
 SELECTORS = ("group", "source", "substrate", "direction", "caller", "team")  # besides kind and target
+OLD_SECRET = ".old"  # noqa: S105  ends the name of a rotated token's previous secret, which keeps the token's rules
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -101,12 +113,16 @@ class Rule:
 
     def names_caller(self, request: ActionRequest) -> bool:
         """Whether `caller` and `team` match. They never match a controller."""
-        names = filter(None, (request.requested_by, request.token))
+        names = filter(None, (request.requested_by, request.token, request.token.removesuffix(OLD_SECRET)))
         return (
             request.is_manual
             and (not self.caller or any(map(self.caller_glob.matches, names)))
             and (not self.team or any(map(self.team_glob.matches, request.teams)))
         )
+
+    def singles_out_token(self, request: ActionRequest) -> bool:
+        """Whether a rule that names the caller does so by the token alone."""
+        return not self.caller_glob.matches(request.requested_by)
 
     def matches(self, request: ActionRequest) -> bool:
         return (

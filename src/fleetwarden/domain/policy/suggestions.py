@@ -29,6 +29,7 @@ FAILURES_MIN = 3  # automatic actions that failed, before tightening
 FAILED_SHARE_MIN = 0.25
 RATE_HEADROOM = 2  # a full rate limit denies, so it leaves room above the observed peak
 Change = Literal["loosen", "tighten", "keep"]
+_ORDER = ("tighten", "loosen", "keep")
 
 
 class Finding(Record):
@@ -53,12 +54,12 @@ def suggest(
     services: Iterable[str],
     tokens: Iterable[tuple[str, str]] = (),
 ) -> list[Finding]:
-    """Return the findings, most evidence first. Only the registry's `services` get rules.
+    """Return the findings: tighten, loosen, keep, each with the most evidence first.
 
-    `tokens` are the valid tokens' names, each with its person.
+    Only the registry's `services` get rules. `tokens` are the valid tokens' names, each with its person.
     """
     advisor = _Advisor(record, policy, overrides, frozenset(services), tokens)
-    return sorted(advisor.findings(), key=lambda finding: (-finding.count, finding.selection))
+    return sorted(advisor.findings(), key=lambda each: (_ORDER.index(each.change), -each.count, each.selection))
 
 
 class _Advisor:
@@ -168,9 +169,9 @@ class _Advisor:
         """The finding with its rule, or without if a rule in force would outrank that."""
         present, caller = self._present(keys[0]), selection.caller
         others = self._tokens_of[caller] - {"", caller, f"{SIGN_IN_PREFIX}{caller}"} if caller else set()
-        if others:  # the token has its person's name, which a rule cannot tell apart
+        if others and change == "loosen":  # the token has its person's name, which a rule cannot tell apart
             reason = f"a rule for {caller} would also match that person's token {min(others)}"
-            return self._finding("keep" if change == "loosen" else change, selection, keys, reason=reason)
+            return self._finding("keep", selection, keys, reason=reason)
         generals = (general_rule(self._policy, (), self._record.tallies[key].request) for key in keys if caller)
         stronger = next((each for each in generals if each is not None and restricts_caller(each, rule)), None)
         if present is not None and (present in self._overrides or not _outranks(rule, present)):

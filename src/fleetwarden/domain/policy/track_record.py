@@ -6,7 +6,7 @@ Memory depends on the number of services and callers, not on the length of the l
 from __future__ import annotations
 
 from collections import OrderedDict, defaultdict, deque
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from fleetwarden.domain.actions import ACTUATED_KINDS, ActionDecision, ActionRequest, Kind, Source, Verdict
@@ -14,6 +14,7 @@ from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.policy.budgets import CHARGED
 from fleetwarden.domain.policy.difference import IMPLIED_KIND, IMPLIES
 from fleetwarden.domain.policy.engine import BUILT_IN
+from fleetwarden.domain.policy.rules import OLD_SECRET
 from fleetwarden.domain.policy.validation import is_irreversible
 from fleetwarden.domain.records import Record
 
@@ -69,12 +70,23 @@ class Tally:
     waited: Micros = 0
 
 
-class _Healthy(NamedTuple):
-    """A target's latest action, which a later one may still reverse."""
+@dataclass(slots=True)
+class _Change:
+    """An action, counted in `outcomes`. `result` may turn to failed when a later action reverses it."""
 
     request: ActionRequest
     at: Micros
     outcomes: Outcomes
+    result: str = ""  # "healthy", "failed" or "" for unknown
+    failed_repairs: list[Outcomes] = field(default_factory=list)  # since a deploy that seemed healthy
+
+    def fail(self) -> None:
+        """Count it as failed, in place of the repairs that could not cure it."""
+        self.outcomes.healthy -= self.result == "healthy"
+        self.outcomes.failed += self.result != "failed"
+        self.result = "failed"
+        while self.failed_repairs:
+            self.failed_repairs.pop().failed -= 1
 
 
 class TrackRecord:
@@ -88,7 +100,8 @@ class TrackRecord:
         self.peak_targets: defaultdict[str, int] = defaultdict(int)  # by kind
         self._recent: defaultdict[tuple[str, str], deque[Micros]] = defaultdict(deque)
         self._waves: defaultdict[str, OrderedDict[str, Micros]] = defaultdict(OrderedDict)
-        self._latest: dict[str, _Healthy] = {}
+        self._deploys: dict[str, _Change] = {}  # the latest by target, as is the next
+        self._counts: dict[str, _Change] = {}
 
     def add(self, result: DecisionResult) -> None:
         decision, request = result.decision, result.decision.request
@@ -114,7 +127,7 @@ class TrackRecord:
             self._count(result, tally.approved)
 
     def _tally(self, request: ActionRequest) -> Tally:
-        caller = (request.token or request.requested_by) if request.is_manual else ""
+        caller = (request.token.removesuffix(OLD_SECRET) or request.requested_by) if request.is_manual else ""
         key = Selection(
             request.kind, request.target, request.source, request.direction, request.group, request.substrate, caller
         )
@@ -129,15 +142,26 @@ class TrackRecord:
         if result.action in ("", "abandoned"):
             return
         self._note_rates(request, at)
-        earlier = self._latest.pop(request.target, None)
-        if earlier is not None and at - earlier.at < _WINDOW and _reverses(request, earlier.request):
-            earlier.outcomes.healthy -= 1
-            earlier.outcomes.failed += 1
+        change = _Change(request, result.approved_at or at, outcomes)
+        is_repair = request.kind == Kind.RESTART or (request.kind == Kind.START and not request.is_manual)
+        latest = self._deploys if is_repair or request.kind in (Kind.DEPLOY, Kind.ROLLBACK) else self._counts
+        earlier = latest.get(request.target)
+        if earlier is not None and at - earlier.at >= _WINDOW:
+            earlier = None
+        if earlier is not None and _reverses(request, earlier.request):
+            earlier.fail()
+        deploy = earlier if is_repair and earlier is not None and earlier.request.kind == Kind.DEPLOY else None
         if "failed" in (result.action, result.watch):
-            outcomes.failed += 1
+            change.fail()
+            if deploy is not None:
+                deploy.failed_repairs.append(outcomes)
+                if deploy.result != "healthy":  # the repair's watch took the place of the deploy's
+                    deploy.fail()
         elif result.action == "succeeded" and result.watch in ("", "success"):
             outcomes.healthy += 1
-            self._latest[request.target] = _Healthy(request, result.approved_at or at, outcomes)
+            change.result = "healthy"
+        if not is_repair:
+            latest[request.target] = change
 
     def _note_rates(self, request: ActionRequest, at: Micros) -> None:
         key = (request.kind, request.target)
