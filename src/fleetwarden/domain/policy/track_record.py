@@ -39,7 +39,7 @@ class DecisionResult(Record, gc=False):
 
 
 class Selection(NamedTuple):
-    """What a rule can tell apart. `caller` is the token's name, or the person if none was recorded."""
+    """The selectors of a request. `caller` is the token's name, or the person if none was recorded."""
 
     kind: str
     target: str
