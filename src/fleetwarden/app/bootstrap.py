@@ -628,7 +628,9 @@ class Plane:
             lambda: self.configuration.current().fleet,
             CallerRules(self.store, self.configuration),
         )
-        self.approving = ApprovalOperations(self.desk, self.store, self.sso.membership.withdraw_unconfirmed_votes)
+        self.approving = ApprovalOperations(
+            self.desk, self.store, self.sso.membership.withdraw_unconfirmed_votes, self.sso.person_named
+        )
         self.proposing = ProposalOperations(
             self.ids,
             self.store,

@@ -155,8 +155,17 @@ def test_one_person_is_one_voter_by_token_and_by_sign_in(fleet):
 @pytest.mark.parametrize("link", [{"login": "bob@example.com"}, {"subject": "bob"}])
 def test_a_token_under_a_linked_address_is_the_linked_person(fleet, link):
     secret = fleet.token_of("bob@example.com")
+    fleet.propose("restart")
+
+    def vote():
+        caller = fleet.plane.authenticate(secret)
+        fleet.plane.approving.answer(caller, fleet.pending()[0].job_id, decision="approved", reason="")
+
+    vote()
     fleet.configure(people={"robert": link})
     assert fleet.caller(fleet.sign_in("bob")).person == fleet.plane.authenticate(secret).person == "robert"
+    with pytest.raises(Conflict, match="already requested or voted"):
+        vote()
 
 
 def test_another_account_can_be_chosen(fleet):

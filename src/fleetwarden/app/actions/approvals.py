@@ -13,6 +13,7 @@ from fleetwarden.app.auth.identity import Caller, Role, require, require_somewhe
 from fleetwarden.app.auth.refusals import journaling_refusals
 from fleetwarden.app.responses import core
 from fleetwarden.controllers.approvals import ApprovalService, VoteResult
+from fleetwarden.domain.actions import ActionApproval
 from fleetwarden.domain.errors import Conflict, Misconfigured, NotFound
 from fleetwarden.domain.identifiers import parse_id
 from fleetwarden.domain.oidc import SIGN_IN_PREFIX
@@ -30,11 +31,16 @@ class NotExecuted(Conflict):
 
 
 class ApprovalOperations:
-    """`before_grant` withdraws votes that must no longer count towards a quorum."""
+    """`before_grant` withdraws votes that must no longer count. `person_named` maps a recorded name to its person."""
 
     def __init__(
-        self, approvals: ApprovalService, store: Store, before_grant: Callable[[], None] = lambda: None
+        self,
+        approvals: ApprovalService,
+        store: Store,
+        before_grant: Callable[[], None] = lambda: None,
+        person_named: Callable[[str], str] = str,
     ) -> None:
+        self._person_named = person_named
         self._before_grant = before_grant
         self._store = store
         self._approvals = approvals
@@ -70,9 +76,19 @@ class ApprovalOperations:
             }
         if any(token.startswith(SIGN_IN_PREFIX) for token in pending.vote_tokens):
             self._before_grant()
+        self._refuse_second_name(caller, self._approvals.show(seq))
         result, approval, message = self._approvals.grant(
             seq, by=caller.person, reason=reason_text, teams=caller.teams, token=caller.token
         )
         if result is VoteResult.VOIDED:
             raise NotExecuted(f"{approval.id} is not executed: {message}")
         return {"outcome": cast("core.VoteOutcome", result.value), "message": message, **serializers.approval(approval)}
+
+    def _refuse_second_name(self, caller: Caller, approval: ActionApproval) -> None:
+        """A person who was linked while the approval is open must not count under both names."""
+        for name in (approval.request.requested_by, *(vote.by for vote in approval.votes)):
+            if name != caller.person and self._person_named(name) == caller.person:
+                raise Conflict(
+                    f"{caller.person} has already requested or voted on {approval.id} as {name}",
+                    hint="another approver must vote",
+                )

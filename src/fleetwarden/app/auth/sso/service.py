@@ -61,11 +61,15 @@ class SingleSignOn:
             return self.membership.caller(credential)
         return self._linked(identity.authenticate_digest(self._store, credential))
 
-    def _linked(self, caller: Caller) -> Caller:
+    def person_named(self, name: str) -> str:
+        """The person that `people` links this name to, or else the name."""
         config = self.providers.file.current()
         if not (config.by_login or config.by_subject):
-            return caller
-        return replace(caller, person=self._store.read(lambda tx: linked_person(tx, config, caller.person)))
+            return name
+        return self._store.read(lambda tx: linked_person(tx, config, name))
+
+    def _linked(self, caller: Caller) -> Caller:
+        return replace(caller, person=self.person_named(caller.person))
 
     def sign_out(self, credential: str) -> None:
         if credential.startswith(SIGN_IN_PREFIX):
