@@ -87,8 +87,9 @@ for number in range(20000):
     os.write(1, b"line %06d\\n" % number)
     if number % 100 == 0:
         time.sleep(0.002)
-os.write(2, b"done\\n")
-time.sleep(600)
+for _ in range(600):  # repeated, since a rotation may take the last line away
+    os.write(2, b"done\\n")
+    time.sleep(1)
 """
 )
 
