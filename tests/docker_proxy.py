@@ -8,7 +8,19 @@ import threading
 from contextlib import contextmanager, suppress
 
 REQUEST = re.compile(rb"(GET|POST|PUT|DELETE) (?:/v[\d.]+)?(/\S*) HTTP/1.1\r\n")
+LENGTH = re.compile(rb"\r\nContent-Length: *(\d+)", re.IGNORECASE)
 DENIED = b"HTTP/1.1 403 Forbidden\r\nContent-Length: 6\r\n\r\ndenied"
+
+
+def whole_request(data, client):
+    """Read the rest of a request. A response before that would let its body arrive together with the next request."""
+    while True:
+        head, blank, body = data.partition(b"\r\n\r\n")
+        if blank and len(body) >= int(found[1] if (found := LENGTH.search(head)) else 0):
+            return data
+        if not (more := client.recv(1 << 20)):
+            raise ConnectionResetError
+        data += more
 
 
 class Relay(socketserver.BaseRequestHandler):
@@ -19,14 +31,16 @@ class Relay(socketserver.BaseRequestHandler):
             engine.connect(proxy.engine)
             while data := (source := select.select([client, engine], [], [])[0][0]).recv(1 << 20):
                 if source is client and (found := REQUEST.match(data)):
+                    data = whole_request(data, client)
                     request = found[1].decode(), found[2].decode()
                     proxy.requests.append(request)
                     fault = proxy.fault(*request)
                     if fault == "deny":
                         client.sendall(DENIED)
+                        continue
                 if fault == "drop" or (fault == "lose" and source is engine):
                     return
-                if fault != "deny" and not (fault == "hang" and source is engine):
+                if not (fault == "hang" and source is engine):
                     (engine if source is client else client).sendall(data)
 
 
