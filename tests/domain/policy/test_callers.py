@@ -60,6 +60,34 @@ def test_a_token_keeps_its_stricter_rule_and_its_budget_beside_its_persons_rule(
     assert ruling(rules, requested_by="ann", token="laptop").verdict == "allow"
 
 
+@pytest.mark.parametrize(
+    ("broad", "narrow", "verdict"),
+    [
+        ("team: interns, tier: forbidden", ["team: ci"], "deny"),
+        ("caller: bot, tier: forbidden", ["team: ci"], "deny"),
+        ("caller: bot, tier: forbidden", ["caller: '*'"], "deny"),
+        ("team: interns, tier: forbidden", ["team: '*'"], "deny"),
+        ("team: interns, tier: forbidden", ["team: interns"], "allow"),
+        ("team: interns, tier: forbidden", ["caller: bot"], "allow"),
+        ("team: interns, tier: forbidden", ["team: ci, target: web", "team: interns"], "allow"),
+        ("team: '*', tier: forbidden", ["team: ci"], "allow"),
+        ("caller: '*', tier: forbidden", ["team: ci"], "allow"),
+        ("team: interns, tier: approval_required", ["team: ci"], "allow"),
+    ],
+)
+def test_joining_a_team_lifts_no_prohibition(broad, narrow, verdict):
+    rules = policy(broad, *(f"{selector}, kind: restart_service, tier: auto" for selector in narrow))
+    assert ruling(rules, teams=["ci", "interns"]).verdict == verdict
+
+
+def test_explain_says_why_the_more_specific_team_rule_loses():
+    request = request_of({"kind": "restart_service", "target": "web", "caller": "bot", "teams": ["ci", "interns"]}, {})
+    rules = policy("team: ci, target: web, tier: auto", "team: interns, tier: forbidden")
+    first, second, _ = explain(rules, (), request, Rows(()), Situation(), 0).considered
+    assert (first.source, first.role) == ("p.yml:3", "decides")
+    assert "cannot lift the stricter rule" in second.why
+
+
 def test_approvers_are_inherited():
     assert ruling(policy(ASKS, "target: web, tier: approval_required, approvers: {count: 2}")).approvers.count == 2
 
@@ -91,7 +119,7 @@ def test_explain_puts_the_callers_rule_first():
     request = request_of({"kind": "restart_service", "target": "web", "caller": "bot"}, {})
     found = explain(policy("target: web, tier: auto", ASKS), (), request, Rows(()), Situation(), 0).considered
     assert [(each.source, each.why) for each in found[:2]] == [
-        ("p.yml:3", "the most specific rule for this caller"),
+        ("p.yml:3", "a rule for this caller, and no more specific one lifts it"),
         ("p.yml:2", "a rule for this caller matches"),
     ]
 

@@ -149,12 +149,15 @@ def deciding_rule(policy: Policy, overrides: Sequence[Rule], request: ActionRequ
 
 
 def caller_rule(policy: Policy, overrides: Sequence[Rule], request: ActionRequest) -> Rule | None:
-    """The most specific rule for the caller. A stricter one for its token outranks its person and teams."""
-    rules = [each for each in overrides if each.per_caller and each.matches(request)]
-    rules = rules or list(policy.callers.matching(request))
-    best = policy_rules.best(rules, request)
-    of_token = policy_rules.best([each for each in rules if each.singles_out_token(request)], request)
-    return of_token if best and of_token and STRICTNESS[of_token.tier] > STRICTNESS[best.tier] else best
+    """The strictest of the caller's rules that no more specific one makes an exception to."""
+    rules = policy_rules.ranked(each for each in overrides if each.per_caller and each.matches(request))
+    rules = rules or policy.callers.matching(request)
+    binding = (
+        rule
+        for place, rule in enumerate(rules)
+        if not any(above.is_exception_to(rule, request) for above in rules[:place])
+    )
+    return max(binding, key=lambda rule: STRICTNESS[rule.tier], default=None)
 
 
 def restricts_caller(general: Rule, own: Rule) -> bool:

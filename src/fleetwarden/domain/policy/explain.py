@@ -135,7 +135,7 @@ def _only(policy: Policy, rule: Rule | None) -> Policy:
 
 def _role(level: str, rule: Rule | None, winner: Rule | None, before: tuple[str, Rule] | None) -> tuple[str, str]:
     if rule is winner and rule is not None and rule.per_caller:
-        return "decides", "the most specific rule for this caller"
+        return "decides", "a rule for this caller, and no more specific one lifts it"
     if rule is winner:
         return "decides", "no rule matches" if rule is None else "the strongest source, and its most specific rule"
     if rule is not None and rule.final:
@@ -150,7 +150,7 @@ def _role(level: str, rule: Rule | None, winner: Rule | None, before: tuple[str,
         return "outranked", "a weaker source" if rule is not None else "a rule matches"
     above = before[1]
     if winner is not None and winner.per_caller and rule.specificity > winner.specificity:
-        return "outranked", "a stricter rule names the token"
+        return "outranked", "it cannot lift the stricter rule of the token, the person or another team"
     for own, others, criterion in zip(rule.specificity, above.specificity, _STEPS, strict=True):
         if own != others:
             return "outranked", criterion
