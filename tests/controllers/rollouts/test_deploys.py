@@ -161,6 +161,22 @@ def test_an_unheard_deploy_that_never_arrived_is_settled_as_not_done(rolling_her
     assert history(rolling) == []
 
 
+def test_a_rollback_that_ends_during_a_pass_leads_to_no_deploy_decision(rolling_here, monkeypatch):
+    rolling, observations = rolling_here, rolling_here.reconciler._observations
+    rolling.settle_down()
+
+    def look_after_a_rollback(services):
+        monkeypatch.undo()
+        assert ask(rolling, Kind.ROLLBACK, "1.0").state is OutboxState.SUCCEEDED
+        rolling.clock.advance(1)
+        return observations.look(services)
+
+    monkeypatch.setattr(observations, "look", look_after_a_rollback)
+    rolling.look()
+    decisions = rolling.store.read(lambda tx: tx.decisions.list(Page()))
+    assert [decision.request.kind for decision in decisions] == [Kind.ROLLBACK, Kind.DEPLOY]
+
+
 def test_what_a_person_rolled_back_is_not_deployed_again_until_another_version_is_declared(rolling: Bench) -> None:
     rolling.settle_down()
     assert ask(rolling, Kind.ROLLBACK, "1.0").state is OutboxState.SUCCEEDED

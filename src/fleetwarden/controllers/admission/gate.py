@@ -8,7 +8,7 @@ decision is a recorded denial.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from enum import StrEnum
 
 import msgspec
@@ -38,6 +38,7 @@ from fleetwarden.domain.actions import (
 )
 from fleetwarden.domain.blocks import Block, Cause
 from fleetwarden.domain.errors import OutboxConflict
+from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import SECOND, Micros, canonical_json, digest
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
 from fleetwarden.domain.notifications.kinds import NoticeKind, pending_approval
@@ -124,16 +125,17 @@ class Gate:
         fence: LeaseFence | None,
         most: int | None = None,
         still: Callable[[Tx], object] | None = None,
+        declared: Mapping[str, Service] | None = None,
     ) -> list[Admission]:
         """Decide these requests, in order, in one transaction.
 
         `fence` is the controller's lease, or None for an operator. `still` raises Fenced if the caller has lost its
-        claim. At most `most` requests are prepared or queued; the rest are DEFERRED without a decision. Raises Fenced,
-        StoreUnavailable or OutboxConflict.
+        claim. At most `most` requests are prepared or queued; the rest are DEFERRED without a decision. `declared` has
+        the declarations that the requests were planned from. Raises Fenced, StoreUnavailable or OutboxConflict.
         """
         if not requests:
             return []
-        return self._store.transact("admit", self._admission(requests, fence, most, still))
+        return self._store.transact("admit", self._admission(requests, fence, most, still, declared))
 
     def rehearse(self, requests: Sequence[ActionRequest], *, most: int | None = None) -> list[Admission]:
         """Preview `admit` by running its transaction and rolling it back.
@@ -148,6 +150,7 @@ class Gate:
         fence: LeaseFence | None,
         most: int | None,
         still: Callable[[Tx], object] | None = None,
+        declared: Mapping[str, Service] | None = None,
     ) -> Callable[[Tx], list[Admission]]:
         inputs = PolicyInputs(self._configuration)
         targets, keys = [request.target for request in requests], [request.key for request in requests]
@@ -169,18 +172,18 @@ class Gate:
                         )
                     )
                     continue
-                admission = self._admit_one(context, request)
+                admission = self._admit_one(context, request, declared.get(request.target) if declared else None)
                 spent += admission.answer in (AdmissionResult.PREPARED, AdmissionResult.QUEUED)
                 admissions.append(admission)
             return admissions
 
         return run
 
-    def _admit_one(self, context: PolicyContext, request: ActionRequest) -> Admission:
+    def _admit_one(self, context: PolicyContext, request: ActionRequest, declared: Service | None) -> Admission:
         tx, configuration = context.tx, context.configuration
         if (before := context.ahead.decision(request.key)) is not None:
             return self._redelivered(tx, before, request)
-        subject, block = precheck(context, request)
+        subject, block = precheck(context, request, declared)
         request, ruling = subject.request, subject.ruling
         if ruling is None:
             assert block is not None
@@ -297,9 +300,11 @@ class Gate:
         )
 
 
-def precheck(context: PolicyContext, request: ActionRequest) -> tuple[Subject, Block | None]:
+def precheck(
+    context: PolicyContext, request: ActionRequest, declared: Service | None = None
+) -> tuple[Subject, Block | None]:
     """The gate's checks of a request, which write nothing. The subject has a ruling if they reached policy."""
-    subject = Subject(request)
+    subject = Subject(request, declared=declared)
     return subject, first_block(
         context, subject, Stage.ADMIT if request.kind in ACTUATED_KINDS else Stage.ADMIT_EXTERNAL
     )

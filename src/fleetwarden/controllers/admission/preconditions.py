@@ -20,6 +20,7 @@ from fleetwarden.domain.actions import (
     ACTUATED_KINDS,
     ActionApproval,
     ActionRequest,
+    Kind,
     OutboxRecord,
     Verdict,
     stands_for_intent,
@@ -157,6 +158,12 @@ def declaration_current(context: PolicyContext, subject: Subject) -> Block | Non
     if _service(context, subject) == subject.declared:
         return None
     return subject.blocked(Cause.STALE, f"{subject.request.target} was just changed in the registry")
+
+
+def deploy_current(context: PolicyContext, subject: Subject) -> Block | None:
+    """A rollback that ends during a pass looks like a version to deploy. Repairs do not wait for another pass."""
+    planned = subject.request.kind == Kind.DEPLOY and subject.declared is not None
+    return declaration_current(context, subject) if planned else None
 
 
 def service_declared(context: PolicyContext, subject: Subject) -> Block | None:
@@ -336,6 +343,7 @@ CHECKS: tuple[tuple[Check, Stage], ...] = (
     (registry_readable, _S.PROPOSE | _DECIDED),
     (count_free, _S.PROPOSE),
     (declaration_current, _S.PROPOSE | _S.GRANT | _START),
+    (deploy_current, _S.ADMIT),
     (service_declared, _S.REVIEW | _DECIDED),
     (request_intact, _START),
     (approval_granted, _S.DISPATCH | _START),

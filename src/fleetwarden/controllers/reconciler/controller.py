@@ -407,7 +407,7 @@ class Reconciler:
         if fence is None:
             admissions = self._gate.rehearse(requests, most=most)
         else:
-            admissions = self._gate.admit(requests, fence=fence, most=most)
+            admissions = self._gate.admit(requests, fence=fence, most=most, declared=fleet)
         handled: set[str] = set()
         for admission in admissions:
             name = admission.request.target
