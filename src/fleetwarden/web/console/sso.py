@@ -12,7 +12,7 @@ from starlette.responses import RedirectResponse, Response
 from fleetwarden.app.auth.sso.sign_in import ATTEMPT_S, CALLBACK
 from fleetwarden.domain.errors import FleetError, Retryable
 from fleetwarden.web.api.context import plane_of, root_of
-from fleetwarden.web.console.browser import describe_error, redirect, render, set_cookie
+from fleetwarden.web.console.browser import describe_error, redirect, render, session_of, set_cookie
 
 __all__ = ["router"]
 
@@ -40,6 +40,8 @@ def start(request: Request) -> Response:
 def callback(request: Request) -> Response:
     plane, state, back = plane_of(request), request.query_params.get("state", ""), "/"
     name = _cookie_name(request, state)
+    if name not in request.cookies and session_of(request) is not None:  # a used callback, from the browser's history
+        return redirect(request)
     try:
         attempt = plane.sso.flow.resume(request.cookies.get(name, ""), state)
         back = attempt.back
