@@ -191,6 +191,9 @@ def amount(value: float) -> str:
 
 
 def requester(item: Mapping[str, Any]) -> str:
-    """Who made a request, with the token where its name says more than the person's."""
+    """Who made a request, with the token where its name says more than the person's, or with a CI job's run."""
     person, token = str(item.get("requested_by") or item.get("source") or ""), item.get("token")
+    if run := item.get("run"):
+        words = [f"{word} {run[key]}" for word, key in (("run", "id"), ("started by", "actor")) if key in run]
+        return f"{person} ({', '.join(words)})" if words else person
     return f"{person} (token {token})" if token and token not in (person, f"sso:{person}", "local") else person

@@ -24,7 +24,7 @@ def provider(fleet):
 def test_a_job_is_matched_by_issuer_audience_and_claims(fleet, provider):
     token = provider.sign(**CLAIMS, padding="x" * 5000)
     assert fleet.plane.authenticate(token) == Caller(
-        person="ci:shop", token="ci:shop", roles=("operator",), teams=("shop",)
+        person="ci:shop", token="ci:shop", roles=("operator",), teams=("shop",), run={"subject": "job"}
     )
     assert fleet.plane.authenticate(provider.sign(sub="a", aud=["cluster"], **{"kubernetes.io": {"namespace": "ci"}}))
     user = fleet.visitor()
@@ -43,6 +43,22 @@ def test_a_job_is_matched_by_issuer_audience_and_claims(fleet, provider):
     for malformed in ("..", "a.b.c", "é.é.é", token[:-4], token.rpartition(".")[0] + "."):
         with pytest.raises(Unauthenticated):
             fleet.plane.authenticate(malformed)
+
+
+@pytest.mark.parametrize(
+    "claims",
+    [
+        {"run_id": "77", "sha": "4f2a", "actor": "alice"},
+        {"pipeline_id": 77, "sha": "4f2a", "user_login": "alice", "actor": None},
+    ],
+)
+def test_the_ledger_and_the_approver_see_which_run_asked(fleet, provider, claims):
+    headers, http = {"Authorization": f"Bearer {provider.sign(**CLAIMS, **claims)}"}, fleet.visitor().http
+    http.post("/api/fleet/actions", json={"kind": "restart_service", "target": "web", "reason": "x"}, headers=headers)
+    for records in ("decisions", "approvals"):
+        newest = http.get(f"/api/fleet/{records}", headers=headers).json()["items"][0]
+        assert newest["run"] == {"subject": "job", "id": "77", "commit": "4f2a", "actor": "alice"}
+    assert "ci:shop (run 77, started by alice)" in fleet.sign_in("bob").open("/approvals")
 
 
 def test_keys_from_a_file_need_no_discovery(fleet, provider):

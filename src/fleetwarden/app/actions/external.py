@@ -74,6 +74,7 @@ def request_of(
         requested_by=caller.person,
         token=caller.token,
         teams=caller.teams,
+        run=caller.run,
         reason=reason,
         key=key,
         group=group or "",

@@ -278,7 +278,7 @@ class ProposalOperations:
             need, service, seen, key=key, source=Source.OPERATOR, by=caller.person, acting=self._acting
         )
         request = msgspec.structs.replace(
-            request, holds=True, break_glass=break_glass, token=caller.token, teams=caller.teams
+            request, holds=True, break_glass=break_glass, token=caller.token, teams=caller.teams, run=caller.run
         )
         if (refusal := self._refusal(request, service)) is not None:
             raise Refused(f"nothing was proposed: {refusal}", code="not_served")

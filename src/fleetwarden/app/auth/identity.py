@@ -10,6 +10,7 @@ from __future__ import annotations
 import hashlib
 import hmac
 import secrets
+from collections.abc import Mapping
 from enum import StrEnum
 
 from fleetwarden.domain.errors import Misconfigured, Refused
@@ -73,13 +74,15 @@ LIMITED = frozenset({Role.OPERATOR, Role.APPROVER})  # roles that can be limited
 class Caller(Record):
     """An authenticated user or service account. `person` is the identity used in the ledger and for votes.
 
-    `token` names the credential: a stored token, `sso:PERSON` for a sign-in, or `ci:NAME` for a job.
+    `token` names the credential: a stored token, `sso:PERSON` for a sign-in, or `ci:NAME` for a job. `run` has the
+    claims of a job's token that identify its run.
     """
 
     person: str
     token: str
     roles: tuple[str, ...]
     teams: tuple[str, ...] = ()
+    run: Mapping[str, str] = {}
 
     def may(self, role: Role, group: str | None = None) -> bool:
         """Whether the caller has the role: for services of `group`, or (None) for the whole fleet."""

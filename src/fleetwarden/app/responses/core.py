@@ -145,6 +145,7 @@ class Decision(TypedDict):
     source: str
     requested_by: str
     token: str
+    run: dict[str, str]
     teams: list[str]
     request_reason: str
     group: str
@@ -196,6 +197,7 @@ class Approval(TypedDict):
     waives: list[str]
     requested_by: str
     token: str
+    run: dict[str, str]
     source: str
     dry_run: bool
     evidence: Json

@@ -6,11 +6,18 @@ import structlog
 
 from fleetwarden.app.auth.identity import Caller, Unauthenticated
 from fleetwarden.app.auth.sso.providers import Providers
-from fleetwarden.domain.oidc import JOB_PREFIX, InvalidToken
+from fleetwarden.domain.oidc import JOB_PREFIX, InvalidToken, claim_values
 
 __all__ = ["authenticate_job"]
 
 log = structlog.get_logger(__name__)
+CLAIM_MAX = 300
+RUN_CLAIMS = {  # each with its names in the tokens of GitHub, GitLab and Kubernetes
+    "subject": ("sub",),
+    "id": ("run_id", "pipeline_id", "kubernetes.io.pod.name"),
+    "commit": ("sha",),
+    "actor": ("actor", "user_login"),
+}
 
 
 def authenticate_job(providers: Providers, token: str) -> Caller:
@@ -31,4 +38,8 @@ def authenticate_job(providers: Providers, token: str) -> Caller:
     except InvalidToken as error:
         raise Unauthenticated(error.message, hint="use a current token that matches a job in sso.yml") from None
     name = JOB_PREFIX + job.name
-    return Caller(person=name, token=name, roles=job.access.roles, teams=job.access.teams)
+    found = {
+        key: [value for path in paths for value in claim_values(claims, path)] for key, paths in RUN_CLAIMS.items()
+    }
+    run = {key: values[0][:CLAIM_MAX] for key, values in found.items() if values and values[0].isprintable()}
+    return Caller(person=name, token=name, roles=job.access.roles, teams=job.access.teams, run=run)
