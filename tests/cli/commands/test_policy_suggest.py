@@ -65,6 +65,19 @@ def test_an_empty_ledger_is_too_little_evidence(shell, site):
     assert suggest(shell, site).startswith("Too little evidence in 0 decisions")
 
 
+def test_the_summary_does_not_count_earlier_edits_as_the_patch(shell, site):
+    start(site, ["web", "db", "flaky"])
+    crash(site, "db", answer="denied")
+    for name in ["web"] * 10 + ["flaky"]:
+        crash(site, name)
+    site.write("policy.yml", POLICY.replace("target: flaky", "target: db"))
+    report = json.loads(suggest(shell, site, "--json"))
+    assert [report["replay"][name] for name in report["effect"]] == [11, 1, 1]
+    assert report["effect"] == {"approvals_removed": 10, "tightened": 0, "rejected_allowed": 0}
+    assert "removes 10 of 11 approvals" in report["summary"]
+    assert "already allows 1" in report["summary"]
+
+
 @pytest.mark.deep
 def test_a_running_plane_analyses_once_for_the_command_and_the_console(shell, site):
     start(site, ["web"])

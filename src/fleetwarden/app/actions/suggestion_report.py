@@ -9,7 +9,7 @@ from typing import cast
 import msgspec
 
 from fleetwarden.adapters.files.yaml_tree import parse
-from fleetwarden.app.responses.suggestions import PolicyFinding, PolicyReplay, SuggestionReport
+from fleetwarden.app.responses.suggestions import PatchEffect, PolicyFinding, PolicyReplay, SuggestionReport
 from fleetwarden.domain.actions import Verdict
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.identifiers import rfc3339
@@ -49,24 +49,25 @@ def suggestion_report(
     findings = suggest(record, policy, overrides, configuration.last_good_fleet.services, tokens)
     source = next((text for text in configuration.texts if text.kind == "policy" and text.name != SHIPPED.source), None)
     name, before = (PurePath(source.name).name, source.body) if source else ("policy.yml", None)
-    diff = replay = None
+    diff = replay = effect = None
     while any(finding.rule for finding in findings):  # each further round has fewer rules
         after, candidate = _patched(name, before or SHIPPED_TEXT, findings)
         results = _results(store, last, lambda share: progress(EVIDENCE_SHARE + share * (1 - EVIDENCE_SHARE)))
-        counts, unsafe = _replayed(candidate, results)
+        counts, difference, unsafe = _replayed(policy, candidate, results)
         checked = [_without_rule(finding) if _allows(finding, unsafe) else finding for finding in findings]
         if checked == findings:
-            diff, replay = patch.unified_diff(name, before, after), counts
+            diff, replay, effect = patch.unified_diff(name, before, after), counts, difference
             break
         findings = checked
     return {
         "at": rfc3339(now),
         "policy_digest": policy.digest,
         "decisions": decisions,
-        "summary": _summary(findings, decisions, replay) + (_REJECTED if configuration.policy_problems else ""),
+        "summary": _summary(findings, decisions, replay, effect) + (_REJECTED if configuration.policy_problems else ""),
         "findings": [_view(finding) for finding in findings],
         "patch": diff,
         "replay": replay,
+        "effect": effect,
     }
 
 
@@ -98,22 +99,28 @@ def _patched(name: str, text: str, findings: Sequence[Finding]) -> tuple[str, Po
     return after, candidate
 
 
-def _replayed(candidate: Policy, results: Iterable[DecisionResult]) -> tuple[PolicyReplay, set[str]]:
-    """The replay's counts, and the targets of rejected requests that the candidate allows."""
-    replay, unsafe = Replay(candidate), set()
+def _replayed(
+    present: Policy, candidate: Policy, results: Iterable[DecisionResult]
+) -> tuple[PolicyReplay, PatchEffect, set[str]]:
+    """The replay's counts, the patch's share of them, and the targets of rejected requests that are allowed."""
+    baseline, replay, unsafe = Replay(present), Replay(candidate), set()
     counts = dict.fromkeys(PolicyReplay.__annotations__, 0)
+    effect = PatchEffect(approvals_removed=0, tightened=0, rejected_allowed=0)
     for result in results:
         decision = result.decision
-        ruling = replay.decide_stored(decision)
+        before, ruling = baseline.decide_stored(decision), replay.decide_stored(decision)
         counts[change_of(decision.verdict, ruling)] += 1
-        if decision.verdict is Verdict.QUEUE_APPROVAL:
-            allowed = ruling is not None and ruling.allows
-            counts["approvals"] += 1
-            counts["approvals_removed"] += allowed
-            if allowed and result.rejected:
+        effect["tightened"] += before is not None and change_of(before.verdict, ruling) == "tightened"
+        counts["approvals"] += decision.verdict is Verdict.QUEUE_APPROVAL
+        if decision.verdict is Verdict.QUEUE_APPROVAL and ruling is not None and ruling.allows:
+            by_patch = before is None or not before.allows
+            counts["approvals_removed"] += 1
+            effect["approvals_removed"] += by_patch
+            if result.rejected:
                 counts["rejected_allowed"] += 1
+                effect["rejected_allowed"] += by_patch
                 unsafe.add(decision.request.target)
-    return cast("PolicyReplay", counts), unsafe
+    return cast("PolicyReplay", counts), effect, unsafe
 
 
 def _allows(finding: Finding, targets: set[str]) -> bool:
@@ -159,16 +166,18 @@ def _view(finding: Finding) -> PolicyFinding:
     }
 
 
-def _summary(findings: Sequence[Finding], decisions: int, replay: PolicyReplay | None) -> str:
+def _summary(
+    findings: Sequence[Finding], decisions: int, replay: PolicyReplay | None, effect: PatchEffect | None
+) -> str:
     ledger = counted(decisions, "decision")
     if replay is None and findings:
         return f"No rule is suggested from {ledger}."
-    if replay is None:
+    if replay is None or effect is None:
         return f"Too little evidence in {ledger}: a rule needs {APPROVALS_MIN} approved actions that ended healthy."
     rules = counted(sum(finding.rule is not None for finding in findings), "rule")
+    already = replay["rejected_allowed"] - effect["rejected_allowed"]
     return (
-        f"{rules} suggested from {ledger}. In a replay, the patched policy removes {replay['approvals_removed']:,} of "
-        f"{counted(replay['approvals'], 'approval')}, is stricter than {counted(replay['tightened'], 'past decision')} "
-        "and allows "
-        f"{counted(replay['rejected_allowed'], 'rejected request')}."
-    )
+        f"{rules} suggested from {ledger}. In a replay, the patch removes {effect['approvals_removed']:,} of "
+        f"{counted(replay['approvals'], 'approval')}, tightens {counted(effect['tightened'], 'decision')} and allows "
+        f"{counted(effect['rejected_allowed'], 'rejected request')}."
+    ) + (f" The policy in force already allows {already:,}: see fleetwarden policy replay." if already else "")

@@ -6,7 +6,7 @@ from typing import Literal
 
 from typing_extensions import TypedDict
 
-__all__ = ["PolicyFinding", "PolicyReplay", "PolicySuggestions", "SuggestionReport"]
+__all__ = ["PatchEffect", "PolicyFinding", "PolicyReplay", "PolicySuggestions", "SuggestionReport"]
 
 
 class PolicyFinding(TypedDict):
@@ -41,8 +41,16 @@ class PolicyReplay(TypedDict):
     skipped: int
 
 
+class PatchEffect(TypedDict):
+    """The recorded decisions that the patched policy and the policy in force would decide differently."""
+
+    approvals_removed: int
+    tightened: int
+    rejected_allowed: int
+
+
 class SuggestionReport(TypedDict):
-    """`patch` and `replay` are null if no rule is suggested."""
+    """`patch`, `replay` and `effect` are null if no rule is suggested."""
 
     at: str
     policy_digest: str
@@ -51,6 +59,7 @@ class SuggestionReport(TypedDict):
     findings: list[PolicyFinding]
     patch: str | None
     replay: PolicyReplay | None
+    effect: PatchEffect | None
 
 
 class PolicySuggestions(TypedDict):
