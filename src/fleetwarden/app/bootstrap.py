@@ -37,6 +37,7 @@ from fleetwarden.app.autoscaling.setup import Autoscaling, approval_validity_of,
 from fleetwarden.app.cluster import cluster_peers_of, require_shardable
 from fleetwarden.app.config.selection import SelectedConfiguration
 from fleetwarden.app.context import ComponentContext
+from fleetwarden.app.diagnostics.callers import examine_callers
 from fleetwarden.app.diagnostics.checks import Diagnosis
 from fleetwarden.app.diagnostics.metrics import Metrics
 from fleetwarden.app.diagnostics.sso import examine_running
@@ -614,7 +615,10 @@ class Plane:
             facts.fallbacks,
             silent,
             self.shards,
-            lambda tx: examine_running(tx, self.sso.providers),
+            lambda tx: [
+                *examine_running(tx, self.sso.providers),
+                *examine_callers(tx, self.configuration.current(), self.sso.providers.file.current()),
+            ],
         )
 
     def _build_operations(self) -> None:

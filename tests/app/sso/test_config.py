@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from fleetwarden.adapters.system import SystemClock
+from fleetwarden.app.auth.identity import local_admin
 from fleetwarden.app.diagnostics.sso import examine_file, examine_issuers
 from fleetwarden.app.logs import masked
 from fleetwarden.app.settings import load_settings
@@ -42,11 +43,30 @@ def errors(folder, text, settings=SETTINGS):
         (GITHUB % ("{ref: refs/heads/main}", "viewer"), "anyone's repository"),
         (GITHUB % ("{sub: ['repo:acme/*', 'repo:acme*']}", "viewer"), "anyone's repository"),
         (PROVIDER % ", client_secret: x", "FLEET_OIDC_CLIENT_SECRET"),
+        (PROVIDER % ", name: '${COMPANY}'", "not expanded"),
         (JOB % ("{sub: x}", "approver"), "only people vote"),
     ],
 )
 def test_an_unsafe_or_invalid_file_is_rejected(tmp_path, text, reason):
     assert any(reason in error and re.match(r"sso\.yml:\d", error) for error in errors(tmp_path, text))
+
+
+def test_a_group_that_looks_like_a_pattern_is_reported(tmp_path):
+    assert errors(tmp_path, (PROVIDER % "").replace("sre", "'*'")) == ["sso.yml: the group '*' is no pattern"]
+
+
+def test_doctor_reports_the_names_that_match_nobody(fleet):
+    fleet.token_of("assistant")
+    fleet.configure(people={"bob": {"login": "bob@example.com"}})
+    matching = ["caller: assistant", "caller: bob", "caller: 'sso:*'", "caller: new@example.com", "team: 'plat*'"]
+    stray = ["caller: asistant", "caller: New@example.com", "caller: bob@example.com", "caller: 'ci:*'", "team: dbs"]
+    fleet.write("policy.yml", "rules:\n" + "".join(f"- {{{each}, tier: forbidden}}\n" for each in matching + stray))
+    fleet.plane.tick("configuration")
+    findings = fleet.plane.diagnosis.examine(local_admin())["findings"]
+    hints = {each["told"]: each["hint"] for each in findings if each["check"] == "callers"}
+    assert hints.pop("sso.yml: the role approver:shop is for a group that no service is in")
+    assert sorted(int(told.split(":")[1]) for told in hints) == [7, 8, 9, 10, 11]
+    assert hints["policy.yml:7: caller 'asistant' matches no token, person or job"] == "did you mean 'assistant'?"
 
 
 @pytest.mark.parametrize("name", SETTINGS)

@@ -33,6 +33,11 @@ def examine_file(settings: Settings) -> list[Finding]:
     elif secret is not None and len(secret.get_secret_value()) < WEAK_TOKEN_CHARACTERS:
         message = f"FLEET_OIDC_CLIENT_SECRET has fewer than {WEAK_TOKEN_CHARACTERS} characters: it can be guessed"
         found.append(_finding("warning", message, "generate a longer one at the identity provider"))
+    found += [
+        _finding("warning", f"{SSO}: the group {group!r} is no pattern", "list each group by its name")
+        for group in config.groups
+        if "*" in group
+    ]
     if file.exists:
         uri = f"; the redirect URI is {str(settings.fleet_public_url).rstrip('/')}{CALLBACK}" if config.provider else ""
         found.append(_finding("ok", f"{SSO} is valid{uri}"))

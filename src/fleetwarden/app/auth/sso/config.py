@@ -34,6 +34,7 @@ _OWNER_CLAIMS = {  # issuers that sign for anyone's repository, with the claims 
     "https://gitlab.com": ("project_id", "namespace_id", "project_path", "namespace_path", "sub"),
 }
 _ONE_OWNER = re.compile(r"[^*?\[]+(/.*)?")  # no wildcard before the first slash
+_VARIABLE = re.compile(r"\$\{.+\}")
 _FLOW_PARAMETERS = (
     *("client_id", "code_challenge", "code_challenge_method", "nonce", "redirect_uri", "request", "request_uri"),
     *("response_mode", "response_type", "scope", "state"),
@@ -220,6 +221,8 @@ class _Reader:
         """Text. Numbers and booleans are taken as written, since IDs and claims often look like them."""
         if isinstance(node.value, int | float):
             return node.text
+        if isinstance(node.value, str) and _VARIABLE.search(node.value):
+            self._problem(node, f"{field}: variables are not expanded in this file: write the value itself")
         return text(self._findings, field, node, longest=500) or ""
 
     def _texts(self, field: str, node: Node) -> tuple[str, ...]:
