@@ -80,6 +80,27 @@ def test_joining_a_team_lifts_no_prohibition(broad, narrow, verdict):
     assert ruling(rules, teams=["ci", "interns"]).verdict == verdict
 
 
+def test_the_terms_of_an_exception_to_a_prohibition_bind_a_member_of_another_team():
+    rules = ["team: interns, target: 'w*', tier: approval_required", "team: ci, target: web, tier: auto"]
+    assert ruling(policy(*rules), teams=["ci", "interns"]).verdict == "allow"
+    assert ruling(policy(*rules, "team: interns, tier: forbidden"), teams=["ci", "interns"]).verdict == "queue_approval"
+
+
+@pytest.mark.parametrize(
+    ("prohibited", "selector", "verdict"),
+    [
+        ("caller: ann", {"team": "ci"}, "deny"),
+        ("team: interns", {"team": "ci"}, "deny"),
+        ("caller: bot", {"caller": "ann"}, "deny"),
+        ("caller: ann", {"caller": "ann"}, "allow"),
+        ("team: interns", {"team": "interns"}, "allow"),
+    ],
+)
+def test_an_override_lifts_only_the_prohibition_of_whom_it_names(prohibited, selector, verdict):
+    rules, fields = policy(f"{prohibited}, target: web, tier: forbidden"), {"requested_by": "ann", "token": "bot"}
+    assert ruling(rules, overrides=[{**selector, "tier": "auto"}], teams=["ci", "interns"], **fields).verdict == verdict
+
+
 def test_explain_says_why_the_more_specific_team_rule_loses():
     request = request_of({"kind": "restart_service", "target": "web", "caller": "bot", "teams": ["ci", "interns"]}, {})
     rules = policy("team: ci, target: web, tier: auto", "team: interns, tier: forbidden")

@@ -149,13 +149,17 @@ def deciding_rule(policy: Policy, overrides: Sequence[Rule], request: ActionRequ
 
 
 def caller_rule(policy: Policy, overrides: Sequence[Rule], request: ActionRequest) -> Rule | None:
-    """The strictest of the caller's rules that no more specific one makes an exception to."""
+    """The strictest of the caller's rules that no override or more specific rule makes an exception to."""
     rules = policy_rules.ranked(each for each in overrides if each.per_caller and each.matches(request))
-    rules = rules or policy.callers.matching(request)
+    rules += policy.callers.matching(request)
+    prohibited = {(rule.caller, rule.team) for rule in rules if rule.tier is Tier.FORBIDDEN}
     binding = (
         rule
         for place, rule in enumerate(rules)
-        if not any(above.is_exception_to(rule, request) for above in rules[:place])
+        if not any(
+            above.is_exception_to(rule, request, prohibited=(rule.caller, rule.team) in prohibited)
+            for above in rules[:place]
+        )
     )
     return max(binding, key=lambda rule: STRICTNESS[rule.tier], default=None)
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from itertools import takewhile
 
 from fleetwarden.domain.actions import OBSERVING_KINDS, ActionRequest, Tier, Verdict
 from fleetwarden.domain.identifiers import JsonValue, Micros
@@ -73,10 +74,12 @@ def explain(
     found: list[Considered] = []
     before: tuple[str, Rule] | None = None
     general = general_rule(policy, overrides, request)
-    for level, rule in sorted(_in_order(policy, overrides, request), key=lambda entry: entry[1] is not winner):
+    ordered = list(_in_order(policy, overrides, request))
+    ahead = list(takewhile(lambda rule: rule is not winner, (rule for _, rule in ordered)))
+    for level, rule in sorted(ordered, key=lambda entry: entry[1] is not winner):
         inherited = general if rule is not None and rule.per_caller else None
         alone = policies.decide(_only(policy, _inheriting(rule, inherited)), (), request, ledger, situation, now)
-        role, reason = _role(level, rule, winner, before)
+        role, reason = _role(level, rule, winner, before, passed_over=rule in ahead)
         if role == "binds" and rule is not None and (ruling.rule, ruling.rule_source) == (rule.words, rule.where):
             reason = "final, and stricter than the most specific rule, so it decides"
         found.append(
@@ -133,7 +136,9 @@ def _only(policy: Policy, rule: Rule | None) -> Policy:
     return replace(policy, rules=(), defaults=defaults)
 
 
-def _role(level: str, rule: Rule | None, winner: Rule | None, before: tuple[str, Rule] | None) -> tuple[str, str]:
+def _role(
+    level: str, rule: Rule | None, winner: Rule | None, before: tuple[str, Rule] | None, *, passed_over: bool
+) -> tuple[str, str]:
     if rule is winner and rule is not None and rule.per_caller:
         return "decides", "a rule for this caller, and no more specific one lifts it"
     if rule is winner:
@@ -144,13 +149,13 @@ def _role(level: str, rule: Rule | None, winner: Rule | None, before: tuple[str,
         if winner.per_caller:
             return "outranked", "a rule for this caller matches"
         return "outranked", "a stricter override or a more specific restriction applies to every caller"
+    if passed_over and rule is not None and rule.per_caller:
+        return "outranked", "it cannot lift the stricter rule of the token, the person or another team"
     if before is not None and rule is not None and before[1].per_caller != rule.per_caller and winner is not None:
         before = (before[0], winner)
     if before is None or before[0] != level or rule is None:
         return "outranked", "a weaker source" if rule is not None else "a rule matches"
     above = before[1]
-    if winner is not None and winner.per_caller and rule.specificity > winner.specificity:
-        return "outranked", "it cannot lift the stricter rule of the token, the person or another team"
     for own, others, criterion in zip(rule.specificity, above.specificity, _STEPS, strict=True):
         if own != others:
             return "outranked", criterion

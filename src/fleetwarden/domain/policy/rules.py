@@ -124,16 +124,15 @@ class Rule:
         """Whether a rule that names the caller does so by the token alone."""
         return not self.caller_glob.matches(request.requested_by)
 
-    def is_exception_to(self, other: Rule, request: ActionRequest) -> bool:
+    def is_exception_to(self, other: Rule, request: ActionRequest, *, prohibited: bool) -> bool:
         """Of two rules that name the caller, whether this one may outrank the other's stricter tier.
 
-        No rule for the person or a team loosens that of a token. A prohibition of one person or team yields only to a
-        rule for the caller or that team, so joining another team lifts none.
+        No rule for the person or a team loosens that of a token. Where the other's person or team is `prohibited`,
+        only a rule for the caller or that team does, so joining another team gains nothing.
         """
         if other.singles_out_token(request):
             return self.singles_out_token(request)
-        prohibits_some = other.tier is Tier.FORBIDDEN and (other.caller_glob.exact or other.team_glob.literals)
-        if not prohibits_some or self.caller_glob.literals:
+        if not (prohibited and (other.caller_glob.exact or other.team_glob.literals)) or self.caller_glob.literals:
             return True
         shared = any(self.team_glob.matches(team) and other.team_glob.matches(team) for team in request.teams)
         return shared and bool(self.team_glob.literals) and not other.caller_glob.exact
