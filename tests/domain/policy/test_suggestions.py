@@ -23,7 +23,7 @@ def findings(events, rules="", services=(), tokens=(), step_s=1800):
     for number, event in enumerate(events):
         fields = {"kind": "restart_service", "target": "web-1", "source": "reconciler", "requested_by": "", **event}
         approval, at = fields.pop("approval", "closed"), number * step_s * SECOND
-        watch = fields.pop("watch", "")
+        watch, action = fields.pop("watch", ""), fields.pop("action", "" if approval == "rejected" else "succeeded")
         decision = ActionDecision(
             **dict.fromkeys(("request_digest", "code", "reason", "rule", "rule_source", "policy_digest"), ""),
             seq=number,
@@ -32,7 +32,6 @@ def findings(events, rules="", services=(), tokens=(), step_s=1800):
             verdict=Verdict.QUEUE_APPROVAL if approval else Verdict.ALLOW,
             request=ActionRequest(key="", **fields),
         )
-        action = "" if approval == "rejected" else "succeeded"
         record.add(DecisionResult(decision=decision, approval=approval, approved_at=at, action=action, watch=watch))
     names = {key.target for key in record.tallies} | set(services)
     return suggest(record, policy(f"rules: [{rules}]"), (), names, tokens)
@@ -68,6 +67,12 @@ def test_obstacles_outweigh_any_number_of_approvals(extra, rules, reason):
     found = findings([{}] * 50 + [extra], rules)
     assert not any(finding.rule for finding in found)
     assert reason in found[0].reason
+
+
+def test_abandoned_actions_do_not_dilute_the_failures():
+    events = [{"approval": "", "watch": "failed"}] * 3 + [{"approval": "", "action": "abandoned"}] * 30
+    [finding] = findings(events, "{kind: restart_service, target: '*', tier: auto}")
+    assert (finding.change, finding.count, finding.failed) == ("tighten", 3, 3)
 
 
 def test_a_quorum_that_a_callers_rule_inherits_is_kept():

@@ -120,7 +120,7 @@ class TrackRecord:
             return
         tally = self._tally(request)
         tally.queued += queued
-        if not queued:
+        if not queued and result.action != "abandoned":
             self._count(result, tally.automatic)
         elif result.approved_at is not None and result.approval in ("granted", "closed"):
             tally.waited += max(0, result.approved_at - decision.at)
