@@ -60,6 +60,7 @@ def decision(row: ActionDecision) -> core.Decision:
         "token": row.request.token,
         "run": dict(row.request.run),
         "teams": list(row.request.teams),
+        "aliases": list(row.request.aliases),
         "request_reason": row.request.reason,
         "group": row.request.group,
         "substrate": row.request.substrate,

@@ -150,6 +150,7 @@ class ActionRequest(Record, gc=False):
     irreversible: bool = False  # a start or rollout of a version that is marked so
     token: str = ""  # of a manual request: the name of the credential
     teams: tuple[str, ...] = ()  # of a manual request: the caller's teams when it was made
+    aliases: tuple[str, ...] = ()  # of a manual request: the logins that are linked to its person
     run: Mapping[str, str] = {}  # of a CI job's request: the claims of its token that identify the run
 
     @property

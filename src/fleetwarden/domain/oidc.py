@@ -97,6 +97,11 @@ class SsoDocument(Record):
     by_subject: Mapping[str, str] = {}
     jobs: tuple[JobSpec, ...] = ()
 
+    def aliases_of(self, person: str, name: str) -> tuple[str, ...]:
+        """The person's other names: the linked logins, and the name that they authenticated under."""
+        logins = (login for login, linked in self.by_login.items() if fold(linked) == fold(person))
+        return tuple(each for each in dict.fromkeys((name, *logins)) if each != person)
+
     def access_of(self, groups: tuple[str, ...]) -> Access:
         """The union of what these groups are granted."""
         mapped = [self.groups[group] for group in groups if group in self.groups]

@@ -58,8 +58,8 @@ def test_a_group_that_looks_like_a_pattern_is_reported(tmp_path):
 def test_doctor_reports_the_names_that_match_nobody(fleet):
     fleet.token_of("assistant")
     fleet.configure(people={"bob": {"login": "bob@example.com"}})
-    matching = ["caller: assistant", "caller: bob", "caller: 'sso:*'", "caller: new@example.com", "team: 'plat*'"]
-    stray = ["caller: asistant", "caller: New@example.com", "caller: bob@example.com", "caller: 'ci:*'", "team: dbs"]
+    matching = ["caller: assistant", "caller: bob", "caller: 'sso:*'", "caller: Bob@example.com", "team: 'plat*'"]
+    stray = ["caller: asistant", "caller: Bob", "caller: 'sso:bob@example.com'", "caller: 'ci:*'", "team: dbs"]
     fleet.write("policy.yml", "rules:\n" + "".join(f"- {{{each}, tier: forbidden}}\n" for each in matching + stray))
     fleet.plane.tick("configuration")
     findings = fleet.plane.diagnosis.examine(local_admin())["findings"]

@@ -4,6 +4,7 @@ import time
 
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ec
+from msgspec.structs import replace
 
 from fleetwarden.app.auth.identity import Caller, local_admin
 from fleetwarden.app.auth.sso.sign_in import ATTEMPT_S
@@ -63,7 +64,7 @@ def test_a_callback_counts_only_for_its_own_browser_state_issuer_and_code(fleet)
     for used_or_foreign in (first, fleet.callback_for(user, "alice")):
         page = other.open(used_or_foreign)
         assert "bob@example.com" in page
-        assert "Sign-in failed" not in page
+        assert "already signed in" in page
 
 
 def test_no_redirect_to_another_site_is_followed(fleet):
@@ -249,3 +250,15 @@ def test_no_secret_reaches_the_store_the_log_or_a_page(fleet, capsys, caplog):
     assert b"alice@example.com signed in" in stored
     secrets = [SECRET, *fleet.provider.issued, *user.http.cookies.values()]
     assert [secret for secret in secrets if secret in shown or secret.encode() in stored] == []
+
+
+@pytest.mark.parametrize("link", [{"login": "bob@example.com"}, {"subject": "bob"}])
+def test_a_rule_for_an_address_binds_the_person_that_it_is_linked_to(fleet, link):
+    rules = "[{caller: Bob@Example.com, tier: forbidden}, {team: platform, target: web, tier: auto}]"
+    fleet.write("policy.yml", f"rules: {rules}")
+    fleet.configure(people={"robert": link})
+    caller = fleet.caller(fleet.sign_in("bob"))
+    by_token = replace(fleet.plane.authenticate(fleet.token_of("bob@example.com")), roles=caller.roles)
+    for each in (caller, by_token):
+        answer = fleet.plane.proposing.propose(each, kind="restart_service", target="web", params={}, reason="x")
+        assert (each.person, answer["decision"]) == ("robert", "deny")

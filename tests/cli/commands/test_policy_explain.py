@@ -219,7 +219,7 @@ def test_explain_and_test_know_the_caller(shell, tmp_path):
     policy, cases = tmp_path / "callers.yml", tmp_path / "cases.yml"
     policy.write_text("rules: [{team: bots, target: '*', tier: approval_required, max_pending: 2}]")
     ran = shell("policy", "explain", "restart", "web", "--policy", str(policy), "--caller", "bot", "--team", "bots")
-    assert "a rule for this caller, and no more specific one lifts it" in ran.out
+    assert "the strictest rule that applies to this caller" in ran.out
     request = "{kind: restart_service, target: web, caller: bot, teams: [bots]}"
     cases.write_text(
         f"now: 2026-12-02T03:00:00Z\ncases: [{{request: {request}, pending: 2, expect: {{code: pending}}}}]"

@@ -1,12 +1,15 @@
 """Precedence, inheritance and budgets of rules per caller."""
 
+import random
 import re
 from importlib.resources import files
 
 import pytest
 
 from fleetwarden.adapters.files.yaml_tree import parse
+from fleetwarden.domain.actions import Tier
 from fleetwarden.domain.errors import Misconfigured
+from fleetwarden.domain.policy.approvers import Approvers
 from fleetwarden.domain.policy.engine import Situation, decide, read_override, read_policy
 from fleetwarden.domain.policy.explain import explain
 from fleetwarden.domain.policy.inputs import Rows, micros_of, request_of
@@ -68,14 +71,21 @@ def test_a_token_keeps_its_stricter_rule_and_its_budget_beside_its_persons_rule(
         ("caller: bot, tier: forbidden", ["caller: '*'"], "deny"),
         ("team: interns, tier: forbidden", ["team: '*'"], "deny"),
         ("team: interns, tier: forbidden", ["team: interns"], "allow"),
-        ("team: interns, tier: forbidden", ["caller: bot"], "allow"),
+        ("team: interns, tier: forbidden", ["caller: bot"], "deny"),
+        ("team: interns, tier: forbidden", ["caller: bot, team: interns"], "allow"),
+        ("caller: bot, tier: forbidden", ["caller: 'b*'"], "deny"),
+        ("caller: 'b*', tier: forbidden", ["caller: bot"], "allow"),
+        ("caller: 'b*', tier: forbidden", ["team: ci"], "deny"),
+        ("caller: bot, tier: approval_required", ["team: ci"], "queue_approval"),
+        ("team: '*', kind: restart_service, tier: forbidden", ["team: ci"], "allow"),
+        ("team: interns, tier: approval_required", ["caller: bot"], "allow"),
         ("team: interns, tier: forbidden", ["team: ci, target: web", "team: interns"], "allow"),
         ("team: '*', tier: forbidden", ["team: ci"], "allow"),
         ("caller: '*', tier: forbidden", ["team: ci"], "allow"),
         ("team: interns, tier: approval_required", ["team: ci"], "allow"),
     ],
 )
-def test_joining_a_team_lifts_no_prohibition(broad, narrow, verdict):
+def test_which_narrow_rules_lift_a_broad_one(broad, narrow, verdict):
     rules = policy(broad, *(f"{selector}, kind: restart_service, tier: auto" for selector in narrow))
     assert ruling(rules, teams=["ci", "interns"]).verdict == verdict
 
@@ -101,12 +111,65 @@ def test_an_override_lifts_only_the_prohibition_of_whom_it_names(prohibited, sel
     assert ruling(rules, overrides=[{**selector, "tier": "auto"}], teams=["ci", "interns"], **fields).verdict == verdict
 
 
+@pytest.mark.parametrize(
+    "others",
+    [
+        ["team: ci, target: 'w*', tier: %s"],
+        ["team: ci, kind: restart_service, target: web, tier: %s", "team: interns, tier: forbidden"],
+    ],
+)
+@pytest.mark.parametrize(
+    ("tier", "condition", "code"),
+    [
+        ("auto", "rate_limit: {max: 0, window_s: 1h}", "rate"),
+        ("auto", "maintenance_window: '02:00-03:00'", "window"),
+        ("approval_required", "approvers: {teams: [dba], count: 2}", "tier"),
+    ],
+)
+def test_another_teams_rule_removes_no_condition(others, tier, condition, code):
+    rules = [f"team: interns, target: 'w*', tier: {tier}, {condition}", *(each.replace("%s", tier) for each in others)]
+    for order in (rules, rules[::-1]):
+        result = ruling(policy(*order), teams=["ci", "interns"])
+        assert result.code == code
+        assert result.approvers == (Approvers(teams=("dba",), count=2) if code == "tier" else None)
+
+
+@pytest.mark.parametrize(
+    ("selector", "teams"), [("team: ops", ("dba", "leads")), ("target: web", ("dba",)), ("caller: bot", ("dba",))]
+)
+def test_whose_approvers_count_beside_a_teams(selector, teams):
+    rules = policy(
+        "team: dev, tier: approval_required, approvers: {teams: [leads]}",
+        f"{selector}, tier: approval_required, approvers: {{teams: [dba], count: 2}}",
+    )
+    assert ruling(rules, teams=["dev", "ops"]).approvers == Approvers(teams=teams, count=2)
+
+
+def test_neither_file_order_nor_a_further_team_changes_what_they_should_not():
+    chance = random.Random(7)
+    who = ["caller: ann", "caller: bot", "caller: 'a*'", "team: a", "team: b", "team: '*'", "caller: ann, team: a"]
+    selections = [f"{each}, target: '{target}'" for each in who for target in ("*", "w*", "web")]
+    conditions = ["", ", rate_limit: {max: 0, window_s: 1h}", ", approvers: {teams: [x, y], count: 2}"]
+    for _ in range(150):
+        rules = [
+            f"{each}, tier: {chance.choice(list(Tier))}{chance.choice(conditions)}"
+            for each in chance.sample(selections, 5)
+        ]
+        alone, both, reordered = (
+            ruling(policy(*order), requested_by="ann", teams=teams)
+            for order, teams in ((rules, ["a"]), (rules, ["a", "b"]), (rules[::-1], ["b", "a"]))
+        )
+        assert (both.verdict, both.approvers) == (reordered.verdict, reordered.approvers), rules
+        if alone.permanent and "team *" not in alone.rule:
+            assert both.permanent, rules
+
+
 def test_explain_says_why_the_more_specific_team_rule_loses():
     request = request_of({"kind": "restart_service", "target": "web", "caller": "bot", "teams": ["ci", "interns"]}, {})
     rules = policy("team: ci, target: web, tier: auto", "team: interns, tier: forbidden")
     first, second, _ = explain(rules, (), request, Rows(()), Situation(), 0).considered
     assert (first.source, first.role) == ("p.yml:3", "decides")
-    assert "cannot lift the stricter rule" in second.why
+    assert "it would need that rule's caller and team" in second.why
 
 
 def test_approvers_are_inherited():
@@ -140,7 +203,7 @@ def test_explain_puts_the_callers_rule_first():
     request = request_of({"kind": "restart_service", "target": "web", "caller": "bot"}, {})
     found = explain(policy("target: web, tier: auto", ASKS), (), request, Rows(()), Situation(), 0).considered
     assert [(each.source, each.why) for each in found[:2]] == [
-        ("p.yml:3", "a rule for this caller, and no more specific one lifts it"),
+        ("p.yml:3", "the strictest rule that applies to this caller"),
         ("p.yml:2", "a rule for this caller matches"),
     ]
 

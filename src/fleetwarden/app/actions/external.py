@@ -72,9 +72,6 @@ def request_of(
         params=dict(params),
         source=Source.API,
         requested_by=caller.person,
-        token=caller.token,
-        teams=caller.teams,
-        run=caller.run,
         reason=reason,
         key=key,
         group=group or "",
@@ -82,6 +79,7 @@ def request_of(
         evidence=Evidence(reason=reason, facts=facts or {}),
         break_glass=break_glass,
     )
+    request = caller.attribute(request)
     if problem := validation.check(request):
         raise Misconfigured(f"the request is malformed: {problem}", hint="nothing was decided")
     return request

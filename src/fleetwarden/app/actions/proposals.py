@@ -277,9 +277,7 @@ class ProposalOperations:
         request = request_for(
             need, service, seen, key=key, source=Source.OPERATOR, by=caller.person, acting=self._acting
         )
-        request = msgspec.structs.replace(
-            request, holds=True, break_glass=break_glass, token=caller.token, teams=caller.teams, run=caller.run
-        )
+        request = caller.attribute(msgspec.structs.replace(request, holds=True, break_glass=break_glass))
         if (refusal := self._refusal(request, service)) is not None:
             raise Refused(f"nothing was proposed: {refusal}", code="not_served")
         if kind in (Kind.START, Kind.ROLLBACK):

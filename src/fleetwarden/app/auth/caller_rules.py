@@ -24,13 +24,12 @@ def own_rule(context: PolicyContext, caller: Caller, kind: str, target: str, dir
         target=target,
         source=Source.OPERATOR,
         requested_by=caller.person,
-        token=caller.token,
-        teams=caller.teams,
         key="",
         group="" if service is None else service.group,
         substrate="" if service is None else service.substrate,
         direction=direction,
     )
+    request = caller.attribute(request)
     return context.caller_rule(request) if context.account(request) else None
 
 

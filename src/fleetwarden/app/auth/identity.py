@@ -13,6 +13,9 @@ import secrets
 from collections.abc import Mapping
 from enum import StrEnum
 
+from msgspec.structs import replace
+
+from fleetwarden.domain.actions import ActionRequest
 from fleetwarden.domain.errors import Misconfigured, Refused
 from fleetwarden.domain.identifiers import name_problem
 from fleetwarden.domain.records import Record
@@ -74,15 +77,20 @@ LIMITED = frozenset({Role.OPERATOR, Role.APPROVER})  # roles that can be limited
 class Caller(Record):
     """An authenticated user or service account. `person` is the identity used in the ledger and for votes.
 
-    `token` names the credential: a stored token, `sso:PERSON` for a sign-in, or `ci:NAME` for a job. `run` has the
-    claims of a job's token that identify its run.
+    `token` names the credential: a stored token, `sso:PERSON` for a sign-in, or `ci:NAME` for a job. `aliases` are
+    the logins that are linked to the person, and `run` has the claims of a job's token that identify its run.
     """
 
     person: str
     token: str
     roles: tuple[str, ...]
     teams: tuple[str, ...] = ()
+    aliases: tuple[str, ...] = ()
     run: Mapping[str, str] = {}
+
+    def attribute(self, request: ActionRequest) -> ActionRequest:
+        """The request with what rules and the ledger know of the caller besides the person."""
+        return replace(request, token=self.token, teams=self.teams, aliases=self.aliases, run=self.run)
 
     def may(self, role: Role, group: str | None = None) -> bool:
         """Whether the caller has the role: for services of `group`, or (None) for the whole fleet."""

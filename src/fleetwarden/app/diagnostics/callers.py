@@ -28,16 +28,17 @@ def examine_callers(tx: Tx, configuration: Configuration, sso: SsoDocument) -> l
     names |= {JOB_PREFIX + job.name for job in sso.jobs} | {*sso.by_login.values(), *sso.by_subject.values()}
     found = []
     for rule in configuration.policy.caller_selections:
-        if rule.caller and not any(map(rule.caller_glob.matches, names)) and not _may_sign_in(rule, sso):
+        if rule.caller and not any(map(rule.names, names)) and not _may_sign_in(rule, sso):
             message = f"{rule.where}: caller {rule.caller!r} matches no token, person or job"
             found.append(_warning(message, rule.caller, names, "the rule binds nobody until one has that name"))
         if rule.team and not any(map(rule.team_glob.matches, teams)):
             message = f"{rule.where}: team {rule.team!r} matches no team of a token or of {SSO}"
             found.append(_warning(message, rule.team, teams, "the rule binds nobody until someone is in that team"))
     groups = {service.group for service in configuration.last_good_fleet.services.values()}
-    for role in sorted({role for access in accesses for role in access.roles if ":" in role}):
-        if groups and (group := role.partition(":")[2]) not in groups:
-            message = f"{SSO}: the role {role} is for a group that no service is in"
+    roles = {(SSO, role) for access in accesses for role in access.roles}
+    for holder, role in sorted(roles | {(f"token {token.name}", role) for token in tokens for role in token.roles}):
+        if groups and (group := role.partition(":")[2]) and group not in groups:
+            message = f"{holder}: the role {role} is for a group that no service is in"
             found.append(_warning(message, group, groups, "it grants only reading until one is"))
     return found[:FINDINGS_MAX]
 
@@ -49,9 +50,9 @@ def _may_sign_in(rule: Rule, sso: SsoDocument) -> bool:
     claim, person = sso.provider.person_claim, rule.caller.removeprefix(SIGN_IN_PREFIX)
     if person in (*sso.by_login.values(), *sso.by_subject.values()) or claim == "sub":
         return True
-    if fold(person) != person or person in sso.by_login:  # a login is in lower case, and a linked one is renamed
-        return False
-    return claim != "email" or "@" in person or not rule.caller_glob.exact
+    if "@" in person:  # the credential of a linked person has that person's name
+        return person == rule.caller or fold(person) not in sso.by_login
+    return fold(person) == person and (claim != "email" or not rule.caller_glob.exact)  # a login is in lower case
 
 
 def _warning(message: str, name: str, known: Collection[str], hint: str) -> Finding:

@@ -97,8 +97,7 @@ class FleetShutdown:
         requests, unsupported, refused = [], [], {}
         running = self._running(self._services(), acting)
         for service, seen in running:
-            request = self._request(service, seen, acting, by=caller.person, reason=reason)
-            request = msgspec.structs.replace(request, token=caller.token, teams=caller.teams)
+            request = caller.attribute(self._request(service, seen, acting, by=caller.person, reason=reason))
             if service.substrate not in self._stoppable:
                 unsupported.append(service.name)
             elif why := self._refusal(request, service):

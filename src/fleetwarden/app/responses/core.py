@@ -147,6 +147,7 @@ class Decision(TypedDict):
     token: str
     run: dict[str, str]
     teams: list[str]
+    aliases: list[str]
     request_reason: str
     group: str
     substrate: str

@@ -44,7 +44,7 @@ from fleetwarden.domain.policy.approvers import counted, needed_for
 from fleetwarden.domain.policy.budgets import ACCOUNT, BudgetLedger, Use
 from fleetwarden.domain.policy.circuit_breaker import Storms
 from fleetwarden.domain.policy.difference import IMPLIED_KIND, IMPLIES, Exemption, strictest
-from fleetwarden.domain.policy.document import account_of, caller_rule, general_rule, pending_limit
+from fleetwarden.domain.policy.document import account_of, caller_rule, caller_rules, general_rule, pending_limit
 from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.policy.rules import STRICTNESS, Rule
 from fleetwarden.domain.reconciliation.ownership import not_ours
@@ -363,14 +363,14 @@ class PolicyContext:
         )
 
     def _unverified(self, request: ActionRequest) -> str:
-        """The first `verified_on` of the deciding, general and final rules that a deploy does not meet, or ""."""
+        """The first `verified_on` of the rules that bind that a deploy does not meet, or ""."""
         policy, services = self.configuration.policy, self.configuration.last_good_fleet.services
         finals = (*policy.finals.matching(request), *(each for each in self._rules if each.final))
         version = str(request.params.get("version") or request.params.get("image") or "")
         service = services.get(request.target) or Service(name=request.target)
         deciding = policies.deciding_rule(policy, self._rules, request)
         general = general_rule(policy, self._rules, request) if deciding and deciding.per_caller else None
-        for rule in (deciding, general, *finals):
+        for rule in (deciding, general, *caller_rules(policy, self._rules, request).rules, *finals):
             required = rule.verified_on if rule is not None and rule.matches(request) else None
             if rule and required and (reason := unverified(self.tx, required, service, version, services.values())):
                 return f"{reason} ({rule.where})"

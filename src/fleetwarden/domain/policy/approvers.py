@@ -17,7 +17,7 @@ from fleetwarden.domain.parsing.values import quoted, whole
 from fleetwarden.domain.records import Record
 
 __all__ = ["COUNT_MAX", "TEAMS_MAX", "Approvers", "combined", "needed_for", "plain", "read_approvers", "read_teams"]
-__all__ += ["counted", "describe_approvers", "vote_problem"]
+__all__ += ["counted", "describe_approvers", "either", "narrowed", "vote_problem"]
 
 COUNT_MAX = 20
 TEAMS_MAX = 20
@@ -90,6 +90,19 @@ def combined(deciding: Approvers | None, finals: Sequence[Approvers | None]) -> 
     lists = [block.teams for block in blocks if block.teams is not None]
     teams = tuple(name for name in lists[0] if all(name in other for other in lists[1:])) if lists else None
     return Approvers(teams=teams, count=max(block.count for block in blocks))
+
+
+def either(blocks: Sequence[Approvers | None]) -> Approvers | None:
+    """The approvers for a member of several teams: any that a team's rule names, and the highest count."""
+    given = [block for block in blocks if block is not None]
+    lists = [block.teams for block in given if block.teams is not None]
+    teams = tuple(sorted({name for names in lists for name in names})) if all(lists) else ()
+    return Approvers(teams=teams if lists else None, count=max(block.count for block in given)) if given else None
+
+
+def narrowed(broad: Approvers | None, specific: Approvers) -> Approvers:
+    """The teams of the more specific rule, and the higher count."""
+    return specific if broad is None else Approvers(teams=specific.teams, count=max(broad.count, specific.count))
 
 
 def needed_for(approvers: Approvers | None, owner: str) -> Needed:

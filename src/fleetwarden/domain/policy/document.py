@@ -13,6 +13,7 @@ from fleetwarden.domain.actions import OBSERVING_KINDS, ActionRequest, Tier
 from fleetwarden.domain.errors import Problem
 from fleetwarden.domain.identifiers import JsonValue, digest
 from fleetwarden.domain.policy import rules as policy_rules
+from fleetwarden.domain.policy.caller_rules import Binding, binding
 from fleetwarden.domain.policy.rules import OLD_SECRET, SHIPPED_NAME, STRICTNESS, Defaults, Rule, RuleIndex
 from fleetwarden.domain.records import Record
 
@@ -23,10 +24,11 @@ __all__ = [
     "Policy",
     "account_of",
     "caller_rule",
+    "caller_rules",
     "deciding_rule",
     "general_rule",
+    "is_more_specific",
     "pending_limit",
-    "restricts_caller",
 ]
 
 SHIPPED_TEXT = """\
@@ -145,29 +147,21 @@ def deciding_rule(policy: Policy, overrides: Sequence[Rule], request: ActionRequ
         return own or general
     if (own in overrides) != (general in overrides):
         return own if own in overrides or STRICTNESS[own.tier] >= STRICTNESS[general.tier] else general
-    return general if restricts_caller(general, own) else own
+    restricts = STRICTNESS[general.tier] > max(STRICTNESS[own.tier], STRICTNESS[Tier.AUTO_NOTIFY])
+    return general if restricts and is_more_specific(general, own) else own
+
+
+def caller_rules(policy: Policy, overrides: Sequence[Rule], request: ActionRequest) -> Binding:
+    return binding(overrides, policy.callers.matching(request), request)
 
 
 def caller_rule(policy: Policy, overrides: Sequence[Rule], request: ActionRequest) -> Rule | None:
-    """The strictest of the caller's rules that no override or more specific rule makes an exception to."""
-    rules = policy_rules.ranked(each for each in overrides if each.per_caller and each.matches(request))
-    rules += policy.callers.matching(request)
-    prohibited = {(rule.caller, rule.team) for rule in rules if rule.tier is Tier.FORBIDDEN}
-    binding = (
-        rule
-        for place, rule in enumerate(rules)
-        if not any(
-            above.is_exception_to(rule, request, prohibited=(rule.caller, rule.team) in prohibited)
-            for above in rules[:place]
-        )
-    )
-    return max(binding, key=lambda rule: STRICTNESS[rule.tier], default=None)
+    """The strictest of the caller's rules that bind."""
+    return next(iter(caller_rules(policy, overrides, request).rules), None)
 
 
-def restricts_caller(general: Rule, own: Rule) -> bool:
-    """Whether a general rule holds what a caller's rule permits, and is more specific apart from who is asking."""
-    if general.tier in (Tier.AUTO, Tier.AUTO_NOTIFY) or STRICTNESS[general.tier] <= STRICTNESS[own.tier]:
-        return False
+def is_more_specific(general: Rule, own: Rule) -> bool:
+    """Whether a general rule is more specific than a caller's, apart from who is asking."""
     selectors = own.selectors - bool(own.caller) - bool(own.team)
     return (*general.specificity[:4], general.selectors) > (*own.specificity[:4], selectors)
 

@@ -7,15 +7,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from itertools import takewhile
 
 from fleetwarden.domain.actions import OBSERVING_KINDS, ActionRequest, Tier, Verdict
 from fleetwarden.domain.identifiers import JsonValue, Micros
 from fleetwarden.domain.policy import engine as policies
 from fleetwarden.domain.policy.budgets import BudgetLedger
-from fleetwarden.domain.policy.document import general_rule
+from fleetwarden.domain.policy.document import caller_rules, general_rule
 from fleetwarden.domain.policy.engine import DEFAULTS, SHIPPED, Policy, Ruling, Situation
-from fleetwarden.domain.policy.rules import SHIPPED_NAME, Rule, ranked
+from fleetwarden.domain.policy.rules import SHIPPED_NAME, STRICTNESS, Rule, ranked
 from fleetwarden.domain.records import Record
 
 __all__ = ["Considered", "Explained", "explain"]
@@ -28,13 +27,15 @@ _STEPS = (
     "fewer literal characters in its kind",
     "fewer selectors",
     "a less exact caller",
+    "a less exact team",
 )
+_CANNOT_LIFT = "its limits apply; to loosen the deciding rule, it would need that rule's caller and team"
 
 
 class Considered(Record):
     """A matching rule, or the defaults.
 
-    `role` is `decides`, `binds` (a final rule whose tier and limits also apply) or `outranked`, as explained in `why`.
+    `role` is `decides`, `binds` (its tier and limits also apply) or `outranked`, as explained in `why`.
     `limits` are its effective limits with their sources. `verdict`, `code` and `reason` are the result if it were the
     only rule, and `compared` rates that against the actual result: looser, stricter or same.
     """
@@ -74,13 +75,21 @@ def explain(
     found: list[Considered] = []
     before: tuple[str, Rule] | None = None
     general = general_rule(policy, overrides, request)
-    ordered = list(_in_order(policy, overrides, request))
-    ahead = list(takewhile(lambda rule: rule is not winner, (rule for _, rule in ordered)))
+    ordered = _in_order(policy, overrides, request)
+    own = caller_rules(policy, overrides, request).rules if winner is not None and winner.per_caller else ()
     for level, rule in sorted(ordered, key=lambda entry: entry[1] is not winner):
         inherited = general if rule is not None and rule.per_caller else None
         alone = policies.decide(_only(policy, _inheriting(rule, inherited)), (), request, ledger, situation, now)
-        role, reason = _role(level, rule, winner, before, passed_over=rule in ahead)
-        if role == "binds" and rule is not None and (ruling.rule, ruling.rule_source) == (rule.words, rule.where):
+        role, reason = _role(level, rule, winner, before)
+        if role == "outranked" and rule is not None and rule in own:
+            lifts = winner is not None and STRICTNESS[rule.tier] < STRICTNESS[winner.tier]
+            role, reason = "binds", _CANNOT_LIFT if lifts else "also a rule for this caller: its limits apply too"
+        if (
+            role == "binds"
+            and rule is not None
+            and rule.final
+            and (ruling.rule, ruling.rule_source) == (rule.words, rule.where)
+        ):
             reason = "final, and stricter than the most specific rule, so it decides"
         found.append(
             Considered(
@@ -136,11 +145,9 @@ def _only(policy: Policy, rule: Rule | None) -> Policy:
     return replace(policy, rules=(), defaults=defaults)
 
 
-def _role(
-    level: str, rule: Rule | None, winner: Rule | None, before: tuple[str, Rule] | None, *, passed_over: bool
-) -> tuple[str, str]:
+def _role(level: str, rule: Rule | None, winner: Rule | None, before: tuple[str, Rule] | None) -> tuple[str, str]:
     if rule is winner and rule is not None and rule.per_caller:
-        return "decides", "a rule for this caller, and no more specific one lifts it"
+        return "decides", "the strictest rule that applies to this caller"
     if rule is winner:
         return "decides", "no rule matches" if rule is None else "the strongest source, and its most specific rule"
     if rule is not None and rule.final:
@@ -149,8 +156,8 @@ def _role(
         if winner.per_caller:
             return "outranked", "a rule for this caller matches"
         return "outranked", "a stricter override or a more specific restriction applies to every caller"
-    if passed_over and rule is not None and rule.per_caller:
-        return "outranked", "it cannot lift the stricter rule of the token, the person or another team"
+    if rule is not None and rule.per_caller and before is not None and rule.specificity > before[1].specificity:
+        return "outranked", "an override or a more specific rule for this caller matches"
     if before is not None and rule is not None and before[1].per_caller != rule.per_caller and winner is not None:
         before = (before[0], winner)
     if before is None or before[0] != level or rule is None:

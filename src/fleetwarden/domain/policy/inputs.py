@@ -89,6 +89,7 @@ def request_of(request: Mapping[str, JsonValue], fleet: Mapping[str, Mapping[str
         requested_by=str(request.get("requested_by", request.get("caller", ""))),
         token=str(request.get("token", request.get("caller", ""))),
         teams=tuple(request.get("teams", ())),
+        aliases=tuple(request.get("aliases", ())),
         reason=str(request.get("reason", "")),
         key="",
         group=attributes.get("group") or "",

@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 from fleetwarden.domain.actions import ActionRequest, Tier
 from fleetwarden.domain.globs import Glob
 from fleetwarden.domain.identifiers import JsonValue
+from fleetwarden.domain.oidc import fold
 from fleetwarden.domain.policy import approvers as approver_rules
 from fleetwarden.domain.policy.approvers import Approvers
 from fleetwarden.domain.policy.budgets import BlastRadius, RateLimit
@@ -37,7 +38,7 @@ _ANY = Glob("*")
 SHIPPED_RATE = RateLimit(max=3, window_s=3600)
 SHIPPED_BLAST = BlastRadius(max_targets=3, window_s=3600)
 STRICTNESS = {tier: place for place, tier in enumerate(Tier)}  # Tier is declared loosest first
-Specificity = tuple[bool, int, bool, int, int, tuple[bool, int]]
+Specificity = tuple[bool, int, bool, int, int, tuple[bool, int], tuple[bool, int]]
 SELECTORS = ("group", "source", "substrate", "direction", "caller", "team")  # besides kind and target
 OLD_SECRET = ".old"  # noqa: S105  ends the name of a rotated token's previous secret, which keeps the token's rules
 
@@ -96,16 +97,17 @@ class Rule:
         put = object.__setattr__  # the dataclass is frozen
         put(self, "kind_glob", Glob(self.kind))
         put(self, "target_glob", Glob(self.target))
-        put(self, "caller_glob", Glob(self.caller) if self.caller else _ANY)
+        put(self, "caller_glob", Glob(_folded(self.caller)) if self.caller else _ANY)
         put(self, "team_glob", Glob(self.team) if self.team else _ANY)
         put(self, "selectors", sum(bool(getattr(self, name)) for name in SELECTORS))
         put(self, "words", _describe(self))
 
     @property
     def specificity(self) -> Specificity:
-        """Exact target, its literal characters, exact kind, its literal characters, number of selectors, caller."""
-        kind, target, caller = self.kind_glob, self.target_glob, self.caller_glob
-        return target.exact, target.literals, kind.exact, kind.literals, self.selectors, (caller.exact, caller.literals)
+        """Exact target, its literal characters, the same of the kind, number of selectors, caller, team."""
+        kind, target = self.kind_glob, self.target_glob
+        caller, team = ((glob.exact, glob.literals) for glob in (self.caller_glob, self.team_glob))
+        return target.exact, target.literals, kind.exact, kind.literals, self.selectors, caller, team
 
     @property
     def per_caller(self) -> bool:
@@ -113,29 +115,20 @@ class Rule:
 
     def names_caller(self, request: ActionRequest) -> bool:
         """Whether `caller` and `team` match. They never match a controller."""
-        names = filter(None, (request.requested_by, request.token, request.token.removesuffix(OLD_SECRET)))
+        names = (request.requested_by, *request.aliases, request.token, request.token.removesuffix(OLD_SECRET))
         return (
             request.is_manual
-            and (not self.caller or any(map(self.caller_glob.matches, names)))
+            and (not self.caller or any(map(self.names, filter(None, names))))
             and (not self.team or any(map(self.team_glob.matches, request.teams)))
         )
 
     def singles_out_token(self, request: ActionRequest) -> bool:
         """Whether a rule that names the caller does so by the token alone."""
-        return not self.caller_glob.matches(request.requested_by)
+        return not any(map(self.names, (request.requested_by, *request.aliases)))
 
-    def is_exception_to(self, other: Rule, request: ActionRequest, *, prohibited: bool) -> bool:
-        """Of two rules that name the caller, whether this one may outrank the other's stricter tier.
-
-        No rule for the person or a team loosens that of a token. Where the other's person or team is `prohibited`,
-        only a rule for the caller or that team does, so joining another team gains nothing.
-        """
-        if other.singles_out_token(request):
-            return self.singles_out_token(request)
-        if not (prohibited and (other.caller_glob.exact or other.team_glob.literals)) or self.caller_glob.literals:
-            return True
-        shared = any(self.team_glob.matches(team) and other.team_glob.matches(team) for team in request.teams)
-        return shared and bool(self.team_glob.literals) and not other.caller_glob.exact
+    def names(self, name: str) -> bool:
+        """Whether `caller` matches this name of a token or person."""
+        return self.caller_glob.matches(name) or self.caller_glob.matches(_folded(name))
 
     def matches(self, request: ActionRequest) -> bool:
         return (
@@ -296,6 +289,11 @@ def best(rules: Sequence[Rule], request: ActionRequest) -> Rule | None:
     """The deciding one of a few rules (overrides) that are not worth an index."""
     matching = ranked(rule for rule in rules if rule.matches(request))
     return matching[0] if matching else None
+
+
+def _folded(name: str) -> str:
+    """E-mail addresses are compared without case."""
+    return fold(name) if "@" in name else name
 
 
 def _describe(rule: Rule) -> str:

@@ -11,12 +11,11 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from typing import Literal
 
-from fleetwarden.domain.actions import ActionRequest, Kind, Tier
+from fleetwarden.domain.actions import Kind, Tier
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.oidc import SIGN_IN_PREFIX
-from fleetwarden.domain.policy.approvers import Approvers
 from fleetwarden.domain.policy.budgets import BlastRadius, RateLimit
-from fleetwarden.domain.policy.document import Policy, deciding_rule, general_rule, restricts_caller
+from fleetwarden.domain.policy.document import Policy, caller_rules, deciding_rule, general_rule
 from fleetwarden.domain.policy.rules import STRICTNESS, Rule
 from fleetwarden.domain.policy.track_record import WINDOW_S, Outcomes, Selection, TrackRecord
 from fleetwarden.domain.records import Record
@@ -104,10 +103,11 @@ class _Advisor:
     def _present(self, key: Selection) -> Rule | None:
         return deciding_rule(self._policy, self._overrides, self._record.tallies[key].request)
 
-    def _approvers(self, key: Selection) -> Approvers | None:
-        """Those of the deciding rule, or else of the general rule that it inherits from."""
-        rules = (self._present(key), general_rule(self._policy, (), self._record.tallies[key].request))
-        return next((rule.approvers for rule in rules if rule is not None and rule.approvers is not None), None)
+    def _binding(self, key: Selection) -> list[Rule]:
+        """The deciding rule, the caller's others, and the general rule that they inherit from."""
+        request = self._record.tallies[key].request
+        own = caller_rules(self._policy, self._overrides, request).rules
+        return list(filter(None, (self._present(key), *own, general_rule(self._policy, (), request))))
 
     def _obstacle(self, key: Selection, tier: Tier) -> str:
         """Why no amount of approvals would loosen these requests, or ""."""
@@ -117,8 +117,7 @@ class _Advisor:
         for rule in finals:
             if rule.matches(request) and STRICTNESS[rule.tier] >= STRICTNESS[Tier.APPROVAL_REQUIRED]:
                 return f"the rule at {rule.where} is final"
-        approvers = self._approvers(key)
-        quorum = 1 if approvers is None else approvers.count
+        quorum = max((rule.approvers.count for rule in self._binding(key) if rule.approvers is not None), default=1)
         obstacles = (
             (tier is Tier.FORBIDDEN, "it is forbidden"),
             (present in self._overrides, "a runtime override decides it"),
@@ -167,24 +166,23 @@ class _Advisor:
 
     def _proposal(self, change: Change, selection: Selection, keys: Sequence[Selection], rule: Rule) -> Finding:
         """The finding with its rule, or without if a rule in force would outrank that."""
-        present, caller = self._present(keys[0]), selection.caller
+        caller = selection.caller
         others = self._tokens_of[caller] - {"", caller, f"{SIGN_IN_PREFIX}{caller}"} if caller else set()
         if others and change == "loosen":  # the token has its person's name, which a rule cannot tell apart
             reason = f"a rule for {caller} would also match that person's token {min(others)}"
             return self._finding("keep", selection, keys, reason=reason)
-        generals = (general_rule(self._policy, (), self._record.tallies[key].request) for key in keys if caller)
-        stronger = next((each for each in generals if each is not None and restricts_caller(each, rule)), None)
-        if present is not None and (present in self._overrides or not _outranks(rule, present)):
-            stronger = present
+        patched = replace(self._policy, rules=(*self._policy.rules, rule))
+        deciding = (deciding_rule(patched, self._overrides, self._record.tallies[key].request) for key in keys)
+        stronger = next((each for each in deciding if each is not None and each.tier is not rule.tier), None)
         if stronger is None:
             return self._finding(change, selection, keys, rule=rule)
         reason = f"no added rule outranks {stronger.where}: change its tier to {rule.tier.value}"
         return self._finding(change, selection, keys, reason=reason)
 
     def _rule(self, selection: Selection, example: Selection, tier: Tier) -> Rule:
-        request: ActionRequest = self._record.tallies[example].request
-        present = self._present(example) or Rule(tier=tier)
-        general = general_rule(self._policy, (), request) or present
+        present, rules = self._present(example) or Rule(tier=tier), self._binding(example)
+        rates, blasts = (rule.rate_limit for rule in rules), (rule.blast_radius for rule in rules)
+        windows = (rule.window for rule in rules if tier is not Tier.APPROVAL_REQUIRED)
         return Rule(
             kind=selection.kind,
             target=selection.target,
@@ -194,9 +192,9 @@ class _Advisor:
             direction=selection.direction if selection.kind == Kind.SCALE or present.direction else "",
             caller=re.sub(r"[*?\[]", r"[\g<0>]", selection.caller),
             tier=tier,
-            rate_limit=present.rate_limit or general.rate_limit,
-            blast_radius=present.blast_radius or general.blast_radius,
-            window=None if tier is Tier.APPROVAL_REQUIRED else present.window or general.window,
+            rate_limit=next(filter(None, rates), None),
+            blast_radius=next(filter(None, blasts), None),
+            window=next(filter(None, windows), None),
             approvers=present.approvers,
             verified_on=present.verified_on if selection.kind == Kind.DEPLOY else None,
         )
@@ -224,12 +222,6 @@ class _Advisor:
             failed=sum(each.failed for each in outcomes),
             waited_s=sum(tally.waited for tally in tallies) // SECOND,
         )
-
-
-def _outranks(rule: Rule, present: Rule) -> bool:
-    if rule.per_caller != present.per_caller:
-        return rule.per_caller
-    return (rule.specificity, STRICTNESS[rule.tier]) > (present.specificity, STRICTNESS[present.tier])
 
 
 def _failed_share(outcomes: Outcomes) -> float:

@@ -40,7 +40,8 @@ def start(request: Request) -> Response:
 def callback(request: Request) -> Response:
     plane, state, back = plane_of(request), request.query_params.get("state", ""), "/"
     name = _cookie_name(request, state)
-    if name not in request.cookies and session_of(request) is not None:  # a used callback, from the browser's history
+    if name not in request.cookies and (session := session_of(request)) is not None:  # as after the Back button
+        plane.sessions.flash(session, "You are already signed in. To use another account, sign out first.", good=True)
         return redirect(request)
     try:
         attempt = plane.sso.flow.resume(request.cookies.get(name, ""), state)

@@ -121,7 +121,8 @@ class Membership:
         if not access.roles or not _is_current(sign_in, tx.now()):
             return None
         person = self._person(tx, sign_in)
-        return Caller(person=person, token=SIGN_IN_PREFIX + person, roles=access.roles, teams=access.teams)
+        token, aliases = SIGN_IN_PREFIX + person, self._providers.file.current().aliases_of(person, sign_in.login)
+        return Caller(person=person, token=token, roles=access.roles, teams=access.teams, aliases=aliases)
 
     def _sign_ins_of(self, tx: Tx, people: set[str]) -> Iterator[tuple[str, SignIn]]:
         for row in tx.console_sessions.active() if people else ():

@@ -69,7 +69,8 @@ class SingleSignOn:
         return self._store.read(lambda tx: linked_person(tx, config, name))
 
     def _linked(self, caller: Caller) -> Caller:
-        return replace(caller, person=self.person_named(caller.person))
+        person = self.person_named(caller.person)
+        return replace(caller, person=person, aliases=self.providers.file.current().aliases_of(person, caller.person))
 
     def sign_out(self, credential: str) -> None:
         if credential.startswith(SIGN_IN_PREFIX):

@@ -1,0 +1,64 @@
+"""Which of the rules for a caller apply to a request.
+
+A caller has several identities: a token, a person and teams. Each rule for one of them binds, unless a rule of higher
+precedence displaces it. A rule for the same callers, or for some of them, always does. So no further identity loosens
+a rule that names a caller, and none lifts a prohibition. Only the plain permissions of teams add up.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from fleetwarden.domain.actions import ActionRequest, Tier
+from fleetwarden.domain.globs import Glob
+from fleetwarden.domain.policy.rules import STRICTNESS, Rule, ranked
+from fleetwarden.domain.records import Record
+
+__all__ = ["Binding", "binding"]
+
+
+class Binding(Record):
+    """The rules that bind, the strictest first. `permissions` are the plain rules of teams among them."""
+
+    rules: tuple[Rule, ...] = ()
+    permissions: tuple[Rule, ...] = ()
+
+
+def binding(overrides: Sequence[Rule], in_file: Sequence[Rule], request: ActionRequest) -> Binding:
+    """`in_file` are the file's matching rules for the caller, in order of precedence."""
+    above = ranked(rule for rule in overrides if rule.per_caller and rule.matches(request))
+    matching = (*above, *in_file)
+    prohibitions = [rule for rule in matching if rule.tier is Tier.FORBIDDEN and not _is_for_everyone(rule)]
+    rules, permissions = [], []
+    for place, rule in enumerate(matching):
+        prohibited = any(_is_within(rule, each) for each in prohibitions)
+        displaced = any(
+            _is_within(other, rule)
+            or (not prohibited and _is_closer(other, rule, request, overrides=other in above and rule not in above))
+            for other in matching[:place]
+        )
+        if not displaced:
+            rules.append(rule)
+            permissions += [rule] * (not prohibited and not rule.caller_glob.literals)
+    rules.sort(key=lambda rule: -STRICTNESS[rule.tier])
+    return Binding(rules=tuple(rules), permissions=tuple(permissions))
+
+
+def _is_closer(rule: Rule, other: Rule, request: ActionRequest, *, overrides: bool) -> bool:
+    """A team's rule yields to any that is more specific, and a person's to that of one token."""
+    if not other.caller_glob.literals:
+        return overrides or rule.specificity[:-1] > other.specificity[:-1]
+    return rule.caller_glob.exact and rule.singles_out_token(request) and not other.singles_out_token(request)
+
+
+def _is_for_everyone(rule: Rule) -> bool:
+    return not (rule.caller_glob.literals or rule.team_glob.literals)
+
+
+def _is_within(rule: Rule, other: Rule) -> bool:
+    """Whether the rule is for the other's callers, or for some of them."""
+    return _narrows(rule.caller_glob, other.caller_glob) and _narrows(rule.team_glob, other.team_glob)
+
+
+def _narrows(glob: Glob, other: Glob) -> bool:
+    return not other.literals or glob == other or (glob.literals >= other.literals and other.matches(glob.pattern))
