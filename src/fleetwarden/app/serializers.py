@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TypeAlias, cast
 
 from fleetwarden.app.responses import core, fields
-from fleetwarden.domain.actions import ActionApproval, ActionDecision, ActionExecution, OutboxRecord, Vote
+from fleetwarden.domain.actions import ActionApproval, ActionDecision, ActionExecution, Needed, OutboxRecord, Vote
 from fleetwarden.domain.blocks import Block
 from fleetwarden.domain.fleet import ObservedInstance
 from fleetwarden.domain.health import FleetHealthEvidence
@@ -100,12 +100,22 @@ def approval(row: ActionApproval) -> core.Approval:
         "dry_run": row.request.dry_run,
         "evidence": dict(row.request.evidence.facts),
         "expires_at": rfc3339(row.expires_at),
-        "needed": {"count": row.needed.count, "teams": list(row.needed.teams), "nobody": row.needed.nobody},
+        "needed": _needed(row.needed),
         "votes": [_vote(vote) for vote in row.votes],
         "break_glass": row.request.break_glass,
         "note": row.note,
         "ended_at": rfc3339(row.ended_at),
         "superseded_by": None if row.superseded_by is None else show_id("A", row.superseded_by),
+    }
+
+
+def _needed(row: Needed) -> core.Needed:
+    also: list[core.Quorum] = [{"count": part.count, "teams": list(part.teams)} for part in row.also]
+    return {
+        "count": row.count,
+        "teams": list(row.teams),
+        "nobody": any(part.nobody for part in row.parts),
+        "also": also,
     }
 
 

@@ -50,6 +50,7 @@ from fleetwarden.domain.identifiers import rfc3339
 from fleetwarden.domain.lifecycles import OPEN_RECORDS, ApprovalState, IntentState
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.notifications.wording import headline
+from fleetwarden.domain.policy.approvers import progress_of
 from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.policy.external import executed_externally
 from fleetwarden.domain.reconciliation.planner import with_evidence
@@ -123,13 +124,8 @@ class ApprovalService:
             voted = self._vote(
                 context, seq, seen, Vote(by=by, decision="approved", reason=reason, at=tx.now(), teams=teams), token
             )
-            in_favour = len(voted.votes)
-            if in_favour < voted.needed.count:
-                return (
-                    VoteResult.NOTED,
-                    voted,
-                    (f"{in_favour} of {voted.needed.count} required approvers have granted {voted.id}"),
-                )
+            if not (votes := progress_of(voted)).met:
+                return VoteResult.NOTED, voted, f"{votes} have granted {voted.id}"
             granted = tx.approvals.move(seq, came_from=ApprovalState.PENDING, to=ApprovalState.GRANTED)
             subject = _subject(granted, seen)
             block, ruling = first_block(context, subject, Stage.REVIEW), subject.ruling
@@ -154,7 +150,7 @@ class ApprovalService:
         if approval.status is ApprovalState.PENDING:
             needed = context.quorum(approval, context.evaluate(_subject(approval, seen).request))
             approval = require_approvers(tx, approval, needed, self_approval=self_approval)
-            if len(approval.votes) >= needed.count and any(earlier.by == vote.by for earlier in approval.votes):
+            if progress_of(approval).met and any(earlier.by == vote.by for earlier in approval.votes):
                 return approval  # the quorum was lowered, and this confirms an earlier vote
         approval = self._answerable(tx, seq, vote.by)
         if approval.request.requested_by == vote.by and not self_approval:
@@ -309,7 +305,7 @@ class ApprovalService:
     def _change_quorum(self, context: PolicyContext, approval: ActionApproval, needed: Needed) -> None:
         tx, self_approval = context.tx, context.configuration.policy.options.allow_self_approval
         approval = require_approvers(tx, approval, needed, self_approval=self_approval)
-        if len(approval.votes) >= needed.count and tx.now() < approval.expires_at:
+        if progress_of(approval).met and tx.now() < approval.expires_at:
             tx.approvals.move(approval.seq, came_from=ApprovalState.PENDING, to=ApprovalState.GRANTED)
             tx.after_commit(self._wakes.reconciler(approval.request.target))
 
@@ -450,10 +446,8 @@ class ApprovalService:
         if current.expires_at <= tx.now():
             raise Conflict(f"{current.id} expired at {rfc3339(current.expires_at)}", code="expired")
         if any(vote.by == by for vote in current.votes):
-            in_favour = sum(vote.decision == "approved" for vote in current.votes)
             raise Conflict(
-                f"{by} has already voted on {current.id}: {in_favour} of {current.needed.count} required approvers "
-                "have granted it",
+                f"{by} has already voted on {current.id}: {progress_of(current)} have granted it",
                 code="already_voted",
                 hint="another approver must vote",
             )

@@ -205,11 +205,19 @@ class Vote(Record):
 
 
 class Needed(Record):
-    """An approval's quorum. Empty `teams` allows anyone with the role; `nobody` means that no one can approve."""
+    """An approval's quorum. Empty `teams` allows anyone with the role; `nobody` means that no one can approve.
+
+    `also` are further quorums that must each be met. A vote counts towards every one that accepts its teams.
+    """
 
     count: int = 1
     teams: tuple[str, ...] = ()
     nobody: bool = False
+    also: tuple[Needed, ...] = ()
+
+    @property
+    def parts(self) -> tuple[Needed, ...]:
+        return (Needed(count=self.count, teams=self.teams, nobody=self.nobody), *self.also)
 
 
 class ActionApproval(Record):

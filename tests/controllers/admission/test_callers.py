@@ -54,6 +54,26 @@ def test_an_approved_action_uses_the_budget_of_its_requester(site):
     assert [restart(site, caller) for caller in (BOT, ANN)] == ["deny", "allow"]
 
 
+@pytest.mark.parametrize("voters", [["dba", "dba", "dba", "sec"], ["sec", "sec", "dba", "dba"], ["dba", "dba sec"]])
+def test_a_request_waits_for_the_quorum_of_each_rule(site, voters):
+    general = "kind: restart_service, target: web, tier: approval_required, approvers: {teams: [dba], count: 2}"
+    start(site, general, ASKS + ", approvers: {teams: [sec]}")
+    approval = propose(site, BOT, "restart")["approval_id"]
+
+    def vote(name, teams):
+        voter = Caller(person=name, token="", roles=("approver",), teams=tuple(teams.split()))
+        return site.plane.approving.answer(voter, approval, decision="approved", reason="")
+
+    with pytest.raises(Refused, match="an approver of team dba or sec"):
+        vote("outsider", "web")
+    for place, teams in enumerate(voters):
+        assert "restart" not in site.calls()
+        answer = vote(f"voter-{place}", teams)
+        site.run()
+    assert answer["needed"] == {"count": 2, "teams": ["dba"], "nobody": False, "also": [{"count": 1, "teams": ["sec"]}]}
+    assert "restart" in site.calls()
+
+
 def test_pending_approvals_are_limited_and_the_last_can_be_granted(site):
     start(site, ASKS + ", max_pending: 1")
     approval = propose(site, BOT, "restart")["approval_id"]

@@ -9,7 +9,7 @@ import pytest
 from fleetwarden.adapters.files.yaml_tree import parse
 from fleetwarden.domain.actions import Tier
 from fleetwarden.domain.errors import Misconfigured
-from fleetwarden.domain.policy.approvers import Approvers
+from fleetwarden.domain.policy.approvers import Approvers, needed_for
 from fleetwarden.domain.policy.engine import Situation, decide, read_override, read_policy
 from fleetwarden.domain.policy.explain import explain
 from fleetwarden.domain.policy.inputs import Rows, micros_of, request_of
@@ -79,6 +79,7 @@ def test_a_token_keeps_its_stricter_rule_and_its_budget_beside_its_persons_rule(
         ("caller: bot, tier: approval_required", ["team: ci"], "queue_approval"),
         ("team: '*', kind: restart_service, tier: forbidden", ["team: ci"], "allow"),
         ("team: interns, tier: approval_required", ["caller: bot"], "allow"),
+        ("team: interns, tier: approval_required", ["caller: '*'"], "queue_approval"),
         ("team: interns, tier: forbidden", ["team: ci, target: web", "team: interns"], "allow"),
         ("team: '*', tier: forbidden", ["team: ci"], "allow"),
         ("caller: '*', tier: forbidden", ["team: ci"], "allow"),
@@ -134,15 +135,37 @@ def test_another_teams_rule_removes_no_condition(others, tier, condition, code):
         assert result.approvers == (Approvers(teams=("dba",), count=2) if code == "tier" else None)
 
 
+DBA = "tier: approval_required, approvers: {teams: [dba], count: 2}"
+
+
 @pytest.mark.parametrize(
-    ("selector", "teams"), [("team: ops", ("dba", "leads")), ("target: web", ("dba",)), ("caller: bot", ("dba",))]
+    ("other", "quorums"),
+    [
+        (f"team: ops, {DBA}", [(2, "dba", "leads")]),
+        (f"team: ops, final: true, {DBA}", [(2, "dba"), (1, "leads")]),
+        (f"target: web, {DBA}", [(2, "dba"), (1, "leads")]),
+        (f"target: '*', {DBA}", [(1, "leads")]),
+        ("target: web, tier: approval_required", [(1, "leads"), (1, "owner")]),
+        (f"caller: bot, {DBA}", [(2, "dba")]),
+        (ASKS, [(1, "leads")]),
+    ],
 )
-def test_whose_approvers_count_beside_a_teams(selector, teams):
+def test_whose_approvers_count_beside_a_teams(other, quorums):
+    rules = policy("team: dev, tier: approval_required, approvers: {teams: [leads]}", other)
+    needed = needed_for(ruling(rules, teams=["dev", "ops"]).approvers, "owner")
+    assert [(part.count, *part.teams) for part in needed.parts] == quorums
+
+
+def test_a_general_overrides_limit_and_quorum_bind_a_teams_rule():
     rules = policy(
-        "team: dev, tier: approval_required, approvers: {teams: [leads]}",
-        f"{selector}, tier: approval_required, approvers: {{teams: [dba], count: 2}}",
+        "team: dev, tier: approval_required, approvers: {teams: [leads]}, rate_limit: {max: 9, window_s: 1h}"
     )
-    assert ruling(rules, teams=["dev", "ops"]).approvers == Approvers(teams=teams, count=2)
+    quorum, limit = {"approvers": {"teams": ["sec"]}}, {"rate_limit": {"max": 0, "window_s": 60}}
+    held, denied = (
+        ruling(rules, teams=["dev"], overrides=[{"kind": "*", "tier": "auto", **each}]) for each in (quorum, limit)
+    )
+    assert held.approvers == Approvers(teams=("leads",), also=(Approvers(teams=("sec",)),))
+    assert (held.numbers["rate"]["max"], denied.code) == (9, "rate")
 
 
 def test_neither_file_order_nor_a_further_team_changes_what_they_should_not():

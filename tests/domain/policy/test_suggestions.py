@@ -75,13 +75,10 @@ def test_abandoned_actions_do_not_dilute_the_failures():
     assert (finding.change, finding.count, finding.failed) == ("tighten", 3, 3)
 
 
-def test_no_rule_is_suggested_that_a_teams_prohibition_would_void():
+def test_a_rule_under_a_teams_prohibition_names_the_team():
     rules = "{team: interns, tier: forbidden}, {team: interns, target: 'web-*', tier: approval_required}"
     [finding] = findings([{"source": "operator", "token": "bot", "teams": ("interns",)}] * 10, rules)
-    assert (finding.rule, finding.reason) == (
-        None,
-        "no added rule outranks policy.yml:1: change its tier to auto_notify",
-    )
+    assert (finding.rule.caller, finding.rule.team, finding.rule.target) == ("bot", "interns", "web-1")
 
 
 def test_a_quorum_that_a_callers_rule_inherits_is_kept():

@@ -17,4 +17,5 @@ def grant_refusal(caller: Caller, approval: core.Approval, *, allow_self_approva
     if any(vote["by"] == caller.person for vote in approval["votes"]):
         return "you have already voted on it"
     needed = approval["needed"]
-    return vote_problem(Needed(teams=tuple(needed["teams"]), nobody=needed["nobody"]), caller.teams)
+    also = tuple(Needed(teams=tuple(part["teams"])) for part in needed.get("also", ()))
+    return vote_problem(Needed(teams=tuple(needed["teams"]), nobody=needed["nobody"], also=also), caller.teams)

@@ -166,12 +166,18 @@ class DecisionWithRule(Decision):
     rule_text: str | None
 
 
-class Needed(TypedDict):
-    """An approval's quorum. Empty `teams` allows anyone with the role; `nobody` means that no one can approve."""
+class Quorum(TypedDict):
+    """Empty `teams` allows anyone with the role."""
 
     count: int
     teams: list[str]
+
+
+class Needed(Quorum):
+    """An approval's quorum, and those that it must meet `also`. `nobody` means that no one can approve."""
+
     nobody: bool
+    also: list[Quorum]
 
 
 class Vote(TypedDict):

@@ -44,11 +44,13 @@ def _head(approval: core.Approval, now: Any) -> list[str]:
 
 def _needs(approval: core.Approval) -> str:
     needed = approval["needed"]
-    count, teams = needed["count"], needed["teams"]
     if needed.get("nobody"):
         return "nobody can grant it: the policy names no team"
     given = sum(1 for vote in approval.get("votes") or () if vote["decision"] == "approved")
-    text = f"needs {count}" + (f" of team {' or '.join(teams)}" if teams else f" approver{'s' if count > 1 else ''}")
+    text = "needs " + " and ".join(
+        f"{part['count']} of team {' or '.join(part['teams'])}" if part["teams"] else counted(part["count"], "approver")
+        for part in (needed, *needed.get("also", ()))
+    )
     return text + (f", has {given}" if given else "")
 
 

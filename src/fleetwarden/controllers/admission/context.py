@@ -40,7 +40,7 @@ from fleetwarden.domain.identifiers import SECOND, rfc3339
 from fleetwarden.domain.lifecycles import ApprovalState
 from fleetwarden.domain.policy import engine as policies
 from fleetwarden.domain.policy import freezes
-from fleetwarden.domain.policy.approvers import counted, needed_for
+from fleetwarden.domain.policy.approvers import counted, needed_for, progress
 from fleetwarden.domain.policy.budgets import ACCOUNT, BudgetLedger, Use
 from fleetwarden.domain.policy.circuit_breaker import Storms
 from fleetwarden.domain.policy.difference import IMPLIED_KIND, IMPLIES, Exemption, strictest
@@ -124,10 +124,10 @@ class PolicyContext:
             return request, ruling
         unwaived = self._decide(request, None, exclude)[1]
         needed = self.quorum(approval, unwaived)
-        votes = len(counted(approval, needed, self_approval=self.configuration.policy.options.allow_self_approval))
-        if votes >= needed.count:
+        valid = counted(approval, needed, self_approval=self.configuration.policy.options.allow_self_approval)
+        if (votes := progress(needed, [vote.teams for vote in valid])).met:
             return request, ruling
-        reason = f"{approval.id} has {votes} of the {needed.count} valid votes that it needs now"
+        reason = f"{approval.id} has {votes.given} of the {votes.required} valid votes that it needs now"
         return request, msgspec.structs.replace(
             unwaived,
             verdict=Verdict.QUEUE_APPROVAL,

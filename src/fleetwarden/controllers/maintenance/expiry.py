@@ -17,6 +17,7 @@ from fleetwarden.domain.lifecycles import ApprovalState
 from fleetwarden.domain.notifications.kinds import NoticeKind, pending_approval
 from fleetwarden.domain.notifications.wording import headline
 from fleetwarden.domain.policy import freezes
+from fleetwarden.domain.policy.approvers import progress_of
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
 
@@ -71,15 +72,13 @@ class Expiry:
             ):
                 return 0
             tx.approvals.warned(seq)
-            in_favour = sum(vote.decision == "approved" for vote in approval.votes)
             tx.journal.write(
                 topic="notice",
                 actor="gate",
                 subject=approval.request.target,
                 severity="warning",
                 summary=f"{headline(approval.request)} still waits for approval, which expires at "
-                f"{rfc3339(approval.expires_at)}: {in_favour} of {approval.needed.count} required approvers have "
-                f"granted it ({approval.id})",
+                f"{rfc3339(approval.expires_at)}: {progress_of(approval)} have granted it ({approval.id})",
                 detail=pending_approval(approval.id),
             )
             return 1

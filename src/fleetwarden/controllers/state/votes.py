@@ -32,8 +32,8 @@ def require_approvers(tx: Tx, approval: ActionApproval, needed: Needed, *, self_
     """Give a pending approval the quorum in force, and withdraw the votes that do not count towards it."""
     if needed != approval.needed:
         approval = tx.approvals.amend(approval.seq, needed=needed)
-        teams = "nobody" if needed.nobody else f"team {' or '.join(needed.teams)}" if needed.teams else "any team"
-        _note(tx, approval, "gate", f"{approval.id} now needs {needed.count} of {teams}: its approvers have changed")
+        quorums = " and ".join(f"{part.count} of {_teams(part)}" for part in needed.parts)
+        _note(tx, approval, "gate", f"{approval.id} now needs {quorums}: its approvers have changed")
     valid = counted(approval, needed, self_approval=self_approval)
     voters = [vote.by for vote in approval.votes if vote not in valid]
     return withdraw_votes(tx, approval, voters, "the policy no longer accepts it", "gate") if voters else approval
@@ -43,6 +43,10 @@ def withdraw_votes(tx: Tx, approval: ActionApproval, voters: Collection[str], wh
     for voter in voters:
         _note(tx, approval, by, f"the vote of {voter} on {approval.id} is withdrawn: {why}")
     return tx.approvals.amend(approval.seq, withdraw=voters)
+
+
+def _teams(needed: Needed) -> str:
+    return "nobody" if needed.nobody else f"team {' or '.join(needed.teams)}" if needed.teams else "any team"
 
 
 def _note(tx: Tx, approval: ActionApproval, by: str, summary: str) -> None:

@@ -8,6 +8,7 @@ must never weaken a quorum. Roles and tokens are checked elsewhere.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from typing import NamedTuple
 
 from fleetwarden.domain.actions import ActionApproval, Needed, Vote
 from fleetwarden.domain.errors import Misconfigured
@@ -17,17 +18,35 @@ from fleetwarden.domain.parsing.values import quoted, whole
 from fleetwarden.domain.records import Record
 
 __all__ = ["COUNT_MAX", "TEAMS_MAX", "Approvers", "combined", "needed_for", "plain", "read_approvers", "read_teams"]
-__all__ += ["counted", "describe_approvers", "either", "narrowed", "vote_problem"]
+__all__ += ["Progress", "counted", "describe_approvers", "each_of", "either", "progress", "progress_of", "vote_problem"]
 
 COUNT_MAX = 20
 TEAMS_MAX = 20
 
 
 class Approvers(Record):
-    """A rule's `approvers:`.  `teams` None: the owning team; (): nobody.  `count` is 1 to 20 different people."""
+    """A rule's `approvers:`.  `teams` None: the owning team; (): nobody.  `count` is 1 to 20 different people.
+
+    `also` are the blocks of further rules that a request must satisfy as well.
+    """
 
     teams: tuple[str, ...] | None = None
     count: int = 1
+    also: tuple[Approvers, ...] = ()
+
+
+class Progress(NamedTuple):
+    """The votes that count and those required, summed over an approval's quorums."""
+
+    given: int
+    required: int
+
+    @property
+    def met(self) -> bool:
+        return self.given >= self.required
+
+    def __str__(self) -> str:
+        return f"{self.given} of {self.required} required approvers"
 
 
 def read_approvers(findings: Findings, node: Node) -> Approvers | None:
@@ -87,6 +106,8 @@ def combined(deciding: Approvers | None, finals: Sequence[Approvers | None]) -> 
         return deciding
     if deciding is not None:
         blocks = [deciding, *blocks]
+    if any(block.also for block in blocks):
+        return each_of(blocks)
     lists = [block.teams for block in blocks if block.teams is not None]
     teams = tuple(name for name in lists[0] if all(name in other for other in lists[1:])) if lists else None
     return Approvers(teams=teams, count=max(block.count for block in blocks))
@@ -100,27 +121,42 @@ def either(blocks: Sequence[Approvers | None]) -> Approvers | None:
     return Approvers(teams=teams if lists else None, count=max(block.count for block in given)) if given else None
 
 
-def narrowed(broad: Approvers | None, specific: Approvers) -> Approvers:
-    """The teams of the more specific rule, and the higher count."""
-    return specific if broad is None else Approvers(teams=specific.teams, count=max(broad.count, specific.count))
+def each_of(blocks: Iterable[Approvers | None]) -> Approvers | None:
+    """Approvers that satisfy every block. Blocks with the same teams become one, with the highest count."""
+    counts: dict[tuple[str, ...] | None, int] = {}
+    for part in (part for block in blocks if block is not None for part in (block, *block.also)):
+        teams = part.teams and tuple(sorted(part.teams))
+        counts[teams] = max(part.count, counts.get(teams, 0))
+    parts = [Approvers(teams=teams, count=counts[teams]) for teams in sorted(counts, key=str)]
+    return Approvers(teams=parts[0].teams, count=parts[0].count, also=tuple(parts[1:])) if parts else None
 
 
 def needed_for(approvers: Approvers | None, owner: str) -> Needed:
     """Return the quorum for a request whose target belongs to the team `owner` ("" for none)."""
-    count = 1 if approvers is None else approvers.count
-    teams = None if approvers is None else approvers.teams
-    if teams is None:
-        return Needed(count=count, teams=(owner,) if owner else ())
-    return Needed(count=count, teams=teams, nobody=not teams)
+    block = approvers or Approvers()
+    teams = (owner,) * bool(owner) if block.teams is None else block.teams
+    also = tuple(needed_for(each, owner) for each in block.also)
+    return Needed(count=block.count, teams=teams, nobody=block.teams == (), also=also)
 
 
 def vote_problem(needed: Needed, teams: Iterable[str]) -> str | None:
     """Return why a member of these teams cannot approve, or None."""
-    if needed.nobody:
+    if any(part.nobody for part in needed.parts):
         return "the policy names nobody who could approve it (an empty list of teams)"
-    if needed.teams and not set(needed.teams).intersection(teams):
-        return f"it needs an approver of team {' or '.join(needed.teams)}"
+    accepted = dict.fromkeys(team for part in needed.parts for team in part.teams)
+    if all(part.teams for part in needed.parts) and not accepted.keys() & set(teams):
+        return f"it needs an approver of team {' or '.join(accepted)}"
     return None
+
+
+def progress(needed: Needed, voters: Sequence[Iterable[str]]) -> Progress:
+    """`voters` are the teams of each vote in favour."""
+    given = sum(min(part.count, sum(not vote_problem(part, teams) for teams in voters)) for part in needed.parts)
+    return Progress(given, sum(part.count for part in needed.parts))
+
+
+def progress_of(approval: ActionApproval) -> Progress:
+    return progress(approval.needed, [vote.teams for vote in approval.votes if vote.decision == "approved"])
 
 
 def counted(approval: ActionApproval, needed: Needed, *, self_approval: bool) -> list[Vote]:
@@ -143,6 +179,7 @@ def describe_approvers(approvers: Approvers) -> str:
 
 
 def plain(approvers: Approvers) -> dict[str, JsonValue]:
-    """Return the block in policy file syntax."""
+    """Return the block in policy file syntax, with any further ones under `also`."""
     teams: dict[str, JsonValue] = {} if approvers.teams is None else {"teams": list(approvers.teams)}
-    return {**teams, "count": approvers.count}
+    also: dict[str, JsonValue] = {"also": [plain(each) for each in approvers.also]} if approvers.also else {}
+    return {**teams, "count": approvers.count, **also}

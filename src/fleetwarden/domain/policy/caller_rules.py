@@ -2,7 +2,7 @@
 
 A caller has several identities: a token, a person and teams. Each rule for one of them binds, unless a rule of higher
 precedence displaces it. A rule for the same callers, or for some of them, always does. So no further identity loosens
-a rule that names a caller, and none lifts a prohibition. Only the plain permissions of teams add up.
+a rule that names a caller, and none lifts a prohibition. Only a team's plain rule yields to another team's.
 """
 
 from __future__ import annotations
@@ -24,11 +24,16 @@ class Binding(Record):
     permissions: tuple[Rule, ...] = ()
 
 
-def binding(overrides: Sequence[Rule], in_file: Sequence[Rule], request: ActionRequest) -> Binding:
-    """`in_file` are the file's matching rules for the caller, in order of precedence."""
+def binding(
+    overrides: Sequence[Rule], in_file: Sequence[Rule], request: ActionRequest, *, with_approvers: bool = False
+) -> Binding:
+    """`in_file` are the file's matching rules for the caller, in order of precedence.
+
+    `with_approvers` considers only the rules that name approvers, since one that names none removes no quorum.
+    """
     above = ranked(rule for rule in overrides if rule.per_caller and rule.matches(request))
-    matching = (*above, *in_file)
-    prohibitions = [rule for rule in matching if rule.tier is Tier.FORBIDDEN and not _is_for_everyone(rule)]
+    prohibitions = [rule for rule in (*above, *in_file) if rule.tier is Tier.FORBIDDEN and not _is_for_everyone(rule)]
+    matching = [rule for rule in (*above, *in_file) if rule.approvers is not None or not with_approvers]
     rules, permissions = [], []
     for place, rule in enumerate(matching):
         prohibited = any(_is_within(rule, each) for each in prohibitions)
@@ -39,13 +44,17 @@ def binding(overrides: Sequence[Rule], in_file: Sequence[Rule], request: ActionR
         )
         if not displaced:
             rules.append(rule)
-            permissions += [rule] * (not prohibited and not rule.caller_glob.literals)
+            permissions += [rule] * (
+                not (prohibited or rule.final or rule.caller_glob.literals or _is_for_everyone(rule))
+            )
     rules.sort(key=lambda rule: -STRICTNESS[rule.tier])
     return Binding(rules=tuple(rules), permissions=tuple(permissions))
 
 
 def _is_closer(rule: Rule, other: Rule, request: ActionRequest, *, overrides: bool) -> bool:
-    """A team's rule yields to any that is more specific, and a person's to that of one token."""
+    """A team's rule yields to a more specific one of a caller or team, and a person's to that of one token."""
+    if _is_for_everyone(rule):
+        return False
     if not other.caller_glob.literals:
         return overrides or rule.specificity[:-1] > other.specificity[:-1]
     return rule.caller_glob.exact and rule.singles_out_token(request) and not other.singles_out_token(request)

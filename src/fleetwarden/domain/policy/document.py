@@ -13,6 +13,7 @@ from fleetwarden.domain.actions import OBSERVING_KINDS, ActionRequest, Tier
 from fleetwarden.domain.errors import Problem
 from fleetwarden.domain.identifiers import JsonValue, digest
 from fleetwarden.domain.policy import rules as policy_rules
+from fleetwarden.domain.policy.approvers import Approvers, each_of, either
 from fleetwarden.domain.policy.caller_rules import Binding, binding
 from fleetwarden.domain.policy.rules import OLD_SECRET, SHIPPED_NAME, STRICTNESS, Defaults, Rule, RuleIndex
 from fleetwarden.domain.records import Record
@@ -23,11 +24,11 @@ __all__ = [
     "Options",
     "Policy",
     "account_of",
+    "caller_approvers",
     "caller_rule",
     "caller_rules",
     "deciding_rule",
     "general_rule",
-    "is_more_specific",
     "pending_limit",
 ]
 
@@ -148,7 +149,7 @@ def deciding_rule(policy: Policy, overrides: Sequence[Rule], request: ActionRequ
     if (own in overrides) != (general in overrides):
         return own if own in overrides or STRICTNESS[own.tier] >= STRICTNESS[general.tier] else general
     restricts = STRICTNESS[general.tier] > max(STRICTNESS[own.tier], STRICTNESS[Tier.AUTO_NOTIFY])
-    return general if restricts and is_more_specific(general, own) else own
+    return general if restricts and _is_more_specific(general, own) else own
 
 
 def caller_rules(policy: Policy, overrides: Sequence[Rule], request: ActionRequest) -> Binding:
@@ -160,7 +161,25 @@ def caller_rule(policy: Policy, overrides: Sequence[Rule], request: ActionReques
     return next(iter(caller_rules(policy, overrides, request).rules), None)
 
 
-def is_more_specific(general: Rule, own: Rule) -> bool:
+def caller_approvers(policy: Policy, overrides: Sequence[Rule], request: ActionRequest) -> Approvers | None:
+    """The quorums of the caller's rules, and that of a general rule which they cannot replace. None if they set none.
+
+    Among the plain rules of several teams, the approvers of any one suffice.
+    """
+    own = binding(overrides, policy.callers.matching(request), request, with_approvers=True)
+    if not own.rules:
+        return None
+    blocks = [rule.approvers for rule in own.rules if rule not in own.permissions]
+    general = general_rule(policy, overrides, request)
+    if general is not None and all(
+        general in overrides if (general in overrides) != (rule in overrides) else _is_more_specific(general, rule)
+        for rule in own.rules
+    ):
+        blocks.append(general.approvers or (Approvers() if general.tier is Tier.APPROVAL_REQUIRED else None))
+    return each_of([*blocks, either([rule.approvers for rule in own.permissions])])
+
+
+def _is_more_specific(general: Rule, own: Rule) -> bool:
     """Whether a general rule is more specific than a caller's, apart from who is asking."""
     selectors = own.selectors - bool(own.caller) - bool(own.team)
     return (*general.specificity[:4], general.selectors) > (*own.specificity[:4], selectors)

@@ -16,7 +16,7 @@ from fleetwarden.domain.actions import OBSERVING_KINDS, ActionRequest, Tier, Ver
 from fleetwarden.domain.blocks import Block, Cause
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, moment, rfc3339
 from fleetwarden.domain.policy import budgets, validation
-from fleetwarden.domain.policy.approvers import Approvers, combined, either, narrowed, plain
+from fleetwarden.domain.policy.approvers import Approvers, combined, each_of, plain
 from fleetwarden.domain.policy.budgets import (
     ACCOUNT,
     AccountLedger,
@@ -32,10 +32,10 @@ from fleetwarden.domain.policy.document import (
     Options,
     Policy,
     account_of,
+    caller_approvers,
     caller_rules,
     deciding_rule,
     general_rule,
-    is_more_specific,
     pending_limit,
 )
 from fleetwarden.domain.policy.parser import read_override, read_policy
@@ -164,7 +164,6 @@ class _Bound:
         "blast_where",
         "final",
         "per_caller",
-        "permission",
         "rate",
         "rate_where",
         "tier",
@@ -184,10 +183,8 @@ class _Bound:
         self.rate_where = self.blast_where = self.window_where = self.where
         self.approvers = None if rule is None else rule.approvers
         self.final, self.per_caller = (False, False) if rule is None else (rule.final, rule.per_caller)
-        self.permission = False  # a plain rule of a team
-        if rule is not None and rule.per_caller and general is not None:
-            if general.approvers is not None and (self.approvers is None or is_more_specific(general, rule)):
-                self.approvers = narrowed(self.approvers, general.approvers)
+        if self.per_caller and general is not None:
+            self.approvers = self.approvers or general.approvers
             if self.rate is None:
                 self.rate, self.rate_where = general.rate_limit, general.where
             if self.blast is None:
@@ -312,11 +309,11 @@ class _Walk:
         winner = _Bound(rule, defaults, observing=observing, general=general)
         self.bounds, self.decider = (winner,), winner
         if winner.per_caller:
-            own = caller_rules(self.policy, self.overrides, self.request)
-            others = [each for each in own.rules if each is not rule and not each.final]
+            own = caller_rules(self.policy, self.overrides, self.request).rules
+            others = [each for each in own if each is not rule and not each.final]
             self.bounds += tuple(_Bound(each, defaults, observing=observing, general=general) for each in others)
-            for each, bound in zip((rule, *others), self.bounds, strict=True):
-                bound.permission = each in own.permissions and not bound.final
+            if general in self.overrides and rule not in self.overrides:  # what it sets itself, without the defaults
+                self.bounds += (_Bound(general, defaults, observing=True),)
         if self.policy.finals or self.overrides:
             finals = [final for final in self.policy.finals.matching(self.request) if final is not rule]
             finals += [
@@ -331,11 +328,11 @@ class _Walk:
         self.tier = self.decider.tier
 
     def approvers(self) -> Approvers | None:
-        """Those that satisfy every rule. Among the plain rules of the caller's teams, any rule's teams do."""
-        bounds = sorted(self.bounds, key=lambda bound: bound is not self.decider)
-        permissions = [bound.approvers for bound in bounds if bound.permission]
-        shared = permissions[0] if len(permissions) == 1 else either(permissions)
-        return combined(shared, [bound.approvers for bound in bounds if not bound.permission])
+        own = caller_approvers(self.policy, self.overrides, self.request) if self.account else None
+        if own is None and not any(bound.per_caller and bound.final for bound in self.bounds):
+            others = [bound.approvers for bound in self.bounds if bound is not self.decider]
+            return combined(self.decider.approvers, others)
+        return each_of([own, *(bound.approvers for bound in self.bounds if bound.final or own is None)])
 
     def _accounts(self, bound: _Bound) -> Accounts:
         """Whose uses a limit counts for a caller with its own budgets. Other requests count only the shared ones."""

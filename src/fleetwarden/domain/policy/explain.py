@@ -12,6 +12,7 @@ from fleetwarden.domain.actions import OBSERVING_KINDS, ActionRequest, Tier, Ver
 from fleetwarden.domain.identifiers import JsonValue, Micros
 from fleetwarden.domain.policy import engine as policies
 from fleetwarden.domain.policy.budgets import BudgetLedger
+from fleetwarden.domain.policy.caller_rules import Binding
 from fleetwarden.domain.policy.document import caller_rules, general_rule
 from fleetwarden.domain.policy.engine import DEFAULTS, SHIPPED, Policy, Ruling, Situation
 from fleetwarden.domain.policy.rules import SHIPPED_NAME, STRICTNESS, Rule, ranked
@@ -29,7 +30,6 @@ _STEPS = (
     "a less exact caller",
     "a less exact team",
 )
-_CANNOT_LIFT = "its limits apply; to loosen the deciding rule, it would need that rule's caller and team"
 
 
 class Considered(Record):
@@ -76,14 +76,16 @@ def explain(
     before: tuple[str, Rule] | None = None
     general = general_rule(policy, overrides, request)
     ordered = _in_order(policy, overrides, request)
-    own = caller_rules(policy, overrides, request).rules if winner is not None and winner.per_caller else ()
+    own = caller_rules(policy, overrides, request) if winner is not None and winner.per_caller else Binding()
     for level, rule in sorted(ordered, key=lambda entry: entry[1] is not winner):
         inherited = general if rule is not None and rule.per_caller else None
         alone = policies.decide(_only(policy, _inheriting(rule, inherited)), (), request, ledger, situation, now)
         role, reason = _role(level, rule, winner, before)
-        if role == "outranked" and rule is not None and rule in own:
+        if role == "outranked" and rule is not None and rule in own.rules:
             lifts = winner is not None and STRICTNESS[rule.tier] < STRICTNESS[winner.tier]
-            role, reason = "binds", _CANNOT_LIFT if lifts else "also a rule for this caller: its limits apply too"
+            remedy = "a more specific target or kind" if winner in own.permissions else "that rule's caller and team"
+            loosen = f"; to loosen the deciding rule, it would need {remedy}" if lifts else ""
+            role, reason = "binds", f"also a rule for this caller, so its limits apply{loosen}"
         if (
             role == "binds"
             and rule is not None

@@ -14,8 +14,9 @@ from typing import Literal
 from fleetwarden.domain.actions import Kind, Tier
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.oidc import SIGN_IN_PREFIX
+from fleetwarden.domain.policy.approvers import Approvers
 from fleetwarden.domain.policy.budgets import BlastRadius, RateLimit
-from fleetwarden.domain.policy.document import Policy, caller_rules, deciding_rule, general_rule
+from fleetwarden.domain.policy.document import Policy, caller_approvers, caller_rules, deciding_rule, general_rule
 from fleetwarden.domain.policy.rules import STRICTNESS, Rule
 from fleetwarden.domain.policy.track_record import WINDOW_S, Outcomes, Selection, TrackRecord
 from fleetwarden.domain.records import Record
@@ -117,7 +118,9 @@ class _Advisor:
         for rule in finals:
             if rule.matches(request) and STRICTNESS[rule.tier] >= STRICTNESS[Tier.APPROVAL_REQUIRED]:
                 return f"the rule at {rule.where} is final"
-        quorum = max((rule.approvers.count for rule in self._binding(key) if rule.approvers is not None), default=1)
+        approvers = caller_approvers(self._policy, self._overrides, request)
+        approvers = approvers or next((rule.approvers for rule in self._binding(key) if rule.approvers), Approvers())
+        quorum = sum(block.count for block in (approvers, *approvers.also))
         obstacles = (
             (tier is Tier.FORBIDDEN, "it is forbidden"),
             (present in self._overrides, "a runtime override decides it"),
@@ -171,13 +174,20 @@ class _Advisor:
         if others and change == "loosen":  # the token has its person's name, which a rule cannot tell apart
             reason = f"a rule for {caller} would also match that person's token {min(others)}"
             return self._finding("keep", selection, keys, reason=reason)
-        patched = replace(self._policy, rules=(*self._policy.rules, rule))
-        deciding = (deciding_rule(patched, self._overrides, self._record.tallies[key].request) for key in keys)
-        stronger = next((each for each in deciding if each is not None and each.tier is not rule.tier), None)
+        present = self._present(keys[0])
+        if caller and present is not None and present.team and self._outranking(rule, keys):
+            rule = replace(rule, team=present.team)  # an exception to a prohibition must name its team
+        stronger = self._outranking(rule, keys)
         if stronger is None:
             return self._finding(change, selection, keys, rule=rule)
         reason = f"no added rule outranks {stronger.where}: change its tier to {rule.tier.value}"
         return self._finding(change, selection, keys, reason=reason)
+
+    def _outranking(self, rule: Rule, keys: Sequence[Selection]) -> Rule | None:
+        """A rule that would still decide one of these requests, at another tier, after this one is added."""
+        patched = replace(self._policy, rules=(*self._policy.rules, rule))
+        deciding = (deciding_rule(patched, self._overrides, self._record.tallies[key].request) for key in keys)
+        return next((each for each in deciding if each is not None and each.tier is not rule.tier), None)
 
     def _rule(self, selection: Selection, example: Selection, tier: Tier) -> Rule:
         present, rules = self._present(example) or Rule(tier=tier), self._binding(example)
@@ -195,7 +205,7 @@ class _Advisor:
             rate_limit=next(filter(None, rates), None),
             blast_radius=next(filter(None, blasts), None),
             window=next(filter(None, windows), None),
-            approvers=present.approvers,
+            approvers=None if selection.caller else present.approvers,  # a caller keeps those of its other rules
             verified_on=present.verified_on if selection.kind == Kind.DEPLOY else None,
         )
 

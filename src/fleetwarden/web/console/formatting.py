@@ -193,9 +193,12 @@ def _needs(approval: core.Approval) -> str:
     needed = approval["needed"]
     if needed["nobody"]:
         return "nobody can grant it: the policy names no team"
-    teams = f" of team {' or '.join(needed['teams'])}" if needed["teams"] else ""
+    quorums = " and ".join(
+        counted(part["count"], "approver") + (f" of team {' or '.join(part['teams'])}" if part["teams"] else "")
+        for part in (needed, *needed.get("also", ()))
+    )
     given = sum(vote["decision"] == "approved" for vote in approval["votes"])
-    return f"needs {counted(needed['count'], 'approver', 'approvers')}{teams}" + (f", has {given}" if given else "")
+    return f"needs {quorums}" + (f", has {given}" if given else "")
 
 
 def approval_facts(approval: core.Approval, now: str) -> list[str]:

@@ -216,5 +216,5 @@ def _could_cast(caller: Caller, approval: ActionApproval, vote: Vote) -> bool:
     return (
         caller.person == vote.by
         and caller.may(Role.APPROVER, approval.request.group)
-        and (teams == set(vote.teams) or vote_problem(approval.needed, teams) is None)
+        and all(vote_problem(part, vote.teams) or not vote_problem(part, teams) for part in approval.needed.parts)
     )

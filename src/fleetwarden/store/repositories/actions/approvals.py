@@ -16,7 +16,7 @@ from fleetwarden.domain.actions import ActionApproval, ActionRequest, Needed, Vo
 from fleetwarden.domain.errors import Conflict, IllegalMove, NotFound, Refused
 from fleetwarden.domain.identifiers import Micros, rfc3339, show_id
 from fleetwarden.domain.lifecycles import APPROVAL, OPEN_APPROVALS, ApprovalState
-from fleetwarden.domain.policy.approvers import vote_problem
+from fleetwarden.domain.policy.approvers import progress, vote_problem
 from fleetwarden.domain.records import Record
 from fleetwarden.ports.stores import ApprovalDraft, Page
 from fleetwarden.store import schema
@@ -210,7 +210,7 @@ class StoredApprovals:
         self._refuse_second_vote(approval, vote)
         if vote.decision == "approved" and (problem := vote_problem(approval.needed, vote.teams)) is not None:
             hint = "use a token of that team (token create --teams); no role substitutes for it, not even admin"
-            if approval.needed.nobody:
+            if any(part.nobody for part in approval.needed.parts):
                 hint = "name a team under approvers: in the policy"
             raise Refused(f"{vote.by} cannot approve {approval.id}: {problem}", code="not_an_approver", hint=hint)
         values = {
@@ -332,15 +332,14 @@ class StoredApprovals:
     def _refuse_without_quorum(self, approval: ActionApproval) -> None:
         """Check the quorum against the votes table, not the display copy on the approval."""
         withdrawn = self._stored_votes(approval.seq)[1].withdrawn
-        in_favour = sum(
-            decision == "approved"
-            and place not in withdrawn
-            and not vote_problem(approval.needed, _NAMES.decode(teams))
+        voters = [
+            _NAMES.decode(teams)
             for place, (decision, teams) in enumerate(self._session.rows(_CAST_ON, approval_seq=approval.seq))
-        )
-        if in_favour < approval.needed.count:
+            if decision == "approved" and place not in withdrawn
+        ]
+        if not (votes := progress(approval.needed, voters)).met:
             raise Conflict(
-                f"{approval.id} has {in_favour} of the {approval.needed.count} approving votes that it needs",
+                f"{approval.id} has {votes.given} of the {votes.required} approving votes that it needs",
                 code="quorum_missing",
             )
 
