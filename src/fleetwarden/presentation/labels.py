@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any
 
 __all__ = [
@@ -17,6 +17,7 @@ __all__ = [
     "done_words",
     "freeze_words",
     "impact_in",
+    "quorums",
     "requester",
     "running_versions",
     "scaling_mode",
@@ -188,6 +189,18 @@ def freeze_words(item: Mapping[str, Any], until: str) -> str:
 def amount(value: float) -> str:
     """Format a signal value, with large ones such as bytes in full instead of with an exponent."""
     return f"{value:,.0f}" if 1e6 <= abs(value) < 1e15 else f"{value:g}"
+
+
+def quorums(approval: Mapping[str, Any], describe: Callable[[int, str], str]) -> str:
+    """The votes that an approval needs and has. `describe` gets a quorum's count and its teams, or ""."""
+    parts = (approval["needed"], *approval["needed"].get("also", ()))
+    voters = [set(vote.get("teams", ())) for vote in approval.get("votes") or () if vote["decision"] == "approved"]
+    texts = []
+    for part in parts:
+        given = sum(len(parts) == 1 or not part["teams"] or not teams.isdisjoint(part["teams"]) for teams in voters)
+        state = "" if not given else " (met)" if len(parts) > 1 and given >= part["count"] else f", has {given}"
+        texts.append(describe(part["count"], " or ".join(part["teams"])) + state)
+    return "needs " + " and ".join(texts)
 
 
 def requester(item: Mapping[str, Any]) -> str:

@@ -5,6 +5,7 @@ from msgspec.structs import replace
 
 from fleetwarden.app import serializers
 from fleetwarden.app.auth.identity import Caller, local_admin
+from fleetwarden.cli.render.approvals import _needs
 from fleetwarden.controllers.admission import callers
 from fleetwarden.controllers.admission.context import Lock, PolicyInputs
 from fleetwarden.controllers.admission.escalation import escalate_for_approval
@@ -72,6 +73,25 @@ def test_a_request_waits_for_the_quorum_of_each_rule(site, voters):
         site.run()
     assert answer["needed"] == {"count": 2, "teams": ["dba"], "nobody": False, "also": [{"count": 1, "teams": ["sec"]}]}
     assert "restart" in site.calls()
+
+
+@pytest.mark.parametrize(
+    ("owner", "stop", "needs"),
+    [
+        (", owner: dba", "", "needs 1 of team dba and 1 of team leads (met)"),
+        ("", ", approvers: {teams: [dba], count: 2}", "needs 2 of team dba and 1 of team leads (met)"),
+        (", owner: leads", "", "granted"),
+        ("", "", "granted"),
+    ],
+)
+def test_a_scale_to_zero_needs_the_quorum_of_the_stop_too(site, owner, stop, needs):
+    site.declare(owner)
+    scale = "kind: scale_service, tier: approval_required, approvers: {teams: [leads]}"
+    start(site, scale, f"kind: stop_service, tier: approval_required{stop}")
+    approval = propose(site, BOT, "scale", replicas=0)["approval_id"]
+    lead = Caller(person="lead", token="", roles=("approver",), teams=("leads",))
+    answer = site.plane.approving.answer(lead, approval, decision="approved", reason="")
+    assert (_needs(answer) if answer["status"] == "pending" else answer["status"]) == needs
 
 
 def test_pending_approvals_are_limited_and_the_last_can_be_granted(site):

@@ -9,7 +9,7 @@ import pytest
 from fleetwarden.adapters.files.yaml_tree import parse
 from fleetwarden.domain.actions import Tier
 from fleetwarden.domain.errors import Misconfigured
-from fleetwarden.domain.policy.approvers import Approvers, needed_for
+from fleetwarden.domain.policy.approvers import Approvers, describe_approvers, needed_for
 from fleetwarden.domain.policy.engine import Situation, decide, read_override, read_policy
 from fleetwarden.domain.policy.explain import explain
 from fleetwarden.domain.policy.inputs import Rows, micros_of, request_of
@@ -143,6 +143,7 @@ DBA = "tier: approval_required, approvers: {teams: [dba], count: 2}"
     [
         (f"team: ops, {DBA}", [(2, "dba", "leads")]),
         (f"team: ops, final: true, {DBA}", [(2, "dba"), (1, "leads")]),
+        (f"team: dev, target: '?*', {DBA}", [(2, "dba"), (1, "leads")]),
         (f"target: web, {DBA}", [(2, "dba"), (1, "leads")]),
         (f"target: '*', {DBA}", [(1, "leads")]),
         ("target: web, tier: approval_required", [(1, "leads"), (1, "owner")]),
@@ -168,10 +169,16 @@ def test_a_general_overrides_limit_and_quorum_bind_a_teams_rule():
     assert (held.numbers["rate"]["max"], denied.code) == (9, "rate")
 
 
+def test_a_teams_override_keeps_a_more_specific_quorum():
+    override = {"team": "dev", "tier": "approval_required", "approvers": {"teams": ["leads"]}}
+    result = ruling(policy(f"target: web, {DBA}"), teams=["dev"], overrides=[override])
+    assert describe_approvers(result.approvers) == "2 approvers of team dba and 1 approver of team leads"
+
+
 def test_neither_file_order_nor_a_further_team_changes_what_they_should_not():
     chance = random.Random(7)
     who = ["caller: ann", "caller: bot", "caller: 'a*'", "team: a", "team: b", "team: '*'", "caller: ann, team: a"]
-    selections = [f"{each}, target: '{target}'" for each in who for target in ("*", "w*", "web")]
+    selections = [f"{each}, target: '{target}'" for each in who for target in ("*", "w*", "*b", "web")]
     conditions = ["", ", rate_limit: {max: 0, window_s: 1h}", ", approvers: {teams: [x, y], count: 2}"]
     for _ in range(150):
         rules = [

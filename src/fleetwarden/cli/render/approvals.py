@@ -46,12 +46,9 @@ def _needs(approval: core.Approval) -> str:
     needed = approval["needed"]
     if needed.get("nobody"):
         return "nobody can grant it: the policy names no team"
-    given = sum(1 for vote in approval.get("votes") or () if vote["decision"] == "approved")
-    text = "needs " + " and ".join(
-        f"{part['count']} of team {' or '.join(part['teams'])}" if part["teams"] else counted(part["count"], "approver")
-        for part in (needed, *needed.get("also", ()))
+    return labels.quorums(
+        approval, lambda count, teams: f"{count} of team {teams}" if teams else counted(count, "approver")
     )
-    return text + (f", has {given}" if given else "")
 
 
 def _because(approval: core.Approval, now: Any) -> str:

@@ -45,6 +45,8 @@ def show_explained(call: Call, explained: Explained, body: dict[str, Any]) -> No
     selectors += [f"{name}={value}" for name, value in request.get("params", {}).items()]
     screen.line(f"{request['kind']} {request['target']} ({', '.join(selectors)})", indent=2)
     screen.line(f"{verdict_word(ruling.verdict.value)}: {ruling.reason}", indent=2)
+    if ruling.approvers is not None:
+        screen.line(f"it needs {explained.approvers}", indent=2)
     for warning in body["warnings"]:
         screen.line(f"! {warning}", indent=2, tone="warn")
     screen.line()

@@ -10,6 +10,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from fleetwarden.domain.actions import ActionApproval, Needed, Vote
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.identifiers import JsonValue, name_problem
@@ -106,8 +108,6 @@ def combined(deciding: Approvers | None, finals: Sequence[Approvers | None]) -> 
         return deciding
     if deciding is not None:
         blocks = [deciding, *blocks]
-    if any(block.also for block in blocks):
-        return each_of(blocks)
     lists = [block.teams for block in blocks if block.teams is not None]
     teams = tuple(name for name in lists[0] if all(name in other for other in lists[1:])) if lists else None
     return Approvers(teams=teams, count=max(block.count for block in blocks))
@@ -133,10 +133,18 @@ def each_of(blocks: Iterable[Approvers | None]) -> Approvers | None:
 
 def needed_for(approvers: Approvers | None, owner: str) -> Needed:
     """Return the quorum for a request whose target belongs to the team `owner` ("" for none)."""
-    block = approvers or Approvers()
-    teams = (owner,) * bool(owner) if block.teams is None else block.teams
-    also = tuple(needed_for(each, owner) for each in block.also)
-    return Needed(count=block.count, teams=teams, nobody=block.teams == (), also=also)
+    block, owners = approvers or Approvers(), (owner,) if owner else None
+    parts = [
+        Approvers(teams=owners if part.teams is None else part.teams, count=part.count) for part in (block, *block.also)
+    ]
+    most = max((part.count for part in parts if part.teams is not None), default=0)
+    parts = [part for part in parts if part.teams is not None or part.count > most]  # any team's votes meet the others
+    merged = each_of(parts) if block.also else parts[0]
+    assert merged is not None
+    first, *also = (
+        Needed(count=part.count, teams=part.teams or (), nobody=part.teams == ()) for part in (merged, *merged.also)
+    )
+    return replace(first, also=tuple(also))
 
 
 def vote_problem(needed: Needed, teams: Iterable[str]) -> str | None:
@@ -175,7 +183,8 @@ def describe_approvers(approvers: Approvers) -> str:
     if approvers.teams == ():
         return "approvers nobody"
     of = "the owning team" if approvers.teams is None else f"team {' or '.join(approvers.teams)}"
-    return f"{approvers.count} approver{'s' if approvers.count > 1 else ''} of {of}"
+    first = f"{approvers.count} approver{'s' if approvers.count > 1 else ''} of {of}"
+    return " and ".join((first, *map(describe_approvers, approvers.also)))
 
 
 def plain(approvers: Approvers) -> dict[str, JsonValue]:

@@ -38,8 +38,7 @@ def binding(
     for place, rule in enumerate(matching):
         prohibited = any(_is_within(rule, each) for each in prohibitions)
         displaced = any(
-            _is_within(other, rule)
-            or (not prohibited and _is_closer(other, rule, request, overrides=other in above and rule not in above))
+            _displaces(other, rule, request, overrides=other in above and rule not in above, prohibited=prohibited)
             for other in matching[:place]
         )
         if not displaced:
@@ -51,13 +50,16 @@ def binding(
     return Binding(rules=tuple(rules), permissions=tuple(permissions))
 
 
-def _is_closer(rule: Rule, other: Rule, request: ActionRequest, *, overrides: bool) -> bool:
-    """A team's rule yields to a more specific one of a caller or team, and a person's to that of one token."""
-    if _is_for_everyone(rule):
+def _displaces(rule: Rule, other: Rule, request: ActionRequest, *, overrides: bool, prohibited: bool) -> bool:
+    """Beyond its own callers, a rule displaces that of a team, and a token's rule that of its person."""
+    if _is_within(rule, other):
+        return overrides or rule.specificity > other.specificity
+    if prohibited or _is_for_everyone(rule):
         return False
     if not other.caller_glob.literals:
         return overrides or rule.specificity[:-1] > other.specificity[:-1]
-    return rule.caller_glob.exact and rule.singles_out_token(request) and not other.singles_out_token(request)
+    closer = rule.caller_glob.exact and rule.singles_out_token(request) and not other.singles_out_token(request)
+    return closer and (overrides or rule.specificity > other.specificity)
 
 
 def _is_for_everyone(rule: Rule) -> bool:

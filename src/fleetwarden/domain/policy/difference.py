@@ -13,7 +13,7 @@ import msgspec
 
 from fleetwarden.domain.actions import ActionRequest, Kind, Revision, Source, Tier, Verdict, stands_for_intent
 from fleetwarden.domain.identifiers import JsonValue
-from fleetwarden.domain.policy.approvers import combined
+from fleetwarden.domain.policy.approvers import Approvers, each_of, plain
 from fleetwarden.domain.policy.document import Policy, deciding_rule
 from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.policy.rules import Rule
@@ -112,7 +112,7 @@ def restated(request: ActionRequest, kind: Kind, params: Mapping[str, JsonValue]
 
 
 def strictest(own: Ruling, implied: Ruling, effect: Effect) -> Ruling:
-    """Combine two rulings.  One approval covers the checks of both."""
+    """Combine two rulings.  One approval covers the checks of both, and needs the quorum of each."""
     if own.verdict is Verdict.DENY or implied.verdict is Verdict.ALLOW:
         return own
     if implied.verdict is Verdict.ALLOW_NOTIFY:
@@ -123,9 +123,9 @@ def strictest(own: Ruling, implied: Ruling, effect: Effect) -> Ruling:
         checks = tuple(sorted({*own.queued_by, *implied.queued_by}))
         if own.approvers == implied.approvers:
             return msgspec.structs.replace(own, queued_by=checks, reason=f"{effect.description}; {own.reason}")
-        implied = msgspec.structs.replace(
-            implied, queued_by=checks, approvers=combined(implied.approvers, [own.approvers])
-        )
+        both = each_of(ruling.approvers or Approvers() for ruling in (own, implied)) or Approvers()
+        numbers = {**implied.numbers, "approvers": plain(both)}
+        implied = msgspec.structs.replace(implied, queued_by=checks, approvers=both, numbers=numbers)
     return msgspec.structs.replace(
         implied,
         reason=f"{effect.description}, so the rules of {effect.request.kind} apply: {implied.reason}",

@@ -169,14 +169,14 @@ def caller_approvers(policy: Policy, overrides: Sequence[Rule], request: ActionR
     own = binding(overrides, policy.callers.matching(request), request, with_approvers=True)
     if not own.rules:
         return None
-    blocks = [rule.approvers for rule in own.rules if rule not in own.permissions]
+    pooled = own.permissions if len({rule.team for rule in own.permissions}) == len(own.permissions) else ()
+    blocks = [rule.approvers for rule in own.rules if rule not in pooled]
     general = general_rule(policy, overrides, request)
     if general is not None and all(
-        general in overrides if (general in overrides) != (rule in overrides) else _is_more_specific(general, rule)
-        for rule in own.rules
+        (general in overrides and rule not in overrides) or _is_more_specific(general, rule) for rule in own.rules
     ):
         blocks.append(general.approvers or (Approvers() if general.tier is Tier.APPROVAL_REQUIRED else None))
-    return each_of([*blocks, either([rule.approvers for rule in own.permissions])])
+    return each_of([*blocks, either([rule.approvers for rule in pooled])])
 
 
 def _is_more_specific(general: Rule, own: Rule) -> bool:

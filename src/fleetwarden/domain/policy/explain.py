@@ -11,6 +11,7 @@ from dataclasses import replace
 from fleetwarden.domain.actions import OBSERVING_KINDS, ActionRequest, Tier, Verdict
 from fleetwarden.domain.identifiers import JsonValue, Micros
 from fleetwarden.domain.policy import engine as policies
+from fleetwarden.domain.policy.approvers import Approvers, describe_approvers
 from fleetwarden.domain.policy.budgets import BudgetLedger
 from fleetwarden.domain.policy.caller_rules import Binding
 from fleetwarden.domain.policy.document import caller_rules, general_rule
@@ -59,6 +60,11 @@ class Explained(Record):
 
     ruling: Ruling
     considered: tuple[Considered, ...]
+
+    @property
+    def approvers(self) -> str:
+        """The quorums of all rules that bind, in words."""
+        return describe_approvers(self.ruling.approvers or Approvers())
 
 
 def explain(

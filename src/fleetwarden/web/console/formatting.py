@@ -18,6 +18,7 @@ from fleetwarden.presentation.labels import (
     asked_for,
     counted,
     done_words,
+    quorums,
     requester,
     running_versions,
     state_counts,
@@ -193,12 +194,7 @@ def _needs(approval: core.Approval) -> str:
     needed = approval["needed"]
     if needed["nobody"]:
         return "nobody can grant it: the policy names no team"
-    quorums = " and ".join(
-        counted(part["count"], "approver") + (f" of team {' or '.join(part['teams'])}" if part["teams"] else "")
-        for part in (needed, *needed.get("also", ()))
-    )
-    given = sum(vote["decision"] == "approved" for vote in approval["votes"])
-    return f"needs {quorums}" + (f", has {given}" if given else "")
+    return quorums(approval, lambda count, teams: counted(count, "approver") + (f" of team {teams}" if teams else ""))
 
 
 def approval_facts(approval: core.Approval, now: str) -> list[str]:
