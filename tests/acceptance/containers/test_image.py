@@ -6,6 +6,7 @@ import subprocess
 import sys
 
 import pytest
+import yaml
 
 from tests.acceptance.cli.world import AUTO, eventually
 from tests.architecture.test_deploy import compose, instructions, unit
@@ -47,10 +48,11 @@ def test_the_plane_heals_a_container_from_inside_its_image_through_the_socket_pr
     _, [name] = rig.compose("shop", replicas=1)
     assert "shop-web" in rig.shell(HEAL, tmp_path, DOCKER_SOCKET=rig.address.removeprefix("unix://"))
     plane, registry = "fleetwarden-heal-plane-1", (fleet / "fleet.yml").read_text()
+    registry = yaml.safe_load(registry.replace("dry_run", "live"))
+    registry["services"][0]["docker"]["trust_clone"] = True  # or a deploy of a piped-in Compose file waits for approval
+    registry["services"].append({"name": "me", "docker": {"container": plane}})
     (fleet / "policy.yml").write_text(AUTO)
-    (fleet / "fleet.yml").write_text(
-        registry.replace("dry_run", "live") + f"- {{name: me, docker: {{container: {plane}}}}}\n"
-    )
+    (fleet / "fleet.yml").write_text(yaml.safe_dump(registry))
 
     def run(command):
         return " ".join(rig.docker("exec", plane, "sh", "-c", f"{command} 2>&1 || true").split())
