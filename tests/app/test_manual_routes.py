@@ -26,14 +26,9 @@ def test_a_crash_that_needs_approval_is_paged_with_links_and_resolved(site, ntfy
     site.substrate.crash("web", 0)
     site.substrate.crash("web", 1)
     site.run(90, step=5, passes=passes)
-    received = {
-        message["click"].removeprefix("https://plane.example/fleet"): message for message in ntfy.messages("oncall")
-    }
-    assert {link: message.get("priority", 3) for link, message in received.items()} == {
-        "/incidents/INC-1": 4,
-        "/approvals": 3,
-    }
-    assert received["/approvals"]["message"].startswith("web: the restart")
+    [page] = ntfy.messages("oncall")  # the incident's page stands for the approval of its repair
+    assert (page["click"], page["priority"]) == ("https://plane.example/fleet/incidents/INC-1", 4)
+    assert "Approve the restart" in page["message"]
     site.write("policy.yml", "version: 1\ndefaults: {tier: auto}\n")
     site.run(400, step=10, passes=passes)
     titles = [message["title"] for message in ntfy.messages("oncall")]

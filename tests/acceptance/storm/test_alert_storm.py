@@ -107,7 +107,7 @@ def test_nothing_acknowledged_is_lost_the_limits_hold_and_one_page_goes_out(stor
     assert 0 < widest(stormy) <= WIDEST  # on a slow machine the restarts spread over several windows
     told = {page["message"] for page in pages}  # one that was in flight when the plane died may come again, as it was
     assert len(told) == 1
-    assert "storm:" in told.pop()
+    assert told.pop().startswith("Storm:")
 
 
 def storms(stormy: Stormy) -> str:
