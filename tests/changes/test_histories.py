@@ -37,6 +37,11 @@ def test_every_change_was_allowed(tmp_path):
 
 
 @pytest.mark.slow
+def test_a_crash_after_a_start_that_started_nothing_does_not_fail_the_pending_edit(tmp_path):
+    audit(tmp_path, [100])  # the failed revision's restarts would no longer count, and a later one exceed the limit
+
+
+@pytest.mark.slow
 @pytest.mark.deep
 def test_every_change_was_allowed_in_histories_that_reach_each_special_case(tmp_path):
     happened, held = audit(tmp_path, range(8, 40))

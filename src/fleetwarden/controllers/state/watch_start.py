@@ -17,7 +17,7 @@ from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, digest
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
 from fleetwarden.domain.rollout_state import CheckState, Rollout
 from fleetwarden.domain.rollouts.releases import EXTERNAL
-from fleetwarden.domain.rollouts.revisions import DEFINITION, releases_edit
+from fleetwarden.domain.rollouts.revisions import DEFINITION, releases_edit, to_watch
 from fleetwarden.domain.rollouts.versions import IMAGE_MISSING, ROLLOUTS, SHARED_OUTAGE, SUPERSEDED, failed_by, not_up
 from fleetwarden.domain.rollouts.watch import (
     CRASHES_MAX,
@@ -138,7 +138,7 @@ def _draft(
     rollout = request.kind in ROLLOUTS or edit is not None
     chosen = request.params.get("version", "") if rollout else outcome.evidence.get("version", "")
     chosen = chosen if edit is None else ran
-    named = "" if request.revision is None else request.revision.definition
+    named = "" if (watched := to_watch(request)) is None else watched.definition
     from_replicas = _count_before(facts, request)
     grace = min(GRACE_S, window_s / 2)
     draft = WatchDraft(

@@ -39,6 +39,7 @@ __all__ = [
     "starts_replicas",
     "states",
     "to_run",
+    "to_watch",
 ]
 
 DEFINITION = "definition"  # parameter of a rollback, or of a controller's restart that applies an edit: its digest
@@ -213,6 +214,16 @@ def to_run(request: ActionRequest, service: Service) -> Revision | None:
         return last  # the substrate keeps its definition
     keeps_version = last.version and service.version and runnable(service, last.version)
     return declared(service, last.version if keeps_version else service.version)
+
+
+def to_watch(request: ActionRequest) -> Revision | None:
+    """The revision that runs afterwards. A start of replicas that are all ready applies no edit."""
+    facts, count = request.evidence.facts, request.params.get("replicas")
+    if request.kind != Kind.START or type(count) is not int or facts.get("ready", 0) < count:
+        return request.revision
+    running = [each.revision for each in known_from(facts) if each.replicas]
+    edited = request.revision is not None and len(running) == 1 and not running[0].matches(request.revision)
+    return running[0] if edited else request.revision
 
 
 def _restarted(request: ActionRequest) -> list[Revision]:
