@@ -110,13 +110,10 @@ def approval(row: ActionApproval) -> core.Approval:
 
 
 def _needed(row: Needed) -> core.Needed:
-    also: list[core.Quorum] = [{"count": part.count, "teams": list(part.teams)} for part in row.also]
-    return {
-        "count": row.count,
-        "teams": list(row.teams),
-        "nobody": any(part.nobody for part in row.parts),
-        "also": also,
-    }
+    view: core.Needed = {"count": row.count, "teams": list(row.teams), "nobody": any(part.nobody for part in row.parts)}
+    if row.also:
+        view["also"] = [{"count": part.count, "teams": list(part.teams)} for part in row.also]
+    return view
 
 
 def _vote(row: Vote) -> core.Vote:

@@ -174,10 +174,10 @@ class Quorum(TypedDict):
 
 
 class Needed(Quorum):
-    """An approval's quorum, and those that it must meet `also`. `nobody` means that no one can approve."""
+    """An approval's quorum, and any that it must meet `also`. `nobody` means that no one can approve."""
 
     nobody: bool
-    also: list[Quorum]
+    also: NotRequired[list[Quorum]]
 
 
 class Vote(TypedDict):
