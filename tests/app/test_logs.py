@@ -104,3 +104,23 @@ def test_keys_that_only_resemble_secrets_are_not_redacted(log_file: Path) -> Non
     )
     [entry] = entries(log_file)
     assert (entry["tokens_total"], entry["rule"], entry["url"]) == (3, "restart_service", "http://127.0.0.1:8800/x")
+
+
+def test_repeated_errors_are_dropped_and_counted(log_file, monkeypatch):
+    for tick in ["a"] * 100 + ["b"]:
+        structlog.get_logger("here").error("pass failed", tick=tick)
+    assert [entry["tick"] for entry in entries(log_file)] == ["a", "a", "a", "b"]
+    monkeypatch.setattr(logs, "WINDOW_S", 0.0)
+    structlog.get_logger("here").error("pass failed", tick="a")
+    summary, last = entries(log_file)[-2:]
+    assert (summary["counts"], last["tick"]) == ({"pass failed": 97}, "a")
+
+
+def test_a_full_disk_is_reported_in_one_line(log_file, capsys):
+    log_file.unlink()
+    log_file.symlink_to("/dev/full")
+    logs.start_logging(load_settings(None, {"FLEET_DATA_DIR": str(log_file.parent)}, working_dir=log_file.parent))
+    for number in range(100):
+        structlog.get_logger("here").error("pass failed", tick=number)
+    [line] = capsys.readouterr().err.splitlines()
+    assert "cannot be written: No space left" in line

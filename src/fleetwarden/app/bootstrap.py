@@ -593,6 +593,7 @@ class Plane:
             ),
             scaling=self.autoscaling.views,
             shards=self.shards,
+            store_failure=self.remedies.monitoring.store_failure,
         )
         self.metrics = Metrics(
             self.clock,
@@ -621,6 +622,7 @@ class Plane:
                 *examine_callers(tx, self.configuration.current(), self.sso.providers.file.current()),
                 *examine_overrides(tx, self.configuration.current()),
             ],
+            store_failure=self.remedies.monitoring.store_failure,
         )
 
     def _build_operations(self) -> None:

@@ -1,7 +1,8 @@
 """Structured logging to a JSON Lines file in the data folder, never to the terminal.
 
 The file is rotated by size and readable only by its owner. Secret-like fields, tokens and URL passwords are masked,
-including in other libraries' logs.
+including in other libraries' logs. Repeated warnings and errors are rate-limited, and so is the one line on stderr
+that reports an unwritable file.
 """
 
 from __future__ import annotations
@@ -9,8 +10,11 @@ from __future__ import annotations
 import logging
 import os
 import re
+import sys
 import warnings
+from collections import Counter
 from collections.abc import Mapping, MutableMapping
+from contextlib import suppress
 from logging.handlers import RotatingFileHandler
 from pathlib import Path
 from typing import Any
@@ -25,6 +29,9 @@ __all__ = ["LOG_FILE", "masked", "start_logging", "stop_logging"]
 LOG_FILE = "plane.log"
 BYTES_MAX = 10 * 1024 * 1024
 KEPT = 5
+WINDOW_S = 60.0
+REPEATS_MAX = 3  # of one warning or error in a window
+DISTINCT_MAX = 1_000  # in a window; further lines count as repeats if only their values differ
 MASK = "***"
 _SECRET_KEY = re.compile(r"secret|password|passwd|authorization|cookie|(?:^|_)tokens?$", re.IGNORECASE)
 _TOKEN = re.compile(r"fw_[A-Za-z0-9_-]{8,}")
@@ -36,7 +43,44 @@ _COLOURED = frozenset({"color_message"})  # uvicorn's coloured copy of a message
 
 
 class _OwnersFile(RotatingFileHandler):
-    """A rotating log file created with mode 0600."""
+    """A rotating log file created with mode 0600, which drops and counts excess repeats."""
+
+    def __init__(self, path: Path) -> None:
+        super().__init__(path, mode="a", maxBytes=BYTES_MAX, backupCount=KEPT, encoding="utf-8")
+        self._window_start = 0.0
+        self._counts: Counter[tuple[str, str]] = Counter()
+        self._failure_reported = False
+
+    def emit(self, record: logging.LogRecord) -> None:
+        if abs(record.created - self._window_start) >= WINDOW_S:
+            self._start_window(record.created)
+        if record.levelno >= logging.WARNING:
+            fields = record.msg if isinstance(record.msg, dict) else {"event": record.msg, "args": record.args}
+            key = str(fields.get("event")), repr(({**fields, "at": ""}, record.exc_info and record.exc_info[1]))
+            if key not in self._counts and len(self._counts) >= DISTINCT_MAX:
+                key = key[0], ""
+            self._counts[key] += 1
+            if self._counts[key] > REPEATS_MAX:
+                return
+        super().emit(record)
+
+    def _start_window(self, now: float) -> None:
+        dropped: Counter[str] = Counter()
+        for (event, _), count in self._counts.items():
+            dropped[event] += max(0, count - REPEATS_MAX)
+        self._window_start, self._counts, self._failure_reported = now, Counter(), False
+        if counts := dict(+dropped):
+            summary = {"name": __name__, "levelname": "WARNING", "msg": "repeated lines dropped", "counts": counts}
+            super().emit(logging.makeLogRecord(summary))
+
+    def handleError(self, record: logging.LogRecord) -> None:  # noqa: N802 - the name is logging's
+        """The default prints a traceback for every line that a full disk refuses."""
+        if not isinstance(error := sys.exception(), OSError):
+            super().handleError(record)
+        elif not self._failure_reported:
+            self._failure_reported = True
+            with suppress(OSError):
+                sys.stderr.write(f"the log file {self.baseFilename} cannot be written: {error.strerror}\n")
 
     def _open(self) -> Any:
         descriptor = os.open(self.baseFilename, os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC, 0o600)
@@ -57,7 +101,7 @@ def start_logging(settings: Settings) -> Path:
         structlog.processors.format_exc_info,
     ]
     try:
-        handler = _OwnersFile(path, mode="a", maxBytes=BYTES_MAX, backupCount=KEPT, encoding="utf-8")
+        handler = _OwnersFile(path)
     except OSError as error:
         raise Misconfigured(f"the log file {path} cannot be opened: {error.strerror}") from error
     handler.setFormatter(
@@ -96,7 +140,8 @@ def stop_logging() -> None:
     root = logging.getLogger()
     for handler in [candidate for candidate in root.handlers if isinstance(candidate, _OwnersFile)]:
         root.removeHandler(handler)
-        handler.close()
+        with suppress(OSError):  # the disk is full
+            handler.close()
 
 
 def _mask(_: Any, __: str, event: MutableMapping[str, Any]) -> MutableMapping[str, Any]:

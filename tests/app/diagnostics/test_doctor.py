@@ -83,7 +83,7 @@ def test_files_readable_by_others_are_reported(folder: Path) -> None:
 def test_low_disk_space_is_reported(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with_store(folder)
     usage = shutil.disk_usage(folder)
-    for free, level in ((doctor.SPACE_WARNING - 1, "warning"), (doctor.SPACE_ERROR - 1, "error")):
+    for free, level in ((doctor.WARNING_BYTES - 1, "warning"), (doctor.RESERVE_BYTES - 1, "error")):
         shown = usage._replace(free=free)
         monkeypatch.setattr(shutil, "disk_usage", lambda _, shown=shown: shown)
         assert examined(folder)["disk"][0][0] == level

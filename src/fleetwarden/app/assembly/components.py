@@ -50,6 +50,7 @@ class Components:
         self.incidents = Incidents(parts)
         self.updates = Updates(parts)
         self.telling = Notifications(parts)
+        self.monitoring = SelfMonitoring(parts, self.telling)
         self.all: Sequence[Component] = (
             self.watching,
             self.incidents,
@@ -59,6 +60,6 @@ class Components:
             self.outside,
             self.playbooks,
             self.suggestions,
-            SelfMonitoring(parts),
+            self.monitoring,
             Retention(parts),
         )

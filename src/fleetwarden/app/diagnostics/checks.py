@@ -212,7 +212,9 @@ class Diagnosis:
         silent_hosts: Callable[[], Sequence[str]],
         shards: ShardMember | None = None,
         further: Callable[[Tx], list[Finding]] = lambda _: [],
+        store_failure: Callable[[], str] = str,
     ) -> None:
+        self._store_failure = store_failure
         self._further = further
         self._store = store
         self._clock = clock
@@ -233,11 +235,16 @@ class Diagnosis:
         found = [*self._passes(), *self._held(), *self._dependencies(), *self._hosts(), *self._placement(), *settings]
         with suppress(FleetError):  # the store check reports this
             found += self._store.read(self._further)
-        return plain([*examine_store(self._store, self._clock), *found, *of_services])
+        stored = examine_store(self._store, self._clock)
+        if failure := self._store_failure():
+            stored = [store_unreachable(FleetError(failure)), *(each for each in stored if each.check != "store")]
+        return plain([*stored, *found, *of_services])
 
     def stalled(self) -> list[str]:
         """List stalled components for the readiness probe, without service names or secrets. Never raises."""
         found = [*self._passes(), *self._held()]
+        if self._store_failure():
+            found.append(Finding(check="store", level="error", told="the store is not writable"))
         try:
             found += self._store.read(lambda tx: _queue(tx, tx.now()))
         except FleetError:

@@ -13,6 +13,7 @@ import stat
 from collections.abc import Mapping
 from pathlib import Path
 
+from fleetwarden.adapters.disk import RESERVE_BYTES, WARNING_BYTES
 from fleetwarden.adapters.files.reloading import EVENTS, NOTIFY, PLAYBOOKS, SIGNALS, EventsFile, SignalsFile
 from fleetwarden.adapters.signal_sources.direct import library_problem
 from fleetwarden.app.config.check import check_notify, check_playbooks
@@ -40,7 +41,6 @@ from fleetwarden.store.sqlite.readonly import ReadOnlyStore
 
 __all__ = ["LocalExamination", "examine_files", "examine_here"]
 
-SPACE_ERROR, SPACE_WARNING = 64 * 1024 * 1024, 512 * 1024 * 1024
 _MIB = 1024 * 1024
 
 
@@ -74,7 +74,7 @@ def examine_here(config_dir: Path | None, environ: Mapping[str, str]) -> LocalEx
     files = examine_files(config_dir, environ, select=True)
     if (settings := files.settings) is None:
         return files
-    found = [*files.findings, *_folder(settings)]
+    found = [*files.findings, *_folder(settings), _heartbeat(settings)]
     try:
         running = running_plane(settings)
     except Misconfigured as error:
@@ -247,8 +247,8 @@ def _folder(settings: Settings) -> list[Finding]:
             message = f"{path} can be read by others (mode {mode:o})"
             found.append(Finding(check="data folder", level="warning", told=message, hint=f"chmod {allowed:o} {path}"))
     free = shutil.disk_usage(folder).free
-    if free < SPACE_WARNING:
-        level: Level = "error" if free < SPACE_ERROR else "warning"
+    if free < WARNING_BYTES:
+        level: Level = "error" if free < RESERVE_BYTES else "warning"
         message, hint = (
             f"{free // _MIB} MiB are free in {folder}",
             "free some space: a full disk stops all decisions and actions",
@@ -257,6 +257,14 @@ def _folder(settings: Settings) -> list[Finding]:
     if found:
         return found
     return [Finding(check="data folder", level="ok", told=f"{folder} is private, {free // _MIB} MiB are free")]
+
+
+def _heartbeat(settings: Settings) -> Finding:
+    if settings.fleet_heartbeat_url:
+        return Finding(check="heartbeat", level="ok", told="a heartbeat URL is set")
+    message = "no heartbeat is set, so the plane cannot alert anyone if it stops or its host fails"
+    hint = "set FLEET_HEARTBEAT_URL to a push monitor, unless your monitoring already checks /readyz"
+    return Finding(check="heartbeat", level="warning", told=message, hint=hint)
 
 
 def _plane(running: RunningPlane | None) -> Finding:

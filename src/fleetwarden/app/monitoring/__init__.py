@@ -1,1 +1,1 @@
-"""Self-monitoring of the plane: a heartbeat and traces."""
+"""Self-monitoring of the plane: alerts about its store and disk, a heartbeat and traces."""

@@ -1,12 +1,17 @@
-"""Schedules the heartbeat and the trace export, if they are configured."""
+"""Schedules the checks of the store and the disk and, if they are configured, the heartbeat and the trace export."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from functools import partial
 from typing import TYPE_CHECKING
 
 from fleetwarden.app.context import Component, ComponentContext
+from fleetwarden.app.monitoring.alert_rules import DiskRule, StoreRule
+from fleetwarden.app.monitoring.direct_alert import DirectAlert
 from fleetwarden.app.monitoring.heartbeat import send_heartbeat
+from fleetwarden.app.monitoring.store_probe import StoreProbe
+from fleetwarden.app.notifications.setup import Notifications
 from fleetwarden.controllers.runtime.scheduler import Subscription
 
 if TYPE_CHECKING:
@@ -14,9 +19,16 @@ if TYPE_CHECKING:
 
 __all__ = ["SelfMonitoring"]
 
+CHECK_INTERVAL_S = 5.0
+
 
 class SelfMonitoring(Component):
-    def __init__(self, parts: ComponentContext) -> None:
+    def __init__(self, parts: ComponentContext, notifications: Notifications) -> None:
+        host, folder = parts.settings.fleet_host, parts.settings.fleet_data_dir
+        alert = partial(DirectAlert, parts, notifications.file, notifications.channel, notifications.notifier.notify)
+        self._probe = StoreProbe(parts.clock, parts.store)
+        self._store_rule = StoreRule(self._probe, alert(name="store", severity="critical"), host)
+        self._disk_rule = DiskRule(parts.clock, folder, alert(name="disk", severity="warning"), host)
         self._parts = parts
         self._traces: ActionTraces | None = None
         if endpoint := parts.settings.fleet_otel_endpoint:
@@ -24,17 +36,28 @@ class SelfMonitoring(Component):
 
             self._traces = traces.ActionTraces(parts.store, endpoint)
 
+    def store_failure(self) -> str:
+        """Why the store is not writable, or ""."""
+        return self._probe.failure()[0]
+
+    def warnings(self) -> Sequence[str]:
+        return [warning] if (warning := self._disk_rule.warning) else []
+
     def subscriptions(self) -> Sequence[Subscription]:
         return list(self._subscriptions())
 
     def _subscriptions(self) -> Iterator[Subscription]:
         settings, traces = self._parts.settings, self._traces
+        check = partial(Subscription, interval_s=CHECK_INTERVAL_S, leased=False, vital=False)
+        yield check(name="store_probe", run=lambda _: self._probe.run())
+        yield check(name="store_alert", run=lambda _: self._store_rule.run())
+        yield check(name="disk_alert", run=lambda _: self._disk_rule.run())
         if secret := settings.fleet_heartbeat_url:
             url = secret.get_secret_value()
             yield Subscription(
                 name="outgoing_heartbeat",
                 interval_s=settings.fleet_heartbeat_interval,
-                run=lambda _: send_heartbeat(url, self._parts.health()),
+                run=lambda _: not self.store_failure() and send_heartbeat(url, self._parts.health()),
                 leased=False,
                 vital=False,
             )

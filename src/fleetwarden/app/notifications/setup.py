@@ -39,8 +39,8 @@ class Notifications(Component):
         self.file = NotifyFile(parts.settings.config_dir)
         plain: Channel = TargetChannel(parts.settings.config_dir, discovery.notifier)
         self.channel: Channel = plain if by_hand else DeadlineChannel(parts.clock, plain)
-        notifier = parts.notifier if by_hand else DeadlineNotifier(parts.clock, parts.notifier)
-        self.messenger = NotificationRelay(parts.store, notifier)
+        self.notifier = parts.notifier if by_hand else DeadlineNotifier(parts.clock, parts.notifier)
+        self.messenger = NotificationRelay(parts.store, self.notifier)
         self.router = NotificationRouter(parts.store, self.file, self._group_of)
         self.sender = NotificationSender(
             parts.store, self.file, self.channel, self._dispatch, sender=parts.settings.fleet_host, link=self._link

@@ -419,11 +419,12 @@ class Shards(TypedDict):
 
 
 class Status(TypedDict):
-    """Fleet status. Fields ending in `_s` are in seconds."""
+    """Fleet status. Fields ending in `_s` are in seconds. `stale` says why it may be out of date."""
 
     at: Time
     version: str
     store: str
+    stale: NotRequired[str | None]
     services_total: int
     services_by_status: dict[str, int]
     acting_on: list[str]

@@ -37,6 +37,8 @@ def show_status(screen: Screen, body: core.Status) -> None:
     """Print the fleet's status."""
     now = parsed(body.get("at"))
     screen.line(first_line(body), indent=2)
+    if stale := body.get("stale"):
+        screen.line(f"  STALE: {stale}", indent=4, tone="bad")
     if shards := body.get("shards"):
         owned = [f"{plane.rsplit(':', 2)[0]} {len(numbers)}" for plane, numbers in shards["planes"].items()]
         screen.line(f"  {shards['count']} shards: {', '.join(owned) or 'no plane has joined'}", indent=4)

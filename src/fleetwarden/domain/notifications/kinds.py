@@ -39,6 +39,7 @@ class NoticeKind(StrEnum):
     CONFIGURATION = "configuration"
     RESTORE = "restore"
     SHARD_FAILOVER = "shard_failover"
+    PLANE = "plane"
     WORK = "work"
     OTHER = "other"
 

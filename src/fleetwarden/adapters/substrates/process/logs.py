@@ -17,6 +17,7 @@ from typing import BinaryIO
 
 import structlog
 
+from fleetwarden.adapters.substrates.process.log_reserve import keep_reserve
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.ports.system import Clock
 
@@ -152,6 +153,7 @@ class Logs:
         rounds = 0
         while not self._clock.wait(self._closing, self._interval_s):
             rounds += 1
+            keep_reserve(self.folder)
             sweep = rounds % _SWEEP_EVERY == 0
             if sweep or len(self._sizes) <= _FEW_FILES:
                 self.rotate()

@@ -1,0 +1,33 @@
+"""Free space of a file system, with the thresholds for the plane's warning and its reserve."""
+
+from __future__ import annotations
+
+import shutil
+from pathlib import Path
+from typing import NamedTuple
+
+__all__ = ["RESERVE_BYTES", "WARNING_BYTES", "DiskSpace", "disk_space"]
+
+RESERVE_BYTES, WARNING_BYTES = 64 << 20, 512 << 20
+
+
+class DiskSpace(NamedTuple):
+    """Sizes in bytes. On a small file system, the thresholds are shares of its size."""
+
+    total: int
+    free: int
+
+    @property
+    def is_low(self) -> bool:
+        return self.free < min(WARNING_BYTES, self.total // 4)
+
+    @property
+    def reserve_deficit(self) -> int:
+        """The bytes to free in order to restore the reserve."""
+        return max(0, min(RESERVE_BYTES, self.total // 8) - self.free)
+
+
+def disk_space(folder: Path) -> DiskSpace:
+    """Raises OSError."""
+    usage = shutil.disk_usage(folder)
+    return DiskSpace(usage.total, usage.free)

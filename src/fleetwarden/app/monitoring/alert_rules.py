@@ -1,0 +1,61 @@
+"""The rules that open and resolve the plane's alerts about its store and its disk. They never use the store."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from pathlib import Path
+
+from fleetwarden.adapters.disk import disk_space
+from fleetwarden.app.monitoring.direct_alert import DirectAlert
+from fleetwarden.app.monitoring.store_probe import StoreProbe
+from fleetwarden.ports.system import Clock
+
+__all__ = ["DiskRule", "StoreRule"]
+
+PAGE_AFTER_S = 30.0  # outlasts a restart of the database
+DISK_RESOLVE_AFTER_S = 300.0  # trimming the logs frees space that their writer soon fills again
+
+
+class StoreRule:
+    """Pages when the store stays unwritable."""
+
+    def __init__(self, probe: StoreProbe, alert: DirectAlert, host: str) -> None:
+        self._probe = probe
+        self._alert = alert
+        self._host = host
+        self._was_failing = False  # a plane that resumes from suspension finds its probe overdue once
+
+    def run(self) -> int:
+        """Evaluate the rule, and return the number of delivery attempts."""
+        cause, lasted_s = self._probe.failure()
+        if self._was_failing and lasted_s >= PAGE_AFTER_S:
+            consequence = "it repairs nothing and reports no failed service"
+            self._alert.fire(f"The plane on {self._host} cannot write to its store, so {consequence}", cause)
+        elif self._probe.is_stable():
+            self._alert.resolve(f"The plane on {self._host} can write to its store again")
+        self._was_failing = bool(cause)
+        return self._alert.deliver()
+
+
+class DiskRule:
+    """Warns when the data folder's file system is nearly full. `warning` is the line for `status`, or ""."""
+
+    def __init__(self, clock: Clock, folder: Path, alert: DirectAlert, host: str) -> None:
+        self._clock = clock
+        self._folder = folder
+        self._alert = alert
+        self._host = host
+        self._resolve_at = 0.0  # monotonic
+        self.warning = ""
+
+    def run(self) -> int:
+        """Evaluate the rule, and return the number of delivery attempts."""
+        with suppress(OSError):  # a plane with an injected store may have no data folder
+            space, now = disk_space(self._folder), self._clock.monotonic()
+            self.warning = f"only {space.free >> 20} MiB are free in {self._folder}" if space.is_low else ""
+            if self.warning:
+                self._resolve_at = now + DISK_RESOLVE_AFTER_S
+                self._alert.fire(f"The disk of the plane on {self._host} is nearly full", self.warning)
+            elif now >= self._resolve_at:
+                self._alert.resolve(f"The disk of the plane on {self._host} has enough free space again")
+        return self._alert.deliver()
