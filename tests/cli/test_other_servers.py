@@ -61,7 +61,7 @@ def test_records_of_another_shape_are_reported(shell, plane):  # noqa: F811
     assert (ran.code, "is not a fleetwarden plane" in ran.err) == (1, True)
 
 
-@pytest.mark.parametrize("release", ["84207a2", "76ec8d0f"])
+@pytest.mark.parametrize("release", ["84207a2", "76ec8d0f", "75487431"])
 def test_every_release_sends_the_fields_that_identify_a_plane(release):
     surface = json.loads((Path(__file__).parents[1] / "compatibility" / f"{release}.json").read_text())
     checked = 0

@@ -14,6 +14,7 @@ import json
 import os
 import re
 import shutil
+import signal
 import sqlite3
 import sys
 import tempfile
@@ -40,10 +41,12 @@ LISTS = [
 SETTLED = ("decisions", "executions", "events", "journal", "override", "token")  # a restore leaves these as they are
 TOKENS = {"approver-a": "approver", "approver-b": "approver:back", "meter": "ingest", "revoked": "viewer"}
 SECRETS = {name: "fw_" + f"fake-not-a-secret-{name}-".ljust(43, "0") for name in TOKENS}
+ASSISTANT = "fw_" + "fake-not-a-secret-assistant-".ljust(43, "0")
+OWN_RESTART = {"kind": "restart_service", "target": "cache", "reason": "on a caller's own budget"}
 RESTART = {"kind": "restart_service", "target": "shop", "reason": "grüße, 再起動", "idempotency_key": "restart-1"}
 NEUTRAL = f"""
 import pathlib, secrets  # a recording holds no real secret, and nothing of the machine
-secrets.token_urlsafe = lambda _, fakes=iter({list(SECRETS.values())}): next(fakes)[3:]
+secrets.token_urlsafe = lambda _, fakes=iter({[*SECRETS.values(), ASSISTANT]}): next(fakes)[3:]
 read = pathlib.Path.read_text
 pathlib.Path.read_text = lambda file, *a, **k: "{uuid.UUID(int=0)}" if file.name == "boot_id" else read(file, *a, **k)
 """
@@ -128,6 +131,7 @@ def history(http):
     until(
         "the deploy is watched", lambda: http.items("watches?kind=deploy_service&state=success") and ready("cache", 3)
     )
+    releases(http)
     http.must(
         "PUT", "policy/overrides/keep-cache", {"rule": {"kind": "stop_service", "target": "cache", "tier": "forbidden"}}
     )
@@ -146,6 +150,38 @@ def history(http):
     time.sleep(8)  # triage, messages and the last seal
 
 
+def declare_second(version):
+    """For the services of `releases`, whose versions are in single quotes."""
+    registry = Path("config/fleet.yml")
+    registry.write_text(re.sub(r"version: '.*'", f"version: '{version}'", registry.read_text()))
+
+
+def releases(http):
+    """Since 0.3.0: a paused rollout, a quarantine, a resolved and an open incident, and a caller's spent budget."""
+    http.must("POST", "tokens", {"name": "assistant", "roles": ["operator"], "teams": ["bots"], "person": "assistant"})
+    http.must("POST", "actions", OWN_RESTART, ASSISTANT)
+    declare_second("2")
+    for target in ("canary", "flawed"):
+        vote(http, target, "approver-a")
+    until("the canary pauses", lambda: http.must("GET", "services/canary/rollout")["state"] == "paused")
+    http.must("POST", "services/canary/rollout/pause", {"reason": "until morning"})
+    until("flawed is rolled back", lambda: http.items("watches?kind=rollback_service&state=success"))
+    until("its incident ends", lambda: {item["state"] for item in http.items("incidents")} == {"resolved"})
+    os.kill(http.must("GET", "services/outage")["instances"][0]["pid"], signal.SIGKILL)
+    until("the outage is announced", lambda: any(item["notified_at"] for item in http.items("incidents?target=outage")))
+
+
+def releases_go_on(http):
+    if http.call("POST", "actions", OWN_RESTART, ASSISTANT)[1].get("decision") != "deny":
+        yield "a caller's spent budget no longer denies"
+    if http.must("GET", "services/canary/rollout")["state"] == "none":
+        yield "the stored rollout is not known"
+    http.must("POST", "actions", {"kind": "start_service", "target": "flawed", "reason": "after a reboot"})
+    until("flawed starts from its stable revision", lambda: http.must("GET", "services/flawed")["ready"], 30)
+    if {item["version"] for item in http.must("GET", "services/flawed")["instances"]} != {"1"}:
+        yield "a quarantined version was started"
+
+
 def stored_only(answer, store):
     """An answer without ages and without the sentences that are made when it is shown: those may be reworded."""
 
@@ -160,11 +196,13 @@ def stored_only(answer, store):
 
 def record(folder, port):
     declare("1.0")
+    declare_second("1")
     Path("data").mkdir()
     Path("data/ledger.key").write_text("fake-ledger-key-not-a-secret".ljust(64, "0") + "\n")
     with plane(Path.cwd(), port, NEUTRAL) as http:
         history(http)
-        paths = ["policy/overrides/keep-cache", "freezes", "service_overrides", "tokens"]
+        paths = ["policy/overrides/keep-cache", "freezes", "service_overrides", "tokens", "quarantines"]
+        paths += [f"incidents/{item['id']}" for item in http.items("incidents") if item["state"] == "resolved"]
         paths += [f"{name}/{item['id']}" for name in ("decisions", "executions") for item in http.items(name)]
         paths += {f"ledger/texts/{item['policy_digest']}" for item in http.items("decisions")}
         routes = {path: http.must("GET", path) for path in paths}
@@ -175,6 +213,8 @@ def record(folder, port):
         "approvals list --state any",
         "token list",
         "freeze status",
+        "incidents list",
+        "quarantine list",
     ]
     answers = {line: json.loads(cli(f"{line} --json")) for line in lines}
     cli("db backup fleet.backup")
@@ -261,6 +301,8 @@ def check(expected, port):
         for path, was in expected["routes"].items():
             yield from losses(was, http.must("GET", path), f"GET {path}")
         yield from goes_on(http)
+        if "incidents list" in expected["commands"]:
+            yield from releases_go_on(http)
     cli("ledger verify")
     cli("ledger export again.jsonl")
     was, now = (

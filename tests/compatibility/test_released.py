@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from tests.compatibility import stored, surface
+from tests.compatibility.releases import RELEASES
 
 HERE = Path(__file__).resolve().parent
-RELEASES = ["84207a2", "76ec8d0f"]
 
 
 def check(module, recording, *options):

@@ -1,16 +1,14 @@
 """Upgrade from each release while replicas run, an outcome is unknown and an approval is pending."""
 
 import signal
-import subprocess
 import sys
 import urllib.request
-from pathlib import Path
 
 import pytest
 
 from tests.acceptance.cli.world import eventually, world_in
 from tests.adapters.substrates.process.yard import free_ports
-from tests.compatibility.test_released import RELEASES
+from tests.compatibility.releases import RELEASES, checkout
 
 REGISTRY = """\
 version: 1
@@ -43,14 +41,7 @@ cli.main()
 
 @pytest.fixture(scope="module", params=RELEASES)
 def released_source(request, tmp_path_factory):
-    archive = subprocess.run(
-        ["git", "archive", request.param, "src"], cwd=Path(__file__).parents[2], capture_output=True, check=False
-    )
-    if archive.returncode != 0:
-        pytest.skip("the released commit is not in this checkout: git fetch --unshallow")
-    folder = tmp_path_factory.mktemp("released")
-    subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
-    return folder / "src"
+    return checkout(request.param, tmp_path_factory) / "src"
 
 
 def answers(port):

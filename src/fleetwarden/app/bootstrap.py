@@ -39,6 +39,7 @@ from fleetwarden.app.config.selection import SelectedConfiguration
 from fleetwarden.app.context import ComponentContext
 from fleetwarden.app.diagnostics.callers import examine_callers
 from fleetwarden.app.diagnostics.checks import Diagnosis
+from fleetwarden.app.diagnostics.corrections import examine_corrections
 from fleetwarden.app.diagnostics.metrics import Metrics
 from fleetwarden.app.diagnostics.overrides import examine_overrides
 from fleetwarden.app.diagnostics.sso import examine_running
@@ -47,6 +48,7 @@ from fleetwarden.app.fleet.explain import Explainer
 from fleetwarden.app.fleet.handover import HandoverOperations
 from fleetwarden.app.fleet.logs import ReplicaLogs
 from fleetwarden.app.fleet.overrides import OverrideOperations
+from fleetwarden.app.fleet.pass_names import pass_names
 from fleetwarden.app.fleet.plan import PlanOperations
 from fleetwarden.app.fleet.replicas import Replicas
 from fleetwarden.app.fleet.shutdown import FleetShutdown
@@ -621,6 +623,9 @@ class Plane:
                 *examine_running(tx, self.sso.providers),
                 *examine_callers(tx, self.configuration.current(), self.sso.providers.file.current()),
                 *examine_overrides(tx, self.configuration.current()),
+                *examine_corrections(
+                    self.configuration.current(), self.autoscaling.sources.document(), self.sightings.last()
+                ),
             ],
             store_failure=self.remedies.monitoring.store_failure,
         )
@@ -683,7 +688,7 @@ class Plane:
 
         `fleet_event_triage` is an alias of `worker`. Raises NotFound for a pass that this plane does not run.
         """
-        return self.loop.tick("worker" if name == TRIAGE else name)
+        return self.loop.tick("worker" if name == TRIAGE else pass_names(self.loop.states).get(name, name))
 
     def start(self) -> None:
         """Run everything on threads."""

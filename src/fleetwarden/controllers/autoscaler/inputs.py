@@ -145,9 +145,7 @@ def collect_inputs(
                 continue
             memory.last_value[number] = reading.value
             seen, overlap = observed.get(pair.service), ""
-            if seen is not None and _has_silent_replicas(table, number, reading, seen):
-                value = averages.with_silent(reading, float(table.pair_target[number]), seen.ready)
-                reading = msgspec.structs.replace(reading, value=value, series=seen.ready)
+            reading = reading if seen is None else _over_ready_replicas(table, number, reading, definition, seen)
             if average:
                 columns.value[number] = _average(table, inputs, number, reading, definition, seen)
             else:
@@ -199,6 +197,18 @@ def _hold(table: BlockTable, columns: Seen, failed: set[int], now: Micros) -> No
         evaluated = columns.reason[row] == _OPEN and columns.status[row] >= Words.DEGRADED
         if evaluated and columns.current[row] >= floors[row] and columns.fault[table.pairs_of(row)].all():
             columns.reason[row] = Reason.SKIP_METRICS
+
+
+def _over_ready_replicas(
+    table: BlockTable, number: int, sample: Sample, definition: Definition | None, seen: ObservedService
+) -> Sample:
+    """Extend an average with fewer series than replicas to all of them, where that is sound."""
+    if averages.is_pushed_mean(sample, definition, seen):
+        return msgspec.structs.replace(sample, series=0)
+    if _has_silent_replicas(table, number, sample, seen):
+        value = averages.with_silent(sample, float(table.pair_target[number]), seen.ready)
+        return msgspec.structs.replace(sample, value=value, series=seen.ready)
+    return sample
 
 
 def _has_silent_replicas(table: BlockTable, number: int, sample: Sample, seen: ObservedService) -> bool:

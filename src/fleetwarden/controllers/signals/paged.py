@@ -117,6 +117,7 @@ def answers_of(
         by_service.setdefault(pair.service, []).append((pair, definition))
     newest: dict[Pair, dict[str, SentSample]] = {pair: {} for pair in wanted}  # by sender
     refused: dict[Pair, PageRejection] = {}
+    silent: dict[Pair, set[str]] = {}  # senders whose last sample no longer counts
     cut = False
     for page in pages:
         cut = page.cut
@@ -127,13 +128,16 @@ def answers_of(
                     newest[pair][sample.source] = sample
         for rejection in page.rejections:
             for pair, definition in by_service.get(rejection.refused.service, ()):
-                if _fits(rejection.refused, definition) and (
-                    pair not in refused or _at(refused[pair].refused) < _at(rejection.refused)
-                ):
+                if not _fits(rejection.refused, definition):
+                    continue
+                silent.setdefault(pair, set()).add(rejection.refused.source)
+                if pair not in refused or _at(refused[pair].refused) < _at(rejection.refused):
                     refused[pair] = rejection
     return {
         pair: _ambiguous(pair, definition, by_service[pair.service], name)
-        or _answer(pair, definition, newest[pair].values(), refused.get(pair), now, name, cut=cut)
+        or _answer(
+            pair, definition, newest[pair].values(), refused.get(pair), now, name, cut=cut, silent=silent.get(pair, ())
+        )
         for pair, definition in wanted.items()
     }
 
@@ -177,6 +181,7 @@ def _answer(
     name: str,
     *,
     cut: bool,
+    silent: Collection[str],
 ) -> Reading:
     """Each sender is a series: totals are summed and per-replica values averaged. Its name may end in `/VERSION`."""
     if samples:
@@ -187,6 +192,7 @@ def _answer(
         for other in fresh:
             if "/" in other.source:
                 versions.setdefault(other.source.rpartition("/")[2], []).append(other.value)
+        senders = {source.rsplit("/", 1)[0] for source in (*silent, *(other.source for other in samples))}
         return Sample(
             service=pair.service,
             signal=pair.signal,
@@ -199,6 +205,7 @@ def _answer(
             series=0 if averaged and len(fresh) == 1 and name != PUSHED else len(fresh),  # a lone backend has the mean
             confidence=min(other.confidence for other in fresh),
             by_version={version: sum(own) / (len(own) if averaged else 1) for version, own in versions.items()},
+            sole_sender=averaged and name == PUSHED and len(senders) == 1,
         )
     if refused is not None:
         return rejected(pair, refused, now)

@@ -13,10 +13,25 @@ from typing import Final
 from fleetwarden.domain.fleet import InstanceStatus, ObservedService
 from fleetwarden.domain.signals.model import Definition, Sample, SignalKind
 
-__all__ = ["corrected", "reporting", "with_silent"]
+__all__ = ["aggregates", "corrected", "is_pushed_mean", "names_replica", "reporting", "with_silent"]
 
 _NOT_NAMES: Final = re.compile(r""""(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|`[^`]*`|#.*|\[[^]]*]""")
 _AGGREGATION: Final = re.compile(r"(?i)\b(?:sum|avg|min|max|count|quantile|median|topk)\s*(?:\(|by\b|without\b)|:")
+
+
+def is_pushed_mean(sample: Sample, definition: Definition | None, seen: ObservedService) -> bool:
+    """Whether the sample is the mean of all replicas because its signal's only sender is none of them."""
+    if not sample.sole_sender or (definition is not None and definition.unaggregated):
+        return False
+    return not names_replica(sample.source, seen)
+
+
+def names_replica(sender: str, seen: ObservedService) -> bool:
+    """Whether the name is a replica's id, a container's host name, or numbered like `SERVICE-2` or `replica-2`."""
+    name = sender.rsplit("/", 1)[0]
+    if re.fullmatch(rf"(?:(?:.*[-_.])?(?:{re.escape(seen.name)}|replica)[-_.:]?)?\d+", name):
+        return True
+    return any(name in (replica.id, replica.identity[:12]) for replica in seen.instances)
 
 
 def reporting(sample: Sample, definition: Definition | None, seen: ObservedService) -> int:
@@ -53,10 +68,10 @@ def with_silent(sample: Sample, target: float, ready: int) -> float:
 def _is_mean_of_all(sample: Sample, definition: Definition | None) -> bool:
     if definition is not None and definition.aggregated:
         return True
-    return sample.series == 1 and (definition is None or _aggregates(definition.query))
+    return sample.series == 1 and (definition is None or aggregates(definition.query))
 
 
 @lru_cache(maxsize=4096)
-def _aggregates(query: str) -> bool:
+def aggregates(query: str) -> bool:
     """Whether the PromQL has an aggregation operator or reads a recording rule."""
     return _AGGREGATION.search(_NOT_NAMES.sub("", query)) is not None

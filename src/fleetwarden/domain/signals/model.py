@@ -86,6 +86,7 @@ class Sample(Record):
     series: int = 0  # number of underlying series; 0 if unknown
     confidence: float = 1.0  # reported by the source, 0 to 1
     by_version: Mapping[str, float] = {}  # the value of each version's instances, where the source tells them apart
+    sole_sender: bool = False  # no other sender of this pushed signal is on record
 
 
 class SampleFault(StrEnum):
@@ -150,7 +151,8 @@ class Definition(Record):
     `services` lists the services (or units, or for fleet scope the plane's own service) that it covers. Empty means
     all, distinguished by the label `by`. `query` is in the source's language and stays within its provider. `max_age_s`
     is at most 120. `series_vary` means that a drop in the number of series is normal, not data loss. `aggregated` means
-    that each series of a per-replica signal is the mean of all replicas, not the value of one.
+    that each series of a per-replica signal is the mean of all replicas, not the value of one. `unaggregated` states
+    the opposite. With neither, the sender decides: see `autoscaling.averages.is_pushed_mean`.
     """
 
     name: str
@@ -166,6 +168,7 @@ class Definition(Record):
     services: tuple[str, ...] = ()
     series_vary: bool = False
     aggregated: bool = False
+    unaggregated: bool = False
     lookup: Lookup | None = None
     file: str = ""
     line: int = 0

@@ -211,6 +211,7 @@ def _definition(own: Findings, name: str, node: Node, sources: Mapping[str, Sour
         services=services,
         series_vary=vary,
         aggregated=aggregated,
+        unaggregated="aggregated" in keys and not aggregated,
         file=node.file,
         line=node.line,
     )

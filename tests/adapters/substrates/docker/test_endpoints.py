@@ -83,12 +83,15 @@ def test_contexts_select_the_engine_as_they_do_for_the_cli(bench, rig, tmp_path)
     def discover(**environment):
         return DockerProvider().discover("docker", {"DOCKER_CONFIG": f"{tmp_path}/client", **environment}, {})
 
-    container(bench)
+    service = container(bench)
     with proxy_to(rig, issued(tmp_path / "certs")) as secure:
         files = ",".join(f"{name}={tmp_path}/certs/{name}.pem" for name in ("ca", "cert", "key"))
         cli("create", "secure", f"--docker=host={secure.address},{files}")
         cli("create", "socket", f"--docker=host={rig.address}")
         cli("use", "socket")
+        client = {"DOCKER_CONFIG": f"{tmp_path}/client"}
+        assert "current Docker context, 'socket'" in DockerProvider().diagnose([service], client)[0]
+        assert DockerProvider().diagnose([service], client | {"DOCKER_CONTEXT": "socket"}) == []
         assert (discover().variables, secure.requests) == ({"DOCKER_CONTEXT": "socket"}, [])
         assert discover(DOCKER_CONTEXT="secure").services[0]["name"] == "app"
         assert secure.requests

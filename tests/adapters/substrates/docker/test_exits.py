@@ -49,6 +49,7 @@ def test_a_short_run_without_the_restart_policy_of_its_project_is_a_job(bench, r
     stack(rig, "up", "--detach", web=init, db={"restart": others, "stop_grace_period": "1s"})
     eventually(lambda: bench.see(service).status == "down")
     assert repair(bench, service).code == ("" if rerun else "on_request_only")
+    assert ("not repaired" in str(bench.provider.diagnose([service], bench.environment))) == (not rerun)
 
 
 def test_a_selector_keeps_a_dependency_that_is_between_two_runs(bench, rig):
@@ -64,6 +65,7 @@ def test_the_retry_limit_of_a_restart_policy_is_respected(bench, rig):
     eventually(lambda: bench.see(service).status == "down")
     assert "has used its 5 retries" in repair(bench, service).detail
     assert runs(rig, "app") == 6
+    assert "on-failure:5" in bench.provider.diagnose([service], bench.environment)[0]
 
 
 def test_a_replica_that_is_left_to_a_person_does_not_block_the_repair_of_another(bench, rig):

@@ -11,7 +11,7 @@ from fleetwarden.adapters.docker_config import config_file
 from fleetwarden.adapters.substrates.docker.spec import LOCAL
 from fleetwarden.domain.records import Record
 
-__all__ = ["Connection", "resolve"]
+__all__ = ["DEFAULT_CONTEXT", "Connection", "resolve"]
 
 DEFAULT_ADDRESS = "unix:///var/run/docker.sock"
 DEFAULT_CONTEXT = "default"

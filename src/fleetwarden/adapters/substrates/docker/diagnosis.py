@@ -1,13 +1,15 @@
-"""The checks of `doctor`: connections, names, counts that cannot work, and a competing healer."""
+"""The checks of `doctor`: connections, names, counts that cannot work, a competing healer, and limited repairs."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing
 
-from fleetwarden.adapters.substrates.docker import guards
+from fleetwarden.adapters.substrates.docker import guards, labels
+from fleetwarden.adapters.substrates.docker.connection import DEFAULT_CONTEXT
 from fleetwarden.adapters.substrates.docker.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver
+from fleetwarden.adapters.substrates.docker.replicas import Replica
 from fleetwarden.adapters.substrates.docker.side_effects import unconfirmed
 from fleetwarden.adapters.substrates.docker.spec import spec_of
 from fleetwarden.adapters.substrates.docker.swarm import read_services
@@ -24,10 +26,35 @@ def diagnose(services: Sequence[Service], environment: Mapping[str, str]) -> lis
         for batch in observer.batches(services):
             spec = spec_of(batch[0])
             try:
+                problems += _implicit_context(observer.endpoint(spec), batch, environment)
                 problems += (_swarm if spec.swarm else _containers)(observer.endpoint(spec), batch)
             except FleetError as error:
                 problems.append(str(error))
     return list(dict.fromkeys(problems))
+
+
+def _implicit_context(endpoint: Endpoint, services: Sequence[Service], environment: Mapping[str, str]) -> Iterator[str]:
+    context = endpoint.engine.connection.context
+    if context not in ("", DEFAULT_CONTEXT, environment.get("DOCKER_CONTEXT")):
+        names = ", ".join(service.name for service in services)
+        yield Advice(
+            f"{names}: the engine is that of the current Docker context, {context!r}; "
+            f"set DOCKER_CONTEXT in .env to keep it, or to {DEFAULT_CONTEXT} for the default socket"
+        )
+
+
+def _limited_repairs(name: str, endpoint: Endpoint, replicas: Sequence[Replica]) -> Iterator[str]:
+    for container in (replica.container for replica in replicas):
+        if container.retries_max:
+            yield Advice(
+                f"{name}: it is not repaired once on-failure:{container.retries_max} has used its retries; "
+                "remove the limit to keep automatic repairs"
+            )
+        elif endpoint.may_pass_for_a_job(container):
+            yield Advice(
+                f"{name}: it has no restart policy or health check, so an exit in its first hour is not repaired; "
+                f"label it {labels.JOB}=false if it is a server, or true if it is a job"
+            )
 
 
 def _swarm(endpoint: Endpoint, services: Sequence[Service]) -> Iterator[str]:
@@ -38,6 +65,8 @@ def _swarm(endpoint: Endpoint, services: Sequence[Service]) -> Iterator[str]:
             yield f"{service.name}: {endpoint.not_found(spec)}"
         elif found[spec.swarm].replicas is None and not service.count_as_found:
             yield f"{service.name}: {spec.selector} is not in replicated mode; remove replicas and scaling"
+        elif found[spec.swarm].on_request_only and not found[spec.swarm].is_job:
+            yield Advice(f"{service.name}: it is restarted only on request: {found[spec.swarm].on_request_only}")
 
 
 def _containers(endpoint: Endpoint, services: Sequence[Service]) -> Iterator[str]:
@@ -50,7 +79,7 @@ def _containers(endpoint: Endpoint, services: Sequence[Service]) -> Iterator[str
                 yield f"{service.name}: {endpoint.not_found(spec)}"
             elif (service.scaling.max if service.scaling else service.replicas) > len(replicas):
                 guards.check_scalable(spec, replicas[0].container)
-            for first in (each.container for each in replicas[:1] if service.version):
+            for first in (each.container for each in replicas[:1] if service.version or service.follow):
                 declared, jobs = endpoint.compose.declared(first), endpoint.jobs_with_image_of(first)
                 if risk := unconfirmed(service, replicas, declared, jobs):
                     yield Advice(f"{service.name}: a deploy requires approval: {risk}")
@@ -58,3 +87,4 @@ def _containers(endpoint: Endpoint, services: Sequence[Service]) -> Iterator[str
                 guards.check_other_healer(endpoint, replicas)
         except Refused as error:
             yield f"{service.name}: {error}"
+        yield from _limited_repairs(service.name, endpoint, replicas)

@@ -249,6 +249,12 @@ class Endpoint:
         others = (entry for entry in self.listed if project and (entry.labels or {}).get(key) == project)
         return filter(None, map(self.inventory.details, others))
 
+    def may_pass_for_a_job(self, container: Container) -> bool:
+        """Whether an early exit would be taken for the end of a job, although nothing declares it as one."""
+        declared = any(spec in self._jobs for spec in labels.specs_of(container.name, container.labels))
+        server = container.restarts or container.health or container.labels.get(labels.JOB) == "false"
+        return not (declared or server) and self._others_restart(container)
+
     def jobs_with_image_of(self, container: Container) -> list[str]:
         """The jobs of its project that a service awaits and that run its image, such as a migration.
 

@@ -61,17 +61,17 @@ class SwarmService:
     @property
     def runs_once(self) -> bool:
         """Whether it is a job, or is written like one."""
-        return self._is_job or (self.spec["TaskTemplate"].get("RestartPolicy") or {}).get("Condition") == "none"
+        return self.is_job or (self.spec["TaskTemplate"].get("RestartPolicy") or {}).get("Condition") == "none"
 
     @property
-    def _is_job(self) -> bool:
+    def is_job(self) -> bool:
         return self.labels.get(labels.JOB) == "true" or not self.spec["Mode"].keys() & {"Replicated", "Global"}
 
     @property
     def on_request_only(self) -> str:
         """Why only a person may restart it, or "".  A forced update would rerun its tasks and reset their attempts."""
         policy = self.spec["TaskTemplate"].get("RestartPolicy") or {}
-        if self._is_job:
+        if self.is_job:
             return "it is a job"
         if policy.get("Condition") == "none":
             return "its restart condition is none"

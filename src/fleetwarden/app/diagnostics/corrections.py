@@ -1,0 +1,107 @@
+"""Corrections: the wrong results of earlier releases, and the services that behave differently for them.
+
+`doctor` lists them for information, since the new behaviour is the right one. A substrate reports those that only it
+can recognise in its own diagnosis.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+
+from fleetwarden.app.diagnostics.checks import Finding
+from fleetwarden.domain.autoscaling import averages
+from fleetwarden.domain.fleet import ObservedService, Service
+from fleetwarden.domain.records import Record
+from fleetwarden.domain.signals.model import Aggregation, Definition
+from fleetwarden.domain.signals.parser import PUSHED, SignalsDocument
+from fleetwarden.ports.configuration import Configuration
+
+__all__ = ["CORRECTIONS", "Correction", "Subject", "examine_corrections"]
+
+NAMED_MAX = 50
+
+
+class Subject(Record):
+    """A service, with everything that decides whether a correction affects it."""
+
+    service: Service
+    observed: ObservedService | None
+    configuration: Configuration
+    signals: SignalsDocument
+
+
+class Correction(Record):
+    """`release` is the first one with the right result. Its upgrade note in the changelog names `code`."""
+
+    code: str
+    release: str
+    wrong: str
+    right: str
+    affects: Callable[[Subject], bool]
+
+
+def _signals(subject: Subject) -> Iterator[Definition]:
+    for target in subject.service.scaling.signals if subject.service.scaling else ():
+        if found := subject.signals.definition(subject.service.name, target.signal):
+            yield found
+
+
+def _averages(subject: Subject) -> Iterator[Definition]:
+    """The service's per-replica signals that leave `aggregated` out."""
+    for each in _signals(subject):
+        if each.aggregation is Aggregation.PER_REPLICA and not (each.aggregated or each.unaggregated):
+            yield each
+
+
+CORRECTIONS = (
+    Correction(
+        code="last_sender",
+        release="0.2.0",
+        wrong="only the newest sample of several senders counted",
+        right="they are summed or averaged",
+        affects=lambda subject: any(each.source == PUSHED for each in _signals(subject)),
+    ),
+    Correction(
+        code="held_release",
+        release="0.2.0",
+        wrong="approved deploys could need a second approval, and a storm held their rollbacks",
+        right="both go ahead",
+        affects=lambda subject: bool(subject.service.version),
+    ),
+    Correction(
+        code="restart_before_rollback",
+        release="0.3.0",
+        wrong="a failed release was restarted while its rollback was due",
+        right="it is only rolled back",
+        affects=lambda subject: bool(subject.service.version),
+    ),
+    Correction(
+        code="partial_average",
+        release="0.3.0",
+        wrong="the load of the replicas that report was taken for that of all",
+        right="a series, or one of several senders, counts as one replica unless the signal has aggregated: true",
+        affects=lambda subject: any(each.file and not averages.aggregates(each.query) for each in _averages(subject)),
+    ),
+    Correction(
+        code="pushed_mean",
+        release="0.4.0",
+        wrong="a pushed mean could count as one replica, which stopped autoscaling",
+        right="a signal's only sender reports the mean, unless it names a replica or the signal has aggregated: false",
+        affects=lambda subject: any(each.source == PUSHED for each in _averages(subject)),
+    ),
+)
+
+
+def examine_corrections(
+    configuration: Configuration, signals: SignalsDocument, observed: Mapping[str, ObservedService]
+) -> Iterator[Finding]:
+    subjects = [
+        Subject(service=service, observed=observed.get(name), configuration=configuration, signals=signals)
+        for name, service in sorted(configuration.last_good_fleet.services.items())
+    ]
+    for correction in CORRECTIONS:
+        if names := [subject.service.name for subject in subjects if correction.affects(subject)]:
+            more = f" and {len(names) - NAMED_MAX} more" if len(names) > NAMED_MAX else ""
+            change = f"before {correction.release}, {correction.wrong}; now {correction.right}"
+            message = f"{correction.code} affects {', '.join(names[:NAMED_MAX])}{more}: {change}"
+            yield Finding(check="upgrade", level="ok", told=message)

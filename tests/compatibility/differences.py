@@ -1,0 +1,18 @@
+"""The intended differences from released behaviour.
+
+To add one, describe the wrong result and the affected services in `fleetwarden.app.diagnostics.corrections`, and list
+the facts that change here, under the correction's code. A pattern is a glob over the names that `test_behaviour`
+prints, and applies to the releases before the correction, or with the prefix `RELEASE:` to that one alone.
+`doctor` must name the service of each fact that it excuses.
+"""
+
+DIFFERENCES: dict[str, list[str]] = {
+    "last_sender": ["*/two-senders/*", "*/sender-lost/*"],
+    "held_release": [
+        "01-quickstart/deploy/clumsy/*",
+        *(f"01-quickstart/{step}/*" for step in ("bad-deploy", "crash-loop", "two-senders", "sender-lost")),
+    ],
+    "restart_before_rollback": ["*/bad-deploy/*/decisions", "02-a-person-in-the-loop/bad-deploy/*/calls"],
+    "pushed_mean": ["0.3.0:*-average/*-load/*", "0.3.0:*-average/*/replicas", "0.3.0:*-average/override/*"],
+    "partial_average": ["*-average/sender-lost/*"],
+}
