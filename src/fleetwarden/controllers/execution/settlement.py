@@ -30,7 +30,7 @@ from fleetwarden.domain.rollout_state import Rollout
 from fleetwarden.domain.rollouts.revisions import releases_edit
 from fleetwarden.domain.rollouts.rollback import UNRESTORED
 from fleetwarden.domain.rollouts.steps import outcome_of
-from fleetwarden.domain.rollouts.versions import ABORTED, CHECK_FAILED, NOT_UP, ROLLOUTS, failed_by, not_up
+from fleetwarden.domain.rollouts.versions import ABORTED, CHECK_FAILED, NOT_UP, ROLLOUTS, SUPERSEDED, failed_by, not_up
 from fleetwarden.ports.stores import ExecutionDraft, Tx
 
 __all__ = ["end_record", "end_rollout", "outbox_end", "unfence"]
@@ -169,6 +169,8 @@ def _notify(tx: Tx, record: OutboxRecord, to: OutboxState, outcome: Outcome, set
     }[to]
     if to is OutboxState.SUCCEEDED and UNRESTORED in outcome.evidence:
         severity, label = "error", "is done in part"
+    elif to is OutboxState.FAILED and failed_by(outcome, SUPERSEDED):
+        severity, label = "info", "was cancelled"
     summary = f"{headline(request)} {label}" + (f": {outcome.detail}" if outcome.detail else "")
     unknown, kind = to is OutboxState.RECOVERY_PENDING, NoticeKind.ACTION.detail()
     if unknown:
