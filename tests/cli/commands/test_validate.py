@@ -104,3 +104,11 @@ def test_a_missing_env_file_does_not_hide_other_errors(shell, folder):
     report = shell("validate", str(folder)).out
     assert "gone.env" in report
     assert "'env'" in report
+
+
+@pytest.mark.parametrize(("signal", "warned"), [("cpu", True), ("ram", True), ("q", False)])
+def test_usage_signals_on_swarm_get_a_warning(shell, folder, signal, warned):
+    entry = f"{{name: a, docker: {{swarm: a}}, scaling: {{signal: {signal}, target: 50, max: 2}}}}"
+    (folder / "fleet.yml").write_text(f"version: 1\nservices: [{entry}]")
+    ran = shell("validate")
+    assert (ran.code, "runs on another node" in " ".join(ran.out.split())) == (0, warned)

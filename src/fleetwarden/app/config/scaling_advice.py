@@ -7,8 +7,8 @@ from collections.abc import Iterator
 from fleetwarden.domain.autoscaling.growth import growth_time_s
 from fleetwarden.domain.autoscaling.parser import NATIVE
 from fleetwarden.domain.fleet import Fleet, Service
-from fleetwarden.domain.registry.substrates import ScalingAdvisor
-from fleetwarden.domain.signals.builtin import SUBSTRATE_CPU, with_shipped
+from fleetwarden.domain.registry.substrates import ScalingAdvisor, UsageAdvisor
+from fleetwarden.domain.signals.builtin import SUBSTRATE_CPU, USAGE, with_shipped
 from fleetwarden.domain.signals.parser import SignalsDocument
 from fleetwarden.domain.specs.scaling import ScalingBlock
 
@@ -20,10 +20,15 @@ SLOW_S = 900.0
 def scaling_advice(fleet: Fleet, signals: SignalsDocument, tick_s: float) -> Iterator[tuple[str, str]]:
     """Yield each warning with its remedy."""
     cpu = None if "cpu" in signals.definitions else with_shipped(signals, "").definitions.get("cpu")
+    measured = USAGE.keys() - with_shipped(signals, "").definitions.keys()
     for service in fleet.services.values():
         if (block := service.scaling) is None:
             continue
         found = list(_of_block(service, block, tick_s)) if block.controller_mode == NATIVE else []
+        spec: object = service.spec
+        if block.controller_mode == NATIVE and isinstance(spec, UsageAdvisor):
+            used = [target.signal for target in block.signals if target.signal in measured]
+            found += [advice for signal in used for advice in spec.usage_advice(signal)]
         if cpu is not None and any(target.signal == "cpu" for target in block.signals):
             warning = f"cpu is read from the source {cpu.source} (process_cpu_seconds_total), not from the substrate"
             found.append((warning, f"use signal: {SUBSTRATE_CPU}, or define cpu in signals.yml"))

@@ -17,6 +17,7 @@ import structlog
 
 from fleetwarden.controllers.autoscaler.inputs import OF_THE_SOURCE, Declared, TickInputs, collect_inputs
 from fleetwarden.controllers.autoscaler.intent_writer import IntentWriter, WriteResult, WriteStatus
+from fleetwarden.controllers.autoscaler.lost_signals import LostSignalNotifier
 from fleetwarden.controllers.autoscaler.missing_replicas import MissingReplicaDetector
 from fleetwarden.controllers.autoscaler.proposals import ProposalBuilder, Refusal, ScaleCandidate
 from fleetwarden.controllers.autoscaler.report import AutoscaleEvaluation, AutoscaleVerdict, ServiceEvaluation
@@ -102,6 +103,7 @@ class Autoscaler:
         self._questions = PendingScaleApprovals(store, writer.patience)
         self.shadowing, self._missing = ShadowRecorder(store), MissingReplicaDetector(store)
         self._shortfalls = ShortfallNotifier(store)
+        self._lost_signals = LostSignalNotifier(store)
         self._lock = Lock()
         self._fleet: Fleet | None = None
         self._handovers: Mapping[str, str] = {}
@@ -154,6 +156,8 @@ class Autoscaler:
         self._writer.expire(fence, max_age_s=self._max_age_s)  # even if no service is autoscaled now
         if not len(self._table):
             self._health.no_signals()
+            for alerts in (self._shortfalls, self._lost_signals):
+                alerts.resolve_all(fence)
             return self._keep(AutoscaleEvaluation(at=envelopes.whole.generated_at), fence)
         services = {
             name: service for name in self._table.names if (service := effective.fleet.services.get(name)) is not None
@@ -188,6 +192,7 @@ class Autoscaler:
         snapshot = TickSnapshot(self._table, inputs, verdicts, results, self._movers.cooling, waiting, observation.at)
         self.sleeping = self._sleeping(inputs.columns.current, verdicts)
         self._shortfalls.note(snapshot, inputs.columns, services, fence)
+        self._lost_signals.note(snapshot, inputs, services, fence)
         return self._keep(self._report(snapshot, movers, fence), fence)
 
     def _sleeping(self, current: Ints, verdicts: Verdicts) -> dict[Pair, float]:
@@ -209,6 +214,7 @@ class Autoscaler:
             self.shadowing.forget()
             self._missing.forget()
             self._shortfalls.forget()
+            self._lost_signals.forget()
         self._shard, self._token = fence.shard, fence.token
 
     def _begin_windows(self, inputs: TickInputs, now: Micros) -> None:

@@ -30,6 +30,7 @@ class NoticeKind(StrEnum):
     ALERT = "alert"
     STORM = "storm"
     SHORTFALL = "shortfall"
+    NO_SIGNAL = "no_signal"
     NOT_PLACED = "not_placed"
     NOT_CONVERGED = "not_converged"
     INCONSISTENT_CHAIN = "inconsistent_chain"

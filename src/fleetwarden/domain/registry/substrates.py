@@ -11,7 +11,7 @@ from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import text
 from fleetwarden.domain.records import Record
 
-__all__ = ["InvalidService", "ParseContext", "ScalingAdvisor", "SubstrateParser", "read_host"]
+__all__ = ["InvalidService", "ParseContext", "ScalingAdvisor", "SubstrateParser", "UsageAdvisor", "read_host"]
 
 
 class ParseContext(Record):
@@ -49,6 +49,14 @@ class ScalingAdvisor(Protocol):
 
     def scaling_advice(self) -> Sequence[tuple[str, str]]:
         """What will hinder autoscaling this workload: each warning with its remedy."""
+
+
+@runtime_checkable
+class UsageAdvisor(Protocol):
+    """Optional part of a `SubstrateSpec`."""
+
+    def usage_advice(self, signal: str) -> Sequence[tuple[str, str]]:
+        """Warnings about a signal that the substrate measures itself, each with its remedy."""
 
 
 def read_host(findings: Findings, node: Node | None) -> str:

@@ -68,6 +68,11 @@ class DockerSpec(Record):
         uid = "" if observed is None else observed.uid
         return {"host": self.host, "endpoint": self.endpoint, "selector": self.selector, "version": version, "uid": uid}
 
+    def usage_advice(self, signal: str) -> list[tuple[str, str]]:
+        warning = f"{signal} has no value once a Swarm task runs on another node, which stops autoscaling on it"
+        remedy = f"define {signal} in signals.yml, unless all tasks stay on the endpoint's node"
+        return [(warning, remedy)] if self.swarm else []
+
     def definition(self, version: str) -> str:  # noqa: ARG002 -- containers are defined outside the registry
         return ""
 

@@ -1,0 +1,123 @@
+"""Alerts on a condition of autoscaled services: one notification once it lasts, and one resolve once it stays away.
+
+The timers are in memory, so a condition that ends in time writes nothing. The notified services are stored, so a
+restart does not repeat a notification.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping, Sequence
+from functools import partial
+from typing import Final
+
+from fleetwarden.controllers.autoscaler.report import ServiceEvaluation
+from fleetwarden.controllers.autoscaler.status import TickSnapshot
+from fleetwarden.domain.actions import LeaseFence
+from fleetwarden.domain.autoscaling.parser import NATIVE
+from fleetwarden.domain.autoscaling.tracking.columns import Reason
+from fleetwarden.domain.fleet import Mode, Service
+from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, rfc3339, seconds
+from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.sharding import covered_by
+from fleetwarden.ports.stores import Store, Tx
+
+__all__ = ["Description", "LastingAlerts"]
+
+LASTING: Final[Micros] = 300 * SECOND  # before a condition is notified, and before it counts as over
+NOTICES_MAX: Final = 64  # per tick
+SERVICES_MAX: Final = 2_000  # remembered, newest first
+
+Description = tuple[str, Mapping[str, JsonValue]]  # a notice's summary and detail
+
+
+class LastingAlerts:
+    """Tracks one condition under the autoscaler's lease, for the live services that the plane scales itself.
+
+    `name` names the stored state, and `ended` follows the service's name in a resolve. A tick with a reason in
+    `no_evidence` neither starts nor ends the condition.
+    """
+
+    def __init__(
+        self, store: Store, kind: NoticeKind, *, name: str, ended: str, no_evidence: Collection[Reason]
+    ) -> None:
+        self._store = store
+        self._kind = kind
+        self._name = name
+        self._fact = f"autoscaler.{name}"
+        self._ended = ended
+        self._no_evidence = no_evidence
+        self._since: dict[str, Micros] = {}
+        self._notified: dict[str, Micros] | None = None  # when each last had the condition; None until loaded
+
+    def forget(self) -> None:
+        """Drop cached state, after another plane has run a tick."""
+        self._since, self._notified = {}, None
+
+    def resolve_all(self, fence: LeaseFence) -> None:
+        """For a tick without any autoscaled service. Raises Fenced or StoreUnavailable."""
+        if self._notified != {} and (over := list(filter(covered_by(fence), self._store.read(self._stored)))):
+            self._store.transact(self._name, partial(self._write, fence, over, {}))
+        self._since, self._notified = {}, {}
+
+    def update(
+        self,
+        tick: TickSnapshot,
+        rows: Sequence[int],
+        services: Mapping[str, Service],
+        fence: LeaseFence,
+        describe: Callable[[ServiceEvaluation, int], Description],
+        reportable: Callable[[int], bool] = lambda _: True,
+    ) -> None:
+        """`rows` have the condition now, and `describe` receives its minutes. Raises Fenced or StoreUnavailable."""
+        if self._notified is None:
+            self._notified = dict.fromkeys(filter(covered_by(fence), self._store.read(self._stored)), tick.at)
+        notified, active = self._notified, self._track(tick, rows, services)
+        notified |= dict.fromkeys(self._since.keys() & notified.keys(), tick.at)
+        over = [name for name, last in notified.items() if tick.at - last >= LASTING]
+        lasting = [
+            name
+            for name, row in active.items()
+            if name not in notified and tick.at - self._since[name] >= LASTING and reportable(row)
+        ]
+        due = {
+            name: describe(evaluation, int(seconds(tick.at - self._since[name]) // 60))
+            for name in lasting[:NOTICES_MAX]
+            if (evaluation := tick.of(name))
+        }
+        if over or due:
+            self._store.transact(self._name, partial(self._write, fence, over, due))
+            self._notified = {name: last for name, last in notified.items() if name not in over}
+            self._notified |= dict.fromkeys(due, tick.at)
+
+    def _track(self, tick: TickSnapshot, rows: Sequence[int], services: Mapping[str, Service]) -> dict[str, int]:
+        """Update the timers, and return the rows that count."""
+        reasons, table = tick.verdicts.reason, tick.table
+        active = {
+            name: row
+            for row in rows
+            if (service := services.get(name := table.names[row])) is not None
+            and service.mode is Mode.LIVE
+            and service.controller_mode == NATIVE
+        }
+        self._since = dict.fromkeys(active, tick.at) | {
+            name: since
+            for name, since in self._since.items()
+            if name in active or (name in table.index and int(reasons[table.index[name]]) in self._no_evidence)
+        }
+        return active
+
+    def _stored(self, tx: Tx) -> list[str]:
+        fact = tx.facts.get(self._fact)
+        return [str(name) for name in fact] if isinstance(fact, list) else []
+
+    def _write(self, fence: LeaseFence, over: Sequence[str], due: Mapping[str, Description], tx: Tx) -> None:
+        tx.lock_admission(exclusive=True)  # the planes of all shards share the fact
+        tx.leases.check(fence)
+        stored, write = self._stored(tx), partial(tx.journal.write, topic="notice", actor="autoscaler")
+        kept = [name for name in stored if name not in over]
+        for name in sorted(set(stored) - set(kept)):
+            write(subject=name, summary=f"{name} {self._ended}", detail=self._kind.resolves(name))
+        tx.facts.put(self._fact, [*due, *kept][:SERVICES_MAX])
+        for name, (summary, detail) in due.items():
+            opens = {**self._kind.opens(name), "incident": self._kind.value, "since": rfc3339(self._since[name])}
+            write(subject=name, severity="warning", summary=summary, detail={**opens, **detail})
