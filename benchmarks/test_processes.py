@@ -4,6 +4,7 @@ Each supervisor runs as its own command with its default logging, and is measure
 """
 
 import contextlib
+import json
 import os
 import signal
 import statistics
@@ -123,3 +124,44 @@ def test_real_processes(figures, tmp_path, size):
     for name, value in ours.items():
         row = {"Measure": name, "Processes": size, "fleetwarden": value, "supervisord": peer[name]}
         figures("Real processes", row | {"Ratio": value / peer[name]})
+
+
+def test_a_repair_during_a_wave_of_deploys(figures, tmp_path):
+    deploys, folder = 120, tmp_path / "fleet"
+
+    def declare(version):
+        def entry(name, version):
+            command = f"echo $$ >> {folder}/{name}.pids; echo $$ >> {folder}/started; exec sleep 900"
+            process = {"command": ["sh", "-c", command, "{version}"], "versions": {"1": {}, "2": {}}}
+            return {"name": name, "version": version, "process": process}
+
+        services = [entry(f"s{number}", version) for number in range(deploys)]
+        services += [entry(f"victim{number}", "1") for number in range(KILLS + 1)]
+        (folder / "next").write_text(json.dumps({"version": 1, "services": services}))
+        (folder / "next").replace(folder / "fleet.yml")
+
+    def configure(folder, _commands):
+        command = fleetwarden(folder, [])
+        declare("1")
+        return command
+
+    def repair_ms(number):
+        file, killed = folder / f"victim{number}.pids", time.monotonic()
+        os.kill(int(file.read_text()), signal.SIGKILL)
+        while len(file.read_text().split()) < 2:
+            assert time.monotonic() < killed + 600
+            time.sleep(0.001)
+        return 1000 * (time.monotonic() - killed)
+
+    with contextlib.closing(Supervised(configure, folder, 0)) as fleet:
+        fleet.wait_for_starts(deploys + KILLS + 1, 0.02)
+        fleet.wait_until_quiet(WATCH_S + 1)
+        idle_ms = statistics.median(map(repair_ms, range(KILLS)))
+        before = len(fleet.pids())
+        declare("2")
+        fleet.wait_for_starts(before + 1, 0.001)
+        wave_ms = repair_ms(KILLS)
+        overtaken = deploys - (len(fleet.pids()) - before - 1)
+        fleet.wait_for_starts(before + deploys + 1, 0.02)
+    row = {"Deploys": deploys, "Repair when idle, ms": idle_ms, "Repair in the wave, ms": wave_ms}
+    figures("Real processes", row | {"Deploys overtaken": overtaken})

@@ -276,6 +276,7 @@ class Plane:
     def _build_rollouts(self) -> None:
         settings = self.settings
         self._rollout_pool = ThreadPoolExecutor(rollouts.THREADS, thread_name_prefix="rollout")
+        self._repair_pool = ThreadPoolExecutor(rollouts.THREADS, thread_name_prefix="repair")
         evidence = RolloutEvidence(
             self.configuration,
             self.sightings,
@@ -293,6 +294,7 @@ class Plane:
             start_window_s=executor_limits(settings).fence_gap_max_s,
             watch_window_s=settings.deploy_watch_window,
             patient=self._by_hand,
+            urgent_runner=None if self._by_hand else partial(self._dispatch, pool=self._repair_pool),
         )
 
     def _executes(self, record: OutboxRecord) -> bool:
@@ -730,8 +732,8 @@ class Plane:
         ended = self.loop.stop(until - self.clock.monotonic())
         if self.shards is not None:
             self.shards.leave()
-        self.pool.shutdown(wait=ended, cancel_futures=True)
-        self._rollout_pool.shutdown(wait=ended, cancel_futures=True)
+        for pool in (self.pool, self._rollout_pool, self._repair_pool):
+            pool.shutdown(wait=ended, cancel_futures=True)
         for component in self.remedies.all:
             component.close(wait=ended)
         self.trends.close()

@@ -10,9 +10,10 @@ so a slow observation or call delays only its own record. After commit 1, a roll
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
+from itertools import islice
 from threading import Event, Lock
 
 import msgspec
@@ -43,6 +44,7 @@ from fleetwarden.domain.fleet import Fleet, ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.lifecycles import OutboxState
 from fleetwarden.domain.reconciliation.dependencies import dependencies_of
+from fleetwarden.domain.reconciliation.priority import is_urgent
 from fleetwarden.domain.rollouts.steps import is_rolling
 from fleetwarden.domain.rollouts.versions import ROLLOUTS
 from fleetwarden.ports.actuation import ActuationCall, FleetActuator
@@ -128,6 +130,8 @@ class Executor:
         self._lock = Lock()
         self._busy: set[int] = set()
         self._not_before: dict[int, float] = {}  # monotonic retry time of each deferred record
+        self._urgent: dict[int, str] = {}  # the targets of urgent records in the backlog, up to `_scanned_to`
+        self._scanned_to = 0
         self._backlog = False  # the last pass had more records than free slots
         self._changed: set[str] = set()  # targets of successful actions that are not queued for the reconciler yet
         self._lost_token = 0  # the newest token under which a write was refused
@@ -158,7 +162,7 @@ class Executor:
         return served and is_rolling(request) and not request.dry_run
 
     def run_prepared(self, fence: LeaseFence) -> int:
-        """Dispatch prepared records to the runner, oldest first, and return the count.
+        """Dispatch prepared records to the runner, repairs first and otherwise oldest first, and return the count.
 
         A record that could not start is retried after a second, so it neither spins nor starves others. Raises Fenced
         if a thread found that this lease was lost.
@@ -191,21 +195,47 @@ class Executor:
 
     def _rolling(self, tx: Tx) -> list[OutboxRecord]:
         records = () if self._rollouts is None else tx.outbox.rollouts()
-        return [each for each in records if (not self._host or each.host in ("", self._host)) and self._accepts(each)]
+        return [each for each in records if self._is_own(each)]
 
     def _next(self, tx: Tx, taken: set[int]) -> list[OutboxRecord]:
+        """Return records not in `taken`, in the order in which they get a slot."""
+        oldest = self._oldest(tx, taken)
+        if len(oldest) <= self.workers:  # these are all
+            self._urgent, self._scanned_to = {}, 0
+            return sorted(oldest, key=lambda record: not is_urgent(record.request))
+        if all(is_urgent(record.request) for record in oldest):
+            return oldest
+        records = (*islice(self._urgent_records(tx, taken), self.workers), *oldest)
+        return list({record.seq: record for record in records}.values())
+
+    def _urgent_records(self, tx: Tx, taken: set[int]) -> Iterator[OutboxRecord]:
+        """Yield the urgent records of a backlog, which is scanned only once.
+
+        A record that is committed after a newer one was scanned keeps its place by age.
+        """
+        while page := tx.outbox.prepared(self._host, after=self._scanned_to, limit=PAGE_MAX):
+            self._urgent |= {record.seq: record.request.target for record in page if is_urgent(record.request)}
+            self._scanned_to = page[-1].seq
+        for seq in sorted(self._urgent.keys() - taken):
+            record = tx.outbox.open_of(self._urgent[seq])
+            if record is None or (record.seq, record.state) != (seq, OutboxState.PREPARED):
+                del self._urgent[seq]
+            elif self._may_start(record):
+                yield record
+
+    def _is_own(self, record: OutboxRecord) -> bool:
+        return (not self._host or record.host in ("", self._host)) and self._accepts(record)
+
+    def _may_start(self, record: OutboxRecord) -> bool:
+        return (record.request.kind == Kind.STOP or not self.only_stops) and self._is_own(record)
+
+    def _oldest(self, tx: Tx, taken: set[int]) -> list[OutboxRecord]:
         """Return the oldest records not in `taken`, up to one more than the number of slots."""
         ready: list[OutboxRecord] = []
         after, limit = 0, self.workers + 1 + len(taken)
         while True:
             page = tx.outbox.prepared(self._host, after=after, limit=limit)
-            ready += [
-                record
-                for record in page
-                if record.seq not in taken
-                and (record.request.kind == Kind.STOP or not self.only_stops)
-                and self._accepts(record)
-            ]
+            ready += [record for record in page if record.seq not in taken and self._may_start(record)]
             if len(page) < limit or len(ready) > self.workers:
                 return ready
             after, limit = page[-1].seq, min(2 * limit, max(limit, PAGE_MAX))
@@ -275,7 +305,7 @@ class Executor:
         assert checked.record is not None
         assert service is not None
         if self._rollouts is not None and candidate.plan.stepped:
-            self._rollouts.dispatch(record.seq, fence)
+            self._rollouts.dispatch(record, fence)
             return checked
         outcome = self._call(checked.record, service, candidate.observed, actuator, candidate.sent, candidate.plan)
         self._commit_two(checked.record, fence, outcome)

@@ -29,6 +29,7 @@ from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.lifecycles import OutboxState
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.reconciliation.planner import identity
+from fleetwarden.domain.reconciliation.priority import is_urgent
 from fleetwarden.domain.reconciliation.recovery import after_horizon, may_still_land
 from fleetwarden.domain.rollout_state import Rollout
 from fleetwarden.domain.rollouts import steps
@@ -41,7 +42,7 @@ from fleetwarden.ports.system import Clock
 __all__ = ["THREADS", "RolloutController"]
 
 log = structlog.get_logger(__name__)
-THREADS = 8  # its own, so that rollouts never delay a repair
+THREADS = 8  # for each priority, apart from the executor's
 LINGER_S = 1.5  # a wait that ends this soon after a step is not left to the next pass
 POLL_S = 0.05
 _HOLDS = (Cause.FREEZE, Cause.FREEZE_FILE, Cause.RESTORED, Cause.POLICY_ERROR)
@@ -62,7 +63,10 @@ class _Turn:
 
 
 class RolloutController:
-    """Runs its work through `runner`. With `patient`, as for passes by hand, only a pause is left to the next pass."""
+    """Runs its work through `runner`. With `patient`, as for passes by hand, only a pause is left to the next pass.
+
+    Repairs and rollbacks use `urgent_runner`, if there is one, so that they do not queue behind releases.
+    """
 
     def __init__(
         self,
@@ -77,6 +81,7 @@ class RolloutController:
         start_window_s: float = 2.0,
         watch_window_s: float = 300.0,
         patient: bool = False,
+        urgent_runner: Callable[[Callable[[], None]], None] | None = None,
     ) -> None:
         self._clock = clock
         self._store = store
@@ -85,6 +90,7 @@ class RolloutController:
         self._evidence = evidence
         self._wakes = wakes
         self._runner = runner
+        self._urgent_runner = urgent_runner
         self._watch_window_s = watch_window_s
         self._patient = patient
         self._plan = CallPlan(
@@ -94,7 +100,7 @@ class RolloutController:
             final_if_acknowledged=True,
         )
         self._lock = Lock()
-        self._busy: set[int] = set()
+        self._busy: dict[int, bool] = {}  # whether each is urgent
         self._known: set[int] = set()  # those of the last pass
         self._closing = False
 
@@ -110,14 +116,21 @@ class RolloutController:
         self._known = {record.seq for record in records}
         self._evidence.keep(self._known)
         for record in records:
-            self.dispatch(record.seq, fence)
+            self.dispatch(record, fence)
 
-    def dispatch(self, seq: int, fence: LeaseFence) -> None:
+    def dispatch(self, record: OutboxRecord, fence: LeaseFence) -> None:
+        seq, urgent = record.seq, is_urgent(record.request)
         with self._lock:
             if seq in self._busy:
                 return
-            self._busy.add(seq)
-        self._runner(partial(self._drive, seq, fence))
+            self._busy[seq] = urgent
+        runner = self._urgent_runner if urgent and self._urgent_runner else self._runner
+        runner(partial(self._drive, seq, fence))
+
+    def _has_backlog(self, seq: int) -> bool:
+        """Whether other rollouts of the same priority wait for a thread."""
+        with self._lock:
+            return list(self._busy.values()).count(self._busy[seq]) > THREADS
 
     def wind_down(self, timeout_s: float) -> None:
         """Begin no further replica, and wait until none is left without a copy. The next plane does the rest."""
@@ -137,7 +150,7 @@ class RolloutController:
                 if not rollout.waiting:
                     stepped_at = self._clock.monotonic()
                     continue
-                soon = self._clock.monotonic() - stepped_at < LINGER_S and len(self._busy) <= THREADS
+                soon = self._clock.monotonic() - stepped_at < LINGER_S and not self._has_backlog(seq)
                 if not (self._patient or soon) or not rollout.replica or self._closing:
                     return
                 self._clock.wait(Event(), POLL_S)
@@ -149,7 +162,7 @@ class RolloutController:
             log.exception("rollout stopped", action=seq)
         finally:
             with self._lock:
-                self._busy.discard(seq)
+                del self._busy[seq]
 
     def _turn(self, seq: int, fence: LeaseFence) -> Rollout | None:
         """Decide once, and make the step if there is one. Returns the new state, or None if the turn is over."""

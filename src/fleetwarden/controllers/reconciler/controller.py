@@ -52,6 +52,7 @@ from fleetwarden.domain.reconciliation.planner import (
     other_repairs,
     with_edited_definition,
 )
+from fleetwarden.domain.reconciliation.priority import is_urgent
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts.revisions import AS_BEFORE
 from fleetwarden.domain.sharding import covered_by
@@ -386,7 +387,9 @@ class Reconciler:
                 until=deferral.until,
                 block=deferral.block,
             )
-        return [*requests, *self._around(needs, deferrals, fleet, observation)], statuses, deferrals
+        requests = [*requests, *self._around(needs, deferrals, fleet, observation)]
+        urgent = {request.target for request in requests if is_urgent(request)}  # by service, to keep its own order
+        return sorted(requests, key=lambda request: request.target not in urgent), statuses, deferrals
 
     def _propose(
         self,
