@@ -62,6 +62,7 @@ class BackToWhatRanBefore(OnVersions):
 
 class RolledBackIsDeployed(OnVersions):
     name = "what people rolled back from is deployed again at once"
+    shows_as = "which was rolled back by"
 
     def into(self, history: History) -> None:
         self.replace(desired, "redeploy_refusal", lambda *_: "")

@@ -56,7 +56,7 @@ BEGIN_AT = {
     "StormNotRechecked": 210,
     "StormNeverOpens": 15,
     "UnknownIsHandedOut": 12,
-    "RolledBackIsDeployed": 35,
+    "RolledBackIsDeployed": 45,
     "BackToWhatRanBefore": 8,
     "NoRollback": 15,
     "QuarantinedIsStarted": 4,
