@@ -1,0 +1,47 @@
+"""Play simulated histories: `python -m tests.guarantees SEED` shrinks and prints one, `FIRST END` plays a range."""
+
+import argparse
+import sys
+from collections import Counter
+from concurrent.futures import ProcessPoolExecutor
+
+from tests.guarantees.known_failures import cause_of
+from tests.guarantees.simulated.world import play
+from tests.guarantees.story import generate, shrink
+
+
+def _judged(story):
+    return [(finding, cause_of(story, finding)) for finding in play(story)[0]]
+
+
+def _show(story, rule):
+    def broken(story):
+        return [each.rule for each, cause in _judged(story) if each.rule == rule or not (rule or cause)]
+
+    if rules := broken(story):
+        story = shrink(story, lambda simpler: rules[0] in broken(simpler))
+    sys.stdout.write(f"{play(story)[1]}\n")
+    return bool(rules)
+
+
+def _survey(seeds, processes):
+    histories = Counter()
+    with ProcessPoolExecutor(processes) as pool:
+        for seed, found in zip(seeds, pool.map(_judged, map(generate, seeds)), strict=True):
+            histories.update({f"known: {cause}" if cause else "failed" for _, cause in found} or ["passed"])
+            sys.stdout.writelines(f"{seed} {generate(seed).platform}: {each}\n" for each, cause in found if not cause)
+            sys.stdout.flush()
+    sys.stdout.writelines(f"{count:6} {outcome}\n" for outcome, count in histories.most_common())
+    return bool(histories["failed"])
+
+
+if __name__ == "__main__":
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("first", type=int)
+    parser.add_argument("end", type=int, nargs="?")
+    parser.add_argument("--processes", type=int, default=1)
+    parser.add_argument("--rule", help="shrink to a failure of this rule, also a known one")
+    given = parser.parse_args()
+    if given.end is None:
+        sys.exit(_show(generate(given.first), given.rule))
+    sys.exit(_survey(range(given.first, given.end), given.processes))

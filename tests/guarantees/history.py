@@ -1,0 +1,71 @@
+"""Play a story in a world, with nobody to help, and return the oracle's findings."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+
+from tests.guarantees.oracle import Oracle
+from tests.guarantees.story import FOREVER, Event
+from tests.guarantees.world import Build
+
+SETTLE_S = 1020  # the allowance of a start, and one repair
+QUIET_S = 600  # twice a watch, the longest backoff and the calm that ends a storm
+
+
+class History:
+    def __init__(self, story, world):
+        self.story, self.world, self.oracle = story, world, Oracle(story, world)
+        self._builds = defaultdict(lambda: [Build()])
+
+    def play(self):
+        began, events = self.world.now(), self.story.events
+        moments = [(event.at, self._begin, event) for event in events]
+        moments += [(event.at + event.lasts_s, self._end, event) for event in events if 0 < event.lasts_s < FOREVER]
+        for at, act, event in sorted(moments, key=lambda moment: moment[0]):
+            self._wait(began + at - self.world.now())
+            act(event)
+        for _ in range(SETTLE_S // 170):
+            self._wait(170)
+            if self.oracle.is_at_rest():
+                break
+        self.oracle.check_settled()
+        self._begin(restart := Event(0, "plane_outage", lasts_s=1))
+        self._end(restart)
+        self._wait(QUIET_S)
+        self.oracle.check_end()
+        return self.oracle.findings
+
+    def _wait(self, seconds):
+        until = self.world.now() + seconds
+        while self.world.now() < until - 0.001:
+            self.world.advance(until)
+            self.oracle.observe()
+
+    def _begin(self, event):
+        world, builds, build = self.world, self._builds[event.service], None
+        if event.kind in ("release", "outside_release"):
+            schema = max(each.schema for each in builds) + (event.value == "migrates")
+            builds.append(build := Build(len(builds) + 1, event.value, schema))
+        elif event.kind == "revert":
+            builds.append(build := builds[-2:][0])
+        if event.kind not in ("freeze", "rollout", "vote"):
+            world.begin(event, build)
+        elif not self.oracle.plane_works:
+            return
+        elif event.kind == "freeze":
+            world.command("freeze", "on", "--reason", "a story")
+        elif event.kind == "rollout":
+            world.command("rollout", event.value, event.service)
+        else:
+            for approval in world.get(f"/approvals?state=pending&target={event.service}")["items"]:
+                world.command("approvals", event.value, approval["id"], "--reason", "a story")
+        self.oracle.began(event)
+
+    def _end(self, event):
+        if event.kind != "freeze":
+            self.world.end(event)
+        elif self.oracle.plane_works:
+            self.world.command("freeze", "off", "--reason", "a story")
+        else:
+            return
+        self.oracle.ended(event)

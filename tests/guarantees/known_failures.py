@@ -1,0 +1,2 @@
+def cause_of(story, finding):
+    return ""

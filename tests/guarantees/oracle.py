@@ -1,0 +1,342 @@
+"""The four guarantees, judged from the world's replicas, the messages received and the public API.
+
+It imports nothing from the product. Every exemption here is listed in docs/explanation/guarantees.md.
+"""
+
+from __future__ import annotations
+
+import math
+import re
+import shlex
+from collections import defaultdict
+from dataclasses import dataclass
+from datetime import datetime
+
+from tests.guarantees.configuration import JOBS_PER_REPLICA, OBSERVATION_S
+from tests.guarantees.story import COMPOSE, PROCESS
+
+PAGE_S, FROZEN_PAGE_S, ALLOWANCE_S, WATCH_S = 60, 300, 900, 300
+PROBES_S = 20  # the plane's own check fails at the second probe
+BACK_WITHIN_S = {20: 60, 3: 360}  # after a fault of a minute, by the restarts allowed in an hour
+DELIBERATE = {"stop", "pause", "remove"}
+RELEASES = {"release", "outside_release", "edit", "revert"}
+RULES = {
+    "silent_outage": 1,
+    "silent_store": 1,
+    "needless_page": 1,
+    "killed_start": 2,
+    "killed_serving": 2,
+    "worse_than_twin": 2,
+    "unsettled": 3,
+    "slow_recovery": 3,
+    "not_scaled": 3,
+    "restless": 3,
+    "exception": 3,
+    "stale_incident": 4,
+    "false_status": 4,
+    "false_resolve": 4,
+    "false_success": 4,
+    "bad_step": 4,
+}  # with the guarantee that each checks
+
+
+@dataclass(frozen=True)
+class Finding:
+    rule: str
+    service: str
+    text: str
+
+    def __str__(self):
+        return f"guarantee {RULES[self.rule]}, {self.rule}: {self.service} {self.text}"
+
+
+@dataclass
+class Outage:
+    since: float
+    due: float
+    started: bool = False
+    judged: bool = False
+
+
+def _time(text):
+    return datetime.fromisoformat(text).timestamp() if text else math.inf
+
+
+class Oracle:
+    def __init__(self, story, world):
+        self.story, self.world, self.findings, self._began = story, world, [], world.now()
+        self._services = [shape for shape in story.shapes if not shape.job]
+        self._periods = {}  # by event: its beginning and end
+        self._states = defaultdict(list)  # by service: each change, as (time, its runs)
+        self._outages, self._settled, self._settled_at, self._lines = {}, (), math.inf, []
+        self._lag_s = OBSERVATION_S + world.slack_s
+        self.observe()
+
+    def began(self, event):
+        self._periods[event] = self.world.now(), math.inf if event.lasts_s else self.world.now()
+        self._lines.append((self.world.now(), f"== {event}"))
+
+    def ended(self, event):
+        if event in self._periods:
+            self._periods[event] = self._periods[event][0], self.world.now()
+            self._lines.append((self.world.now(), f"== end of {event.kind} {event.service}"))
+
+    @property
+    def plane_works(self):
+        return not self._kinds("") & {"plane_outage", "store_outage"}
+
+    def _kinds(self, name, since=None, until=math.inf):
+        """The kinds of its own and the fleet's events that last now, or that overlap with this period."""
+        since = self.world.now() + 0.001 if since is None else since
+        overlapping = (event for event, (first, last) in self._periods.items() if first <= until and last >= since)
+        return {event.kind for event in overlapping if event.service in (name, "")}
+
+    def _runs_between(self, name, since, until=math.inf):
+        states = self._states[name]
+        first = max((index for index, (at, _) in enumerate(states) if at <= since), default=0)
+        return [runs for at, runs in states[first:] if at <= until] or [states[0][1]]
+
+    def _ready_between(self, name, since, until=math.inf):
+        return [sum(run.ready for run in runs) for runs in self._runs_between(name, since, until)]
+
+    def _require(self, holds, rule, name, text):
+        if not holds and all((each.rule, each.service) != (rule, name) for each in self.findings):
+            self.findings.append(Finding(rule, name, text))
+            self._lines.append((self.world.now(), f"!! {self.findings[-1]}"))
+
+    def _open_incidents(self):
+        return [self.world.get(f"/incidents/{each['id']}") for each in self.world.get("/incidents?state=open")["items"]]
+
+    def _pages(self):
+        return [
+            (at, each) for at, each in self.world.messages if each["severity"] == "critical" and not each["resolved"]
+        ]
+
+    def observe(self):
+        for shape in self._services:
+            runs, states = self.world.runs(shape.name), self._states[shape.name]
+            if not states or states[-1][1] != runs:
+                states.append((self.world.now(), runs))
+            self._follow_outage(shape, runs)
+
+    def _follow_outage(self, shape, runs):
+        now, kinds = self.world.now(), self._kinds(shape.name)
+        serves = any(run.ready for run in runs) and not kinds & {"engine_outage", "lost_route"}
+        if serves or kinds & DELIBERATE or not self.plane_works:
+            self._outages.pop(shape.name, None)
+            return
+        outage = self._outages.setdefault(shape.name, Outage(now, now + PAGE_S))
+        if runs and shape.probed_by and not outage.started:
+            outage.started, outage.due = (
+                True,
+                max(outage.due, max(run.started_at for run in runs) + shape.start_period_s),
+            )
+        if "freeze" in kinds:
+            outage.due = max(outage.due, min(now, outage.since + FROZEN_PAGE_S))
+        own_probes = shape.probed_by == "plane" or self.story.platform == PROCESS
+        if not outage.judged and now > outage.due + OBSERVATION_S + self._lag_s + PROBES_S * own_probes:
+            outage.judged = True
+            missing = self._missing_page(shape)
+            self._require(not missing, "silent_outage", shape.name, f"is out for {now - outage.since:.0f} s, {missing}")
+
+    def _missing_page(self, shape):
+        if self._was_warned_of_guess(shape):
+            return ""
+        incidents = [each for each in self._open_incidents() if shape.name in _failing(each)]
+        if len(incidents) != 1:
+            return f"in {len(incidents)} open incidents"
+        if all(each["key"] != incidents[0]["key"] for _, each in self._pages()):
+            return "and its incident has not paged"
+        texts = (each["summary"] for _, each in self.world.messages if each["key"] == incidents[0]["key"])
+        return "" if any(re.search(rf"\b{shape.name}\b|\d+ more", text) for text in texts) else "and no page names it"
+
+    def _was_warned_of_guess(self, shape):
+        """Nothing tells the plane whether a container without a restart policy was meant to end."""
+        if self.story.platform != COMPOSE or shape.restart_policy or self.world.runs(shape.name):
+            return False
+        return any(each["service"] == shape.name and "may be a job" in each["text"] for _, each in self.world.messages)
+
+    def _is_as_declared(self, shape, for_s=0):
+        states = self._runs_between(shape.name, self.world.now() - for_s)
+        ready = len(states[0]) >= shape.replicas and all(run.ready for run in states[0])
+        return len(states) == 1 and ready and len({run.build for run in states[0]}) == 1
+
+    def is_at_rest(self):
+        """Whether waiting longer is not needed to judge guarantee 3."""
+        calm = all(self._is_as_declared(each, 160) or self._kinds(each.name) & DELIBERATE for each in self._services)
+        pending = ("/incidents?state=open", "/watches?state=running", "/actions?state=running")
+        return calm and not any(self.world.get(path)["items"] for path in pending)
+
+    def check_settled(self):
+        incidents = self._open_incidents()
+        reported = {each["name"] for incident in incidents for each in incident["services"]}
+        paused = {each["target"] for each in self.world.get("/actions?state=running")["items"] if each["paused"]}
+        for shape in self._services:
+            name, kinds = shape.name, self._kinds(shape.name)
+            if name in reported or kinds & DELIBERATE or self._was_warned_of_guess(shape):
+                continue
+            runs = self.world.runs(name)
+            held = (name in paused or "freeze" in kinds) and sum(run.ready for run in runs) >= shape.replicas
+            settled = self._is_as_declared(shape, 60)
+            self._settled += (name,) * settled
+            self._require(settled or held, "unsettled", name, f"has no incident, and runs {_shown(runs)}")
+        self._settled_at = self.world.now()
+
+    def check_end(self):
+        actions = self.world.get("/actions?limit=500")["items"]
+        for each in actions:
+            text = f"{each['kind']} {each['target']} {each['params']} by {each['source']}: {each['state']}"
+            self._lines.append((_time(each["at"]), f"-> {text}, {each['detail']}"))
+        incidents = self._open_incidents()
+        self._check_interruptions(actions)
+        self._check_messages()
+        self._check_watches()
+        for shape in self._services:
+            self._check_quiet(shape, actions)
+            self._check_recovery(shape)
+            self._check_load(shape)
+            self._check_final_state(shape, incidents)
+        for incident in incidents:
+            self._check_step(incident)
+
+    def _check_interruptions(self, actions):
+        for stop in self.world.interruptions:
+            shape, age_s = self.story.shape(stop.service), stop.at - stop.started_at
+            recent = [
+                each
+                for each in actions
+                if each["target"] == stop.service
+                and _time(each["started_at"]) - 1 <= stop.at <= _time(each["finished_at"]) + self.world.slack_s
+            ]
+            asked = self._kinds(stop.service, stop.at - 30, stop.at) & {"rollout", "vote"}
+            if asked or any(each["source"] == "operator" and _time(each["at"]) > stop.started_at for each in recent):
+                continue
+            served = {run.build for runs in self._runs_between(shape.name, 0, stop.at) for run in runs if run.ready}
+            protected = shape.volume or (self.story.may_hold_data(shape) and stop.build not in served)
+            killed = stop.phase == "starting" and protected and age_s < ALLOWANCE_S
+            self._require(not killed, "killed_start", shape.name, f"{stop.build.tag} was stopped after {age_s:.0f} s")
+            repaired = stop.phase == "serving" and {each["kind"] for each in recent} == {"restart_service"}
+            self._require(not repaired, "killed_serving", shape.name, f"was restarted at {stop.at - self._began:.0f} s")
+
+    def _check_messages(self):
+        for event, (first, last) in self._periods.items():
+            if event.kind == "store_outage" and last - first > PAGE_S + 3 * self._lag_s:
+                paged = any(first < at <= last for at, _ in self._pages())
+                self._require(
+                    paged or "plane_outage" in self._kinds("", first, last), "silent_store", "", "has no page"
+                )
+        names = {shape.name for shape in self._services}
+        for at, page in self._pages():
+            suspects = [page["service"]] if page["service"] in names else names
+            justified = any(self._is_worth_a_page(self.story.shape(name), at) for name in suspects)
+            self._require(justified, "needless_page", page["service"], page["summary"])
+        for at, message in self.world.messages:
+            if message["summary"].startswith("Resolved") and (name := message["service"]) in names:
+                since = at - self._lag_s - PROBES_S
+                true = any(self._ready_between(name, since, at)) or self._kinds(name, since, at) & DELIBERATE
+                self._require(
+                    true or self._was_warned_of_guess(self.story.shape(name)), "false_resolve", name, message["summary"]
+                )
+
+    def _is_worth_a_page(self, shape, at):
+        kinds = self._kinds(shape.name, 0, at) | self._kinds(shape.needs, 0, at)
+        events = [each for each in self.story.events_of(shape.name) if self._periods.get(each, (at,))[0] < at]
+        if self.story.needs_approval or not (len(events) == 1 and kinds == {"release"}):
+            return bool(kinds - {"pause", "load", "vote", "freeze", "prune", "plane_outage", "registry_outage"}) or (
+                "pause" in self._kinds(shape.needs, 0, at)
+            )
+        # One release, and nothing hinders its rollback: only an outage of about a minute is worth a page.
+        first = next((when for when, runs in self._states[shape.name] if not any(run.ready for run in runs)), math.inf)
+        return at - first >= PAGE_S - self._lag_s or not self._is_as_declared(shape)
+
+    def _check_watches(self):
+        for watch in self.world.get("/watches?state=success&limit=500")["items"]:
+            name, began, ended = watch["service"], _time(watch["at"]), _time(watch["ended_at"])
+            if name in self._states:
+                ready = any(self._ready_between(name, ended - self._lag_s - PROBES_S, ended))
+                self._require(ready, "false_success", name, f"passed {watch['id']} with no ready replica")
+                seen = {run for runs in self._runs_between(name, began, ended) for run in runs}
+                ending = {run.started_at for run in seen if run.build.behaviour in ("late", "quits")}
+                still = any(at > ended - 60 for at in ending)
+                self._require(
+                    len(ending) < 5 or not still, "false_success", name, f"passed {watch['id']} and keeps ending"
+                )
+
+    def _check_quiet(self, shape, actions):
+        if shape.name in self._settled and (not shape.needs or shape.needs in self._settled):
+            later = [
+                each["kind"]
+                for each in actions
+                if each["target"] == shape.name and _time(each["at"]) > self._settled_at
+            ]
+            later += [
+                page["summary"] for at, page in self._pages() if at > self._settled_at and page["service"] == shape.name
+            ]
+            self._require(not later, "restless", shape.name, f"had settled, and then got {later}")
+
+    def _check_recovery(self, shape):
+        """A short fault, with nothing else in the way of its repair."""
+        events = self.story.events_of(shape.name)
+        if [each.kind for each in events] != ["failing_starts"] or events[0].service != shape.name:
+            return
+        taken_for_job = self.story.platform == COMPOSE and not (shape.probed_by or shape.restart_policy)
+        if events[0].lasts_s <= 60 and "restart" not in self.story.needs_approval and not taken_for_job:
+            within_s = BACK_WITHIN_S[self.story.restarts_per_hour if events[0].lasts_s > 5 else 20]
+            due = self._periods[events[0]][1] + within_s + self.world.slack_s
+            self._require(
+                any(self._ready_between(shape.name, due, due)),
+                "slow_recovery",
+                shape.name,
+                f"is not back in {within_s} s",
+            )
+
+    def _check_load(self, shape):
+        events = self.story.events_of(shape.name)
+        harmless = all(each.kind == "load" or each.value in ("good", "pause", "promote") for each in events)
+        for event in [each for each in events if each.kind == "load"][-1:] if harmless else ():
+            due, needed = self._periods[event][0] + WATCH_S, event.value // JOBS_PER_REPLICA
+            ready = max(self._ready_between(shape.name, due - WATCH_S, due))
+            self._require(
+                ready >= needed, "not_scaled", shape.name, f"has {ready} of {needed} replicas after 5 minutes"
+            )
+
+    def _check_final_state(self, shape, incidents):
+        name, kinds = shape.name, self._kinds(shape.name)
+        down = not any(self._ready_between(name, self.world.now() - 120))
+        twin = [
+            run for run in self.world.runs(name, twin=True) if run.ready and self.world.now() - run.started_at > 120
+        ]
+        self._require(
+            not (down and twin) or kinds & DELIBERATE, "worse_than_twin", name, f"is down beside {_shown(twin)}"
+        )
+        status, steady = self.world.get(f"/services/{name}")["status"], self._is_as_declared(shape, WATCH_S + 60)
+        self._require(not (down and status == "up") or kinds & DELIBERATE, "false_status", name, "is shown as up")
+        if steady and "lost_route" not in kinds:
+            self._require(status == "up", "false_status", name, f"serves, and is shown as {status}")
+            stale = [each["title"] for each in incidents if name in _failing(each)]
+            self._require(not stale, "stale_incident", name, f"serves, and has the incident {stale}")
+
+    def _check_step(self, incident):
+        for step in incident["next_steps"][:1]:
+            program, *words = shlex.split(step["command"].replace("--as …", "--as failed").replace("…", "offered"))
+            if program == "fleetwarden" and words != ["doctor"]:  # which examines this machine
+                code, output = self.world.command(*words)
+                self._require(
+                    code == 0, "bad_step", step["service"], f"`{step['command']}` fails: {output.strip()[:300]}"
+                )
+
+    def trace(self):
+        lines = [(at, f"   {name}: {_shown(runs)}") for name, states in self._states.items() for at, runs in states]
+        lines += [
+            (at, f"[{each['severity']}] {each['text'].rpartition(chr(10))[0]!r}") for at, each in self.world.messages
+        ]
+        ordered = sorted([*self._lines, *lines], key=lambda line: line[0])
+        return "\n".join([repr(self.story), *(f"{at - self._began:6.0f} {text}" for at, text in ordered)])
+
+
+def _failing(incident):
+    return {each["name"] for each in incident["services"] if each["failing"]}
+
+
+def _shown(runs):
+    return ", ".join(run.build.tag + " (not ready)" * (not run.ready) for run in runs) or "nothing"

@@ -1,0 +1,96 @@
+"""The software that a simulated replica runs, with the data that outlives it."""
+
+from __future__ import annotations
+
+import math
+from dataclasses import dataclass
+
+from tests.guarantees.world import Build, Interruption
+
+BOOT_S, MIGRATION_S = 2, 100
+EXITS = {"crash": (1, 1), "late": (40, 1), "quits": (20, 0)}  # after so many seconds, with this code
+
+
+@dataclass(eq=False)
+class Process:
+    application: Application
+    build: Build
+    started_at: float
+    ready_at: float
+    ends_at: float = math.inf
+    code: int = 0
+    paused: bool = False
+
+    @property
+    def alive(self):
+        return self.application.now() < self.ends_at
+
+    @property
+    def responds(self):
+        needed = self.application.needed
+        up = self.ready_at <= self.application.now() < self.ends_at and not self.paused
+        return up and (needed is None or any(each.responds for each in needed.processes))
+
+    def exit(self, code):
+        if self.alive:
+            self.ends_at, self.code = self.application.now(), code
+
+    def hang(self):
+        self.application.note_progress()
+        self.ready_at = math.inf
+
+    def interrupt(self):
+        """The plane stops it."""
+        application, now = self.application, self.application.now()
+        if self.alive:
+            failed = math.isinf(self.ready_at) or math.isfinite(self.ends_at)
+            phase = "failed" if failed else "serving" if self.ready_at <= now else "starting"
+            application.log.append(Interruption(now, application.shape.name, phase, self.build, self.started_at))
+        self.exit(0)
+
+
+class Application:
+    def __init__(self, shape, now, needed, log):
+        self.shape, self.now, self.needed, self.log = shape, now, needed, log
+        self.processes, self.schema = [], 0
+        self.work_s = 0  # a migration or recovery, which begins again in each run until one completes it
+        self.faults = set()  # the kinds of the events that last
+
+    def note_progress(self):
+        if any(
+            each.started_at + self.work_s < each.ready_at <= min(self.now(), each.ends_at) for each in self.processes
+        ):
+            self.work_s = 0
+        self.processes = [each for each in self.processes if each.alive]
+
+    def start(self, build, *, misconfigured=False):
+        self.note_progress()
+        fails = misconfigured or "failing_starts" in self.faults or build.schema < self.schema
+        behaviour, now = "crash" if fails else "quits" if self.shape.job else build.behaviour, self.now()
+        if behaviour not in ("crash", "mute") and build.schema > self.schema:
+            self.schema, self.work_s = build.schema, max(self.work_s, MIGRATION_S)
+        ready_at = math.inf if behaviour in ("crash", "mute") else now + BOOT_S + self.work_s
+        lives_s, code = EXITS.get(behaviour, (math.inf, 0))
+        self.processes.append(Process(self, build, now, ready_at, now + lives_s, code))
+        return self.processes[-1]
+
+    def begin(self, event):
+        self.note_progress()
+        if event.lasts_s:
+            self.faults.add(event.kind)
+        for process in self.processes[: 1 if event.kind in ("crash", "hang") else None]:
+            if event.kind == "hang":
+                process.hang()
+            elif event.kind in ("crash", "crash_all"):
+                process.exit(event.value)
+            elif event.kind in ("failing_starts", "recovery"):
+                process.exit(137)
+        if event.kind == "recovery":
+            self.processes, self.work_s = [], event.value
+
+
+def applications(story, now, log):
+    found = {}
+    for shape in story.shapes:
+        found[shape.name] = Application(shape, now, found.get(shape.needs), log)
+    return found

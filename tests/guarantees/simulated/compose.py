@@ -1,0 +1,255 @@
+"""A Docker engine with one Compose project, as its HTTP API and its events show it."""
+
+from __future__ import annotations
+
+from tests.guarantees.simulated.engine import Engine, Health, health_check, reference_of, refusal, sha, timestamp
+from tests.guarantees.world import Run
+
+LABEL = "com.docker.compose."
+
+
+class Container:
+    def __init__(self, engine, name, body):
+        self.engine, self.name, number = engine, name, next(engine.serial)
+        self.id, self.address, self.image = sha(number), f"192.0.2.{number}", engine.image_id(body["Image"])
+        self.host = body["HostConfig"]
+        self.config = {key: value for key, value in body.items() if key not in ("HostConfig", "NetworkingConfig")}
+        self.config["Hostname"] = self.id[:12]
+        self.service = self.config["Labels"][f"{LABEL}service"]
+        self.state, self.process, self.health = "created", None, None
+        self.created_at, self.finished_at, self.restarts, self.delay_s = engine.now(), 0, 0, 0
+
+    def emit(self, action, **more):
+        actor = {"ID": self.id, "Attributes": {**self.config["Labels"], "name": self.name, **more}}
+        self.engine.events.append({"Action": action, "Actor": actor, "timeNano": round(self.engine.now() * 1e6) * 1000})
+
+    def start(self, *, by_policy=False):
+        self.restarts, self.delay_s = (self.restarts + 1, self.delay_s) if by_policy else (0, 0)
+        self.state, self.process = "running", self.engine.launch(self.image, self.config["Env"])
+        if self.config.get("Healthcheck"):
+            self.health = Health(self.process, self.health.log if self.health else ())
+        self.emit("start")
+
+    def stop(self, *, by_plane=False):
+        if self.state in ("running", "paused"):
+            self.emit("kill", signal="15")
+            self.process.interrupt() if by_plane else self.process.exit(0)
+            self._ended()
+        elif self.state != "restarting":
+            return
+        self.state = "exited"
+        self.emit("stop")
+        self.engine.take_time()
+
+    def set_paused(self, paused):
+        """The engine reports a paused container as unhealthy, until the first probe after its pause."""
+        if self.state == ("running" if paused else "paused"):
+            self.state, self.process.paused = "paused" if paused else "running", paused
+            if self.health:
+                self.health.status, self.health.due = "unhealthy", self.engine.now() + 10
+
+    def tick(self, now):
+        if self.state == "restarting" and now >= self.finished_at + self.delay_s:
+            self.start(by_policy=True)
+        elif self.state == "running" and now >= self.process.ends_at:
+            self._ended()
+            self.state = "exited" if self.host["RestartPolicy"]["Name"] == "no" else "restarting"
+            self.delay_s = 0.1 if now - self.process.started_at >= 10 else min(60, self.delay_s * 2 or 0.1)
+        elif self.state == "running" and self.health and self.health.probe(now):
+            self.emit(f"health_status: {self.health.status}")
+
+    def _ended(self):
+        self.finished_at = self.engine.now()
+        if self.health:
+            self.health.status = "unhealthy"
+        self.emit("die")
+
+    @property
+    def ready(self):
+        if self.health:
+            return self.health.status == "healthy"
+        return self.process.responds if self.process.application.shape.probed_by else self.state == "running"
+
+    @property
+    def networks(self):
+        address = self.address if self.state in ("running", "paused") else ""
+        return {"Networks": {"shop_default": {"IPAddress": address, "NetworkID": "1", "Aliases": None}}}
+
+    def listed(self):
+        return {
+            "Id": self.id,
+            "Names": [f"/{self.name}"],
+            "Image": self.config["Image"],
+            "ImageID": self.image,
+            "State": self.state,
+            "Status": f"Up ({self.health.status})" if self.health else "Up",
+            "HostConfig": {},
+            "Labels": self.config["Labels"],
+            "NetworkSettings": self.networks,
+        }
+
+    def inspected(self):
+        state = {
+            "Status": self.state,
+            "Running": self.state in ("running", "paused", "restarting"),
+            "Paused": self.state == "paused",
+            "OOMKilled": False,
+            "ExitCode": self.process.code if self.state in ("exited", "restarting") else 0,
+            "StartedAt": timestamp(self.process and self.process.started_at),
+            "FinishedAt": timestamp(self.finished_at),
+        }
+        if self.health:
+            log = [
+                {"Start": timestamp(at), "ExitCode": int(not passed), "Output": ""} for at, passed in self.health.log
+            ]
+            state["Health"] = {"Status": self.health.status, "FailingStreak": self.health.streak, "Log": log}
+        binds = (bind.split(":") for bind in self.host["Binds"])
+        return {
+            "Id": self.id,
+            "Name": f"/{self.name}",
+            "Image": self.image,
+            "Created": timestamp(self.created_at),
+            "RestartCount": self.restarts,
+            "State": state,
+            "Config": self.config,
+            "HostConfig": self.host,
+            "Mounts": [{"Type": "volume", "Name": name, "Destination": path, "RW": True} for name, path in binds],
+            "NetworkSettings": self.networks,
+        }
+
+
+class Compose(Engine):
+    """`take_time` moves the clock a little, so that a stop is earlier than the next start."""
+
+    def __init__(self, now, applications, registry, take_time):
+        super().__init__(now, applications, registry)
+        self.containers, self.take_time = [], take_time
+
+    def block(self, shape):
+        docker = {"compose": {"project": "shop", "service": shape.name}, "trust_clone": True}
+        health = {"http": "http://{address}/", "start_grace_s": shape.start_period_s}
+        return {"docker": docker | ({"health": health} if shape.probed_by == "plane" else {})}
+
+    def of(self, name):
+        return [each for each in self.containers if each.service == name]
+
+    def at_address(self, text):
+        return next(each for each in self.containers if each.address in text.split("/"))
+
+    def tick(self):
+        now = self.now()
+        for container in self.containers:
+            container.tick(now)
+
+    def runs(self, name):
+        alive = (each for each in self.of(name) if each.state in ("running", "paused") and each.process.alive)
+        return [Run(each.process.build, each.process.started_at, each.ready) for each in alive]
+
+    def up(self, shape, build):
+        """`docker compose pull && docker compose up -d`."""
+        if not self.registry.available:
+            return
+        self.pull(image := reference_of(shape, build))
+        self.declared[shape.name] = build
+        self.begin_remove(shape)
+        for number in range(1, shape.replicas + 1):
+            labels = {
+                "project": "shop",
+                "service": shape.name,
+                "oneoff": "False",
+                "container-number": str(number),
+                "config-hash": sha(image, self.environment(shape)),
+                "depends_on": shape.needs and f"{shape.needs}:service_started:false",
+            }
+            body = {
+                "Image": image,
+                "Env": self.environment(shape),
+                "Healthcheck": health_check(shape),
+                "Labels": {LABEL + key: value for key, value in labels.items()}
+                | ({"fleetwarden.job": "true"} if shape.job else {}),
+                "HostConfig": {
+                    "AutoRemove": False,
+                    "ReadonlyRootfs": True,
+                    "NetworkMode": "shop_default",
+                    "Binds": [f"{shape.name}:/data"] if shape.volume else [],
+                    "RestartPolicy": {"Name": "unless-stopped" if shape.restart_policy else "no"},
+                },
+            }
+            self.post_containers_create(None, body, {"name": f"shop-{shape.name}-{number}"})
+            self.containers[-1].start()
+
+    def begin_remove(self, shape):
+        for container in self.of(shape.name):
+            container.stop()
+            self.delete_containers(container.id, None, {})
+
+    def begin_stop(self, shape):
+        for container in self.of(shape.name):
+            container.stop()
+
+    def end_stop(self, shape):
+        for container in self.of(shape.name):
+            self.post_containers_start(container.id)
+
+    def begin_pause(self, shape):
+        for container in self.of(shape.name):
+            container.set_paused(True)
+
+    def end_pause(self, shape):
+        for container in self.of(shape.name):
+            container.set_paused(False)
+
+    def begin_prune(self, _):
+        self.images &= {each.image for each in self.containers}
+
+    def _named(self, name):
+        if found := next((each for each in self.containers if name in (each.id, each.name)), None):
+            return found
+        raise refusal(404, f"No such container: {name}")
+
+    def _require_free(self, name):
+        if any(each.name == name for each in self.containers):
+            raise refusal(409, f"the name {name} is in use")
+
+    def get_networks(self, name, *_):
+        return {"Name": name}
+
+    def get_containers_json(self, name, *_):
+        return self._named(name).inspected() if name else [each.listed() for each in self.containers]
+
+    def get_containers_logs(self, *_):
+        return "the last line"
+
+    def post_containers_create(self, _name, body, query):
+        self._require_free(query["name"])
+        self.containers.append(Container(self, query["name"], body))
+        return {"Id": self.containers[-1].id}
+
+    def post_containers_start(self, name, *_):
+        if (container := self._named(name)).state in ("created", "exited"):
+            container.start()
+
+    def post_containers_stop(self, name, *_):
+        self._named(name).stop(by_plane=True)
+
+    def post_containers_restart(self, name, *_):
+        self.post_containers_stop(name)
+        self.post_containers_start(name)
+
+    def post_containers_unpause(self, name, *_):
+        self._named(name).set_paused(False)
+
+    def post_containers_rename(self, name, _body, query):
+        self._require_free(query["name"])
+        self._named(name).name = query["name"]
+
+    def post_containers_update(self, name, body, _query):
+        self._named(name).host |= body
+        self._named(name).emit("update")
+
+    def delete_containers(self, name, _body, query):
+        if (container := self._named(name)).state not in ("created", "exited") and not query.get("force"):
+            raise refusal(409, "it is running")
+        container.stop(by_plane=True)
+        container.emit("destroy")
+        self.containers.remove(container)

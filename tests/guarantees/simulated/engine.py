@@ -1,0 +1,147 @@
+"""What simulated Compose and Swarm share: a registry, an image store, and the routing of the engine's HTTP API."""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from datetime import UTC, datetime
+from itertools import count
+
+from fleetwarden.adapters.substrates.docker.engine import EngineError
+from fleetwarden.domain.updates.model import Image
+from fleetwarden.ports.updates import RegistryError
+from tests.guarantees.world import Build
+
+PROBE_S, RETRIES = 10, 3
+HOST = "localhost:5000"
+
+
+def sha(*parts):
+    return hashlib.sha256(repr(parts).encode()).hexdigest()
+
+
+def timestamp(at):
+    return datetime.fromtimestamp(at, UTC).isoformat() if at else "0001-01-01T00:00:00Z"
+
+
+def refusal(status, text):
+    error = EngineError(text)
+    error.status = status
+    return error
+
+
+def reference_of(shape, build):
+    return f"{HOST}/{shape.name}:{'latest' if shape.released_by == 'follow' else build.tag}"
+
+
+def health_check(shape):
+    seconds = {"Interval": PROBE_S, "Timeout": 5, "StartPeriod": shape.start_period_s}
+    check = {"Test": ["CMD", "check"], "Retries": RETRIES} | {key: value * 10**9 for key, value in seconds.items()}
+    return check if shape.probed_by == "platform" else None
+
+
+class Health:
+    """The engine's health check of one run."""
+
+    def __init__(self, process, log=()):
+        self.process, self.status, self.streak, self.log = process, "starting", 0, list(log)
+        self.due = process.started_at + PROBE_S
+
+    def probe(self, now):
+        """Returns whether the status has changed."""
+        if now < self.due:
+            return False
+        before, passed, self.due = self.status, self.process.responds, now + PROBE_S
+        self.log = [*self.log[-4:], (now, passed)]
+        if passed:
+            self.status, self.streak = "healthy", 0
+        elif before != "starting" or now - self.process.started_at > self.process.application.shape.start_period_s:
+            self.streak += 1
+            self.status = "unhealthy" if self.streak >= RETRIES else before
+        return self.status != before
+
+
+class Registry:
+    """Also the plane's client. An image's id is its digest."""
+
+    def __init__(self):
+        self.digests, self.images, self.available = {}, {}, True
+
+    def push(self, shape, build):
+        self.digests[reference_of(shape, build)] = digest = f"sha256:{sha(shape.name, build)}"
+        self.images[digest] = shape.name, build
+
+    def resolve(self, reference):
+        if not self.available:
+            raise refusal(500, "the registry refused the connection")
+        return reference.partition("@")[2] or self.digests[reference]
+
+    def tags(self, repository, *_):
+        return [each.rpartition(":")[2] for each in self.digests if each.startswith(f"{repository.name}:")]
+
+    def digest(self, repository, tag):
+        if not self.available:
+            raise RegistryError("the registry refused the connection")
+        return self.digests[f"{repository.name}:{tag}"]
+
+    def image(self, _repository, digest):
+        return Image(digest=digest, platforms={"linux/amd64": digest})
+
+    def close(self):
+        pass
+
+
+class Engine:
+    """A request goes to the method named after its verb, collection and last segment, such as `post_images_tag`."""
+
+    def __init__(self, now, applications, registry):
+        self.now, self.applications, self.registry = now, applications, registry
+        self.images, self.tags, self.events, self.reachable = set(), {}, [], True
+        self.serial, self.declared = count(1), dict.fromkeys(applications, Build())
+
+    def request(self, method, path, body, query):
+        if not self.reachable:
+            raise refusal(None, "cannot reach Docker: connection refused")
+        verbs = "json|logs|create|start|stop|restart|unpause|rename|update|tag"
+        collection, name, verb = re.fullmatch(rf"/(\w+)(?:/(.+?))??(?:/({verbs}))?", path).groups()
+        handler = getattr(self, "_".join(filter(None, (method.lower(), collection, verb))))
+        return handler(name, body, query)
+
+    def pull(self, reference):
+        self.images.add(image := self.registry.resolve(reference))
+        if "@" not in reference:
+            self.tags[reference] = image
+        return image
+
+    def image_id(self, reference):
+        wanted = reference.partition("@")[2] or self.tags.get(reference, reference)
+        if found := next((image for image in self.images if image.startswith(wanted)), None):
+            return found
+        raise refusal(404, f"No such image: {reference}")
+
+    def launch(self, image, environment):
+        name, build = self.registry.images[image]
+        return self.applications[name].start(build, misconfigured="BAD=1" in environment)
+
+    def environment(self, shape):
+        return ["BAD=1"] if "edit" in self.applications[shape.name].faults else []
+
+    def begin_edit(self, shape):
+        self.up(shape, self.declared[shape.name])
+
+    def end_edit(self, shape):
+        if not self.applications[shape.name].faults & {"stop", "pause", "remove"}:
+            self.begin_edit(shape)
+
+    def get_images_json(self, name, *_):
+        image = self.image_id(name)
+        digests = [f"{HOST}/{self.registry.images[image][0]}@{image}"]
+        return {"Id": image, "RepoDigests": digests, "Os": "linux", "Architecture": "amd64", "Config": {}}
+
+    def post_images_tag(self, name, _body, query):
+        self.tags[f"{query['repo']}:{query['tag']}"] = self.image_id(name)
+
+    def delete_images(self, name, *_):
+        image = self.image_id(name)
+        self.tags.pop(name, None)
+        self.images -= {image} - set(self.tags.values())

@@ -1,0 +1,102 @@
+"""Connect the real Docker adapter to a simulated engine: only its sockets and threads are replaced."""
+
+from __future__ import annotations
+
+from concurrent.futures import Future
+from unittest.mock import patch
+
+import msgspec
+
+from fleetwarden.adapters.substrates.docker import background, compose_files, endpoint, observer
+from fleetwarden.adapters.substrates.docker.engine import Engine
+from fleetwarden.adapters.substrates.docker.events import EventWatcher
+from fleetwarden.adapters.substrates.health import probes
+from fleetwarden.adapters.substrates.health.history import ProbeResult
+
+REPLAYED_S = 200  # the engine keeps 256 events, and each probe makes three
+
+
+class InlineThread:
+    def __init__(self, target, args=(), **_):
+        self.start = lambda: target(*args)
+
+
+def _submit(_pool, probe):
+    future = Future()
+    future.set_result(probe())
+    return future
+
+
+class Client(Engine):
+    def __init__(self, transport):
+        super().__init__({}, "unix:///simulated")
+        self._transport, self._engine = transport, transport.engine
+
+    def read(self, path, /, **query):
+        return msgspec.json.encode(self._engine.request("GET", path, None, query))
+
+    def write(self, method, path, body, query, *_):
+        response = self._engine.request(method, path, msgspec.json.decode(msgspec.json.encode(body)), query)
+        self._transport.deliver()
+        return response or {}
+
+    def pull(self, image, platform=""):
+        yield {"status": self._engine.pull(image)}
+
+    def registry_digest(self, image):
+        return self._engine.registry.resolve(image)
+
+    def remembers(self, event):
+        return True
+
+
+class Stream(EventWatcher):
+    position = None  # in the engine's events, while it is connected
+
+    def watch(self, services):
+        self._services |= services
+        self.deliver()
+
+    def deliver(self):
+        engine = self._engine._engine
+        if self._closed.is_set():
+            return
+        if engine.reachable == (self.position is None):
+            forgotten = sum(event["timeNano"] / 1e9 < engine.now() - REPLAYED_S for event in engine.events)
+            self.position = forgotten if engine.reachable else None
+            self._resync(connected=engine.reachable)
+            self._attempted.set()
+        while self.position is not None and self.position < len(engine.events):
+            self.position += 1
+            self._handle(engine.events[self.position - 1])
+
+
+class Transport:
+    def __init__(self, engine):
+        self.engine, self._stream = engine, None
+
+    def patches(self):
+        return (
+            patch.object(observer, "Engine", lambda *_: Client(self)),
+            patch.object(endpoint, "EventWatcher", self._connect),
+            patch.object(background, "Thread", InlineThread),
+            patch.object(compose_files, "Thread", InlineThread),
+            patch.object(probes.ProbePool, "submit", _submit),
+            patch.object(probes, "http_probe", self._probe),
+            patch.object(probes, "has_route", self._has_route, create=True),  # released versions have none
+        )
+
+    def deliver(self):
+        if self._stream is not None:
+            self._stream.deliver()
+
+    def _connect(self, *parts):
+        self._stream = Stream(*parts)
+        return self._stream
+
+    def _has_route(self, address, *_):
+        return "lost_route" not in self.engine.at_address(address).process.application.faults
+
+    def _probe(self, url, _timeout_s):
+        passed = self._has_route(url) and self.engine.at_address(url).process.responds
+        return ProbeResult(passed, "HTTP 200" if passed else "no answer within 2 s")

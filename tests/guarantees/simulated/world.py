@@ -1,0 +1,269 @@
+"""The simulated world: every pass of a real plane, on the injected clock, over simulated processes or engines."""
+
+from __future__ import annotations
+
+import io
+import os
+import shutil
+import tempfile
+from contextlib import ExitStack, redirect_stderr, redirect_stdout
+from functools import cache
+from pathlib import Path
+from unittest.mock import patch
+
+from starlette.testclient import TestClient
+from structlog.processors import format_exc_info
+from structlog.testing import capture_logs
+from typer.main import get_command
+
+from fleetwarden.adapters.notifications.webhook import Webhook
+from fleetwarden.app import bootstrap
+from fleetwarden.app.assembly import substrates
+from fleetwarden.app.auth.identity import local_admin
+from fleetwarden.app.plugins import discovery
+from fleetwarden.app.settings import load_settings
+from fleetwarden.app.updates import setup as updates
+from fleetwarden.cli.application import app as cli
+from fleetwarden.cli.client import PlaneClient
+from fleetwarden.cli.entry import exit_code
+from fleetwarden.domain.errors import FleetError, StoreUnavailable
+from fleetwarden.store.factory import open_store
+from fleetwarden.testing import FakeClock, FakeIds, FakeSignals
+from fleetwarden.web.api.context import Serving
+from fleetwarden.web.application import create_app
+from tests.guarantees import configuration
+from tests.guarantees.history import History
+from tests.guarantees.oracle import Finding
+from tests.guarantees.simulated.application import applications
+from tests.guarantees.simulated.compose import Compose
+from tests.guarantees.simulated.engine import Registry, reference_of
+from tests.guarantees.simulated.processes import Processes
+from tests.guarantees.simulated.swarm import Swarm
+from tests.guarantees.simulated.transport import Transport
+from tests.guarantees.story import COMPOSE, PROCESS
+from tests.guarantees.world import Build
+from tests.simulation.stepped_site import CoarseClock
+
+URL = "http://127.0.0.1:8800"
+BUSY_STEP_S, IDLE_STEP_S = 5, 10  # a pass with a shorter interval runs at this one, and whenever it is woken
+ORDER = (
+    "supervision", "fleet_autoscaler", "fleet_reconciler", "push", "deploy_watch", "updates",
+    "worker", "action_executor", "service_faults", "incidents", "messages",
+)  # fmt: skip
+HOUSEKEEPING_S = 30  # the least interval of the other passes
+_MEMORY = "/dev/shm" if Path("/dev/shm").is_dir() else None
+_clients = []  # building the routes takes as long as a history, so all planes share them
+
+
+@cache
+def _commands():
+    return get_command(cli)
+
+
+@cache
+def _empty_store():
+    with tempfile.TemporaryDirectory() as folder:
+        open_store(f"sqlite:///{folder}/fleet.db", FakeClock(), synchronous_off=True).close()
+        return Path(folder, "fleet.db").read_bytes()
+
+
+class SimulatedWorld(ExitStack):
+    slack_s = 2 * BUSY_STEP_S
+
+    def __init__(self, story):
+        super().__init__()
+        self.story, self.clock, self.ids, self.signals = story, CoarseClock(), FakeIds(), FakeSignals()
+        self.messages, self.interruptions, self.registry, self.plane = [], [], Registry(), None
+        self.managed, self.twin = self._platform(self.interruptions), self._platform([])
+        self._transport, self._writable, self._busy_until = Transport(self.managed), True, 0
+        self._declared = {shape.name: Build() for shape in story.shapes}
+        self.folder = Path(tempfile.mkdtemp(dir=_MEMORY))
+        self.callback(shutil.rmtree, self.folder)
+        self.logs = self.enter_context(capture_logs([format_exc_info]))
+        for each in self._patches():
+            self.enter_context(each)
+        self.callback(self._stop_plane)
+
+    def start(self):
+        for shape in self.story.shapes:
+            self.registry.push(shape, Build())
+            self.signals.set(shape.name, "jobs", shape.replicas * configuration.JOBS_PER_REPLICA)
+            for platform in (self.twin,) if self.story.platform == PROCESS else (self.managed, self.twin):
+                platform.up(shape, Build())
+        (self.folder / "fleet.db").write_bytes(_empty_store())
+        self._configure()
+        self._start_plane()
+        made = self.plane.administration.create_token(local_admin(), name="a", roles=("admin",), person="a", for_s=None)
+        self.enter_context(patch.dict(os.environ, FLEET_URL=URL, FLEET_TOKEN=made["secret"]))
+        self.wait(60)
+        return self
+
+    def _platform(self, log):
+        found = applications(self.story, self.now, log)
+        if self.story.platform == PROCESS:
+            return Processes(self.clock, found)
+        if self.story.platform == COMPOSE:
+            return Compose(self.now, found, self.registry, lambda: self.clock.advance(0.01))
+        return Swarm(self.now, found, self.registry)
+
+    def _patches(self):
+        yield patch.object(discovery, "found", lambda _: [])
+        yield patch.object(bootstrap, "trim_heap", lambda: None)
+        yield patch.object(updates, "RegistryClient", lambda *_, **__: self.registry)
+        yield patch.object(Webhook, "send", lambda _, message: self._receive(message))
+        yield patch.object(PlaneClient, "_exchange", self._exchange)
+        if self.story.platform == PROCESS:
+            yield patch.object(substrates, "providers", lambda _: {PROCESS: self.managed})
+        else:
+            yield from self._transport.patches()
+
+    def _receive(self, message):
+        self.messages.append((self.now(), {**message.fields, "text": message.body}))
+
+    def _configure(self):
+        def entry(shape):
+            build = self._declared[shape.name]
+            version = build.tag if self.story.platform == PROCESS else reference_of(shape, build)
+            return configuration.entry(self.story, shape, version, **self.managed.block(shape))
+
+        configuration.write(self.folder, self.story, list(map(entry, self.story.shapes)), "http://127.0.0.1:9/")
+
+    def _start_plane(self):
+        actuator = PROCESS if self.story.platform == PROCESS else "docker"
+        given = configuration.SETTINGS | {"FLEET_DATA_DIR": str(self.folder), "FLEET_ACTUATOR": actuator}
+        store = open_store(f"sqlite:///{self.folder}/fleet.db", self.clock, synchronous_off=True)
+        parts = {"store": store, "clock": self.clock, "ids": self.ids, "signals": self.signals}
+        self.plane, transact = bootstrap.Plane(load_settings(self.folder, given), **parts), store.transact
+        store.transact = lambda *arguments, **more: transact(*arguments, **more) if self._writable else self._refuse()
+        self._turns = []
+        self.plane._rollouts._runner, self.plane._rollouts._patient = self._turns.append, False
+        fleet = self.plane.configuration.current().fleet
+        assert len(fleet.services) == len(self.story.shapes), fleet.problems
+        passes = self.plane.loop._subscriptions
+        self._intervals = {name: passes[name].interval_s for name in ORDER}
+        self._intervals |= {
+            name: max(each.interval_s, HOUSEKEEPING_S) for name, each in passes.items() if name not in ORDER
+        }
+        self._due = dict.fromkeys(self._intervals, 0)
+        self._woken = {name: self.plane.wakes.event(name) for name in self._intervals}
+        if not _clients:
+            _clients.append(TestClient(create_app(self.plane, on_shutdown=lambda: None), base_url=URL))
+        _clients[0].app.state.serving = Serving(plane=self.plane, on_shutdown=lambda: None)
+
+    def _refuse(self):
+        raise StoreUnavailable("database or disk is full")
+
+    def _stop_plane(self):
+        if self.plane is not None:
+            self.plane.stop()
+        self.plane = None
+
+    def now(self):
+        return self.clock.now() / 1e6
+
+    def wait(self, seconds):
+        until = self.now() + seconds
+        while self.now() < until - 0.001:
+            self.advance(until)
+
+    def advance(self, until):
+        step_s = BUSY_STEP_S if self.now() < self._busy_until else IDLE_STEP_S
+        end = min(until, (self.now() // step_s + 1) * step_s)
+        while (left_s := end - self.now()) > 0.0001:
+            self.clock.advance(min(1, left_s))
+            self.twin.tick()
+            self.managed.tick()
+            self._transport.deliver()
+            if self.plane is not None:
+                self._run_passes(periodic=self.now() >= end - 0.0001)
+
+    def _run_passes(self, *, periodic):
+        now = self.now()
+        due = {name for name, at in self._due.items() if at <= now} if periodic else set()
+        self._due |= {name: now + self._intervals[name] - 2 for name in due}
+        for _ in range(3):
+            for name, woken in self._woken.items():
+                if name in due or woken.is_set():
+                    woken.clear()
+                    self.clock.advance(0.001)
+                    self.plane.tick(name)
+                    while self._turns:
+                        self._turns.pop(0)()
+            due = ()
+
+    def begin(self, event, build=None):
+        shape = self.story.shape(event.service) if event.service else None
+        if build is not None:
+            self._release(shape, build, outside=event.kind == "outside_release")
+        elif event.kind == "load":
+            self.signals.set(shape.name, "jobs", event.value)
+        for platform in (self.managed, self.twin) if shape else ():
+            platform.applications[shape.name].begin(event)
+        self._stage("begin", event, shape)
+
+    def end(self, event):
+        shape = self.story.shape(event.service) if event.service else None
+        for platform in (self.managed, self.twin) if shape else ():
+            platform.applications[shape.name].faults.discard(event.kind)
+        self._stage("end", event, shape)
+
+    def _stage(self, edge, event, shape):
+        self._busy_until, over = self.now() + 120, edge == "end"
+        match event.kind:
+            case "plane_outage":
+                self._start_plane() if over else self._stop_plane()
+            case "store_outage":
+                self._writable = over
+            case "engine_outage":
+                self.managed.reachable = over
+            case "registry_outage":
+                self.registry.available = over
+        for platform in (self.managed, self.twin):
+            getattr(platform, f"{edge}_{event.kind}", lambda _: None)(shape)
+        self._transport.deliver()
+
+    def _release(self, shape, build, *, outside):
+        self.registry.push(shape, build)
+        self.twin.up(shape, build)
+        if outside:
+            self.managed.up(shape, build)
+        elif shape.released_by == "file":
+            self._declared[shape.name] = build
+            self._configure()
+            self._due["configuration"] = 0
+        elif shape.released_by == "hand" and self.plane is not None:
+            self.command("deploy", shape.name, reference_of(shape, build), "--reason", "a story")
+
+    def runs(self, service, *, twin=False):
+        return (self.twin if twin else self.managed).runs(service)
+
+    def _exchange(self, method, target, sent, headers):
+        response = _clients[0].request(method, target, content=sent, headers=headers)
+        return response.status_code, response.content, None
+
+    def get(self, path):
+        response = _clients[0].get(
+            f"/api/fleet{path}", headers={"Authorization": f"Bearer {os.environ['FLEET_TOKEN']}"}
+        )
+        assert response.status_code == 200, response.text
+        return response.json()
+
+    def command(self, *words):
+        with redirect_stdout(output := io.StringIO()), redirect_stderr(output):
+            try:
+                _commands()(list(words))
+            except SystemExit as end:
+                return end.code or 0, output.getvalue()
+            except FleetError as error:
+                return exit_code(error), str(error)
+
+
+def play(story):
+    """The findings of a story, and its trace."""
+    with SimulatedWorld(story) as world:
+        history = History(story, world.start())
+        findings = history.play()
+        findings += [Finding("exception", "", each["exception"][-400:]) for each in world.logs if "exception" in each][
+            :1
+        ]
+        return findings, history.oracle.trace()

@@ -1,0 +1,204 @@
+"""The generator: a seed becomes a small fleet, its policy, and timed events. It knows no world and no outcome."""
+
+from __future__ import annotations
+
+import math
+from dataclasses import dataclass, fields, replace
+from random import Random
+
+PROCESS, COMPOSE, SWARM, KUBERNETES = "process", "compose", "swarm", "kubernetes"
+FOREVER = math.inf
+BYSTANDER = "bystander"  # no event touches it
+BUILDS = {
+    "good": "serves",
+    "crash": "exits with 1 at once",
+    "late": "serves, and exits with 1 after 40 s",
+    "quits": "serves, and exits with 0 after 20 s",
+    "mute": "runs and never serves",
+    "migrates": "raises the schema at once, and serves after 100 s; older builds exit with 1 on that schema",
+}
+
+
+def _brief(record):
+    given = (field.name for field in fields(record) if getattr(record, field.name) != field.default)
+    return f"{type(record).__name__}({', '.join(f'{name}={getattr(record, name)!r}' for name in given)})"
+
+
+@dataclass(frozen=True, repr=False)
+class Shape:
+    """A service. The platform's health check runs every 10 s and fails at the third time."""
+
+    name: str
+    replicas: int = 1
+    volume: bool = False
+    needs: str = ""  # it serves only while that service does
+    probed_by: str = "platform"  # or "plane", or "" without a health check
+    start_period_s: int = 30
+    restart_policy: bool = True
+    released_by: str = "file"  # or "hand" (by command or by the platform's tool), or "follow"
+    pause_s: int = 0  # of a release, after its first replica
+    autoscaled: bool = False  # one replica for ten jobs, up to six
+    job: bool = False  # declared so; it exits with 0 after 20 s
+
+    __repr__ = _brief
+
+
+@dataclass(frozen=True, repr=False)
+class Event:
+    """One of `KINDS`. It is undone after `lasts_s`, unless that is 0 or FOREVER."""
+
+    at: int
+    kind: str
+    service: str = ""
+    lasts_s: float = 0
+    value: int | str = 0
+
+    __repr__ = _brief
+
+
+@dataclass(frozen=True, repr=False)
+class Story:
+    platform: str
+    shapes: tuple[Shape, ...]
+    events: tuple[Event, ...]
+    restarts_per_hour: int = 20
+    needs_approval: tuple[str, ...] = ()  # of restart, deploy and rollback
+
+    __repr__ = _brief
+
+    def shape(self, name):
+        return next(shape for shape in self.shapes if shape.name == name)
+
+    def may_hold_data(self, shape):
+        return shape.volume or bool(shape.needs and self.shape(shape.needs).volume)
+
+    def events_of(self, name):
+        """Those of the service, of its dependency and of the whole fleet."""
+        return [event for event in self.events if event.service in (name, self.shape(name).needs, "")]
+
+
+@dataclass(frozen=True)
+class Kind:
+    meaning: str
+    weight: float
+    lasts_s: tuple[float, ...] = (0,)
+    values: tuple[int | str, ...] = (0,)
+    platforms: tuple[str, ...] = (PROCESS, COMPOSE, SWARM, KUBERNETES)
+    fleet_wide: bool = False
+
+
+_ENGINES = (COMPOSE, SWARM, KUBERNETES)
+_RELEASES = ("good", "migrates", *BUILDS)
+KINDS = {
+    "crash": Kind("one replica exits with this code", 2, values=(0, 1, 137)),
+    "crash_all": Kind("every replica exits with this code", 3, values=(0, 1, 137)),
+    "hang": Kind("one replica stops responding until it is restarted", 2),
+    "failing_starts": Kind("every replica crashes, and each start exits with 1", 4, (5, 60, 60, 400, FOREVER)),
+    "recovery": Kind("every replica crashes, and needs so many seconds in one run to serve", 3, values=(45, 120, 400)),
+    "no_capacity": Kind("its replicas are evicted, and none can be placed", 3, (150, FOREVER), platforms=_ENGINES[1:]),
+    "lost_route": Kind("the plane's probes do not reach it", 6, (40, 200, FOREVER), platforms=(COMPOSE,)),
+    "pause": Kind("a person pauses it", 2, (8, 200, FOREVER), platforms=(COMPOSE,)),
+    "stop": Kind("a person stops it with the platform's tool", 1, (30, 200, FOREVER), platforms=_ENGINES),
+    "remove": Kind("a person deletes it", 0.5, (FOREVER,), platforms=_ENGINES),
+    "load": Kind("its queue has so many jobs", 8, values=(40, 60)),
+    "release": Kind("a new build is declared, deployed by command, or pushed to its tag", 8, values=_RELEASES),
+    "outside_release": Kind("the platform's tool releases a new build", 6, values=_RELEASES, platforms=_ENGINES),
+    "edit": Kind("the platform's tool sets a variable that crashes it", 2, (100, FOREVER), platforms=_ENGINES),
+    "revert": Kind("the build before the last release is declared again", 1),
+    "rollout": Kind("a person gives this rollout command", 2, values=("pause", "pause", "promote", "abort")),
+    "vote": Kind("a person answers its pending approvals", 1.5, values=("grant", "grant", "reject")),
+    "freeze": Kind("a person freezes the fleet", 0.7, (60, 400, FOREVER), fleet_wide=True),
+    "prune": Kind("unused images are removed", 0.5, platforms=(COMPOSE,), fleet_wide=True),
+    "plane_outage": Kind("the plane is stopped", 1, (5, 100), fleet_wide=True),
+    "store_outage": Kind("the store accepts no write", 0.7, (10, 120), fleet_wide=True),
+    "engine_outage": Kind("the platform's API is unreachable", 0.7, (20, 150), platforms=_ENGINES, fleet_wide=True),
+    "registry_outage": Kind("no image can be pulled", 0.7, (200, FOREVER), platforms=_ENGINES, fleet_wide=True),
+}
+
+
+def generate(seed, platform=None, *, span_s=600, kinds=KINDS):
+    """Events begin within `span_s`. A world that cannot stage all `kinds` names those that it can."""
+    random = Random(seed)
+    platform = platform or random.choice((PROCESS, COMPOSE, COMPOSE, SWARM))
+    story = Story(
+        platform,
+        _shapes(random, platform),
+        events=(),
+        restarts_per_hour=random.choice((3, 20)),
+        needs_approval=tuple(kind for kind in ("restart", "deploy", "rollback") if random.random() < 0.15),
+    )
+    targets = [shape for shape in story.shapes if shape.name != BYSTANDER and not shape.job]
+    at, shape = 0, random.choice(targets)
+    for _ in range(random.randint(1, max(1, span_s // 100))):
+        if (at := at + random.choice((3, 17, 34, 71, 143, 347))) > span_s:
+            break
+        shape = shape if random.random() < 0.65 else random.choice(targets)  # faults that overlap matter most
+        possible = [kind for kind in kinds if _is_possible(story, shape, kind, at)]
+        [name] = random.choices(possible, [KINDS[kind].weight for kind in possible])
+        kind = KINDS[name]
+        value = random.choice([each for each in kind.values if _is_possible(story, shape, each, at)])
+        event = Event(at, name, "" if kind.fleet_wide else shape.name, random.choice(kind.lasts_s), value)
+        story = replace(story, events=(*story.events, event))
+    return story
+
+
+def _shapes(random, platform):
+    def drawn(name, **given):
+        shape = Shape(name, start_period_s=random.choice((30, 30, 30, 150)), **given)
+        if platform != PROCESS:
+            shape = replace(shape, released_by=random.choice(("file", "hand", "follow")))
+        if platform == COMPOSE:
+            probed_by = shape.probed_by and random.choice(("platform", "platform", "plane"))
+            shape = replace(shape, probed_by=probed_by, restart_policy=random.random() < 0.6)
+        if platform in (PROCESS, COMPOSE) and shape.replicas > 1:
+            shape = replace(shape, pause_s=random.choice((0, 120, 600)), autoscaled=random.random() < 0.3)
+        return shape
+
+    database = [drawn("db", volume=platform != PROCESS)] if random.random() < 0.6 else []
+    shapes = [*database, drawn("web", replicas=random.choice((1, 1, 2, 3)), needs="db" if database else "")]
+    if random.random() < 0.3:
+        shapes.append(drawn("worker", probed_by=""))
+    if platform == COMPOSE and random.random() < 0.15:
+        shapes.append(Shape("setup", probed_by="", restart_policy=False, released_by="hand", job=True))
+    return (*shapes, Shape(BYSTANDER))
+
+
+def _is_possible(story, shape, what, at):
+    """Whether a kind of event, or a build, makes sense for this service now."""
+    own = [event for event in story.events if event.service in (shape.name, "")]
+    active = {event.kind for event in own if event.at + event.lasts_s >= at}
+    if what in KINDS:
+        absent = active & {"pause", "stop", "remove"} and not KINDS[what].fleet_wide
+        if story.platform not in KINDS[what].platforms or what in active or absent:
+            return what == "vote"
+    released = any(event.kind == "release" for event in own)
+    return {
+        "hang": shape.probed_by,
+        "mute": shape.probed_by,
+        "recovery": shape.volume,
+        "migrates": story.may_hold_data(shape),
+        "lost_route": shape.probed_by == "plane",
+        "load": shape.autoscaled,
+        "stop": not shape.autoscaled,
+        "outside_release": shape.released_by == "hand",
+        "edit": shape.released_by == "hand",
+        "revert": released and shape.released_by == "file",
+        "rollout": released,
+    }.get(what, True)
+
+
+def shrink(story, fails):
+    """A simpler story for which `fails` still holds."""
+    while simpler := next(filter(fails, _simpler(story)), None):
+        story = simpler
+    return story
+
+
+def _simpler(story):
+    for event in story.events:
+        yield replace(story, events=tuple(each for each in story.events if each is not event))
+    used = {event.service for event in story.events} | {shape.needs for shape in story.shapes}
+    for shape in (shape for shape in story.shapes if shape.name not in used and story.shapes[1:]):
+        yield replace(story, shapes=tuple(each for each in story.shapes if each is not shape))
+    if story.needs_approval:
+        yield replace(story, needs_approval=())

@@ -1,0 +1,70 @@
+"""The interface of a world: one story's fleet under a plane, beside a twin of that fleet without one."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Protocol
+
+
+@dataclass(frozen=True)
+class Build:
+    """A version of a service. `behaviour` is one of `story.BUILDS`."""
+
+    number: int = 1
+    behaviour: str = "good"
+    schema: int = 0
+
+    @property
+    def tag(self):
+        return f"{self.number}-{self.behaviour}-{self.schema}"
+
+    @classmethod
+    def of(cls, tag):
+        number, behaviour, schema = tag.split("-")
+        return cls(int(number), behaviour, int(schema))
+
+
+@dataclass(frozen=True)
+class Run:
+    """A live replica. `ready` is the platform's verdict where it has a health check, and else whether it responds."""
+
+    build: Build
+    started_at: float
+    ready: bool
+
+
+@dataclass(frozen=True)
+class Interruption:
+    """The plane ended a run. `phase` is serving, starting (it would have served) or failed (it would not)."""
+
+    at: float
+    service: str
+    phase: str
+    build: Build
+    started_at: float
+
+
+class World(Protocol):
+    """It begins with every service ready on `Build()` and seen by the plane. Times are seconds since the epoch."""
+
+    slack_s: float  # how late its own measurements can be
+    messages: list[tuple[float, dict]]  # as a webhook for every notice receives them
+    interruptions: list[Interruption]
+
+    def now(self) -> float: ...
+
+    def advance(self, until: float) -> None:
+        """Let some time pass, at most until then."""
+
+    def begin(self, event, build: Build | None) -> None:
+        """Stage an event on both fleets. `build` is that of a release or a revert."""
+
+    def end(self, event) -> None: ...
+
+    def runs(self, service: str, *, twin: bool = False) -> list[Run]: ...
+
+    def get(self, path: str) -> dict:
+        """GET below /api/fleet."""
+
+    def command(self, *words: str) -> tuple[int, str]:
+        """Run the CLI as an administrator, and return its exit code and output."""
