@@ -21,6 +21,7 @@ from tests.app.site import PASSES, Site
 ADMIN = local_admin()
 WATCH = {"window_s": 20, "poll_s": 1, "grace_s": 1}
 DEPENDANTS = [f"app{number}" for number in range(10)]
+STACK_IS_DOWN = "db is down, 0 of 1 ready; 10 services are failing with it (app0, app1, app2 and 7 more)"
 
 
 class OnCall(Site):
@@ -172,9 +173,7 @@ def test_a_hung_database_with_ten_dependants_is_one_incident_also_across_restart
     fleet.run(120, step=10)
     [incident] = fleet.incidents()
     assert (incident["service"], incident["failing"]) == ("db", 11)
-    assert fleet.messages() == [
-        ("critical", "db is down, 0 of 1 ready; 10 services are failing with it. Approve the restart of replica 0")
-    ]
+    assert fleet.messages() == [("critical", f"{STACK_IS_DOWN}. Approve the restart of replica 0")]
     fleet.approve()
     fleet.run(4)
     for name in DEPENDANTS:
@@ -200,9 +199,7 @@ def test_a_dependency_that_fails_its_probes_after_its_dependants_has_not_relapse
     assert "that depend on db" in fleet.incidents()[0]["title"]
     fleet.substrate.sicken("db", 0)
     fleet.run(6)
-    assert [each["title"] for each in fleet.incidents()] == [
-        "db is down, 0 of 1 ready; 10 services are failing with it"
-    ]
+    assert [each["title"] for each in fleet.incidents()] == [STACK_IS_DOWN]
 
 
 def test_unrelated_failures_are_separate_incidents(fleet):

@@ -22,7 +22,7 @@ def entry(story, shape, version, **substrate):
         "version": shape.released_by == "file" and version,
         "follow": shape.released_by == "follow" and {"track": "digest", "interval_s": 60},
         "depends_on": shape.needs and [shape.needs],
-        "rollout": shape.pause_s and {"steps": [1], "pause_s": shape.pause_s},
+        "rollout": dict(shape.rollout) | ({"steps": [1], "pause_s": shape.pause_s} if shape.pause_s else {}),
         "scaling": shape.autoscaled and scaling | {"scale_up_step": 6, "cooldown_up_s": 15},
     }
     return {"name": shape.name, **substrate} | {key: value for key, value in optional.items() if value}

@@ -142,7 +142,8 @@ class Oracle:
     def _missing_page(self, shape):
         if self._was_warned_of_guess(shape):
             return ""
-        incidents = [each for each in self._open_incidents() if shape.name in _failing(each)]
+        listing = [each for each in self._open_incidents() if shape.name in _members(each)]
+        incidents = [each for each in listing if shape.name in _failing(each)] or listing  # a crash loop is up at times
         if len(incidents) != 1:
             return f"in {len(incidents)} open incidents"
         if all(each["key"] != incidents[0]["key"] for _, each in self._pages()):
@@ -169,7 +170,7 @@ class Oracle:
 
     def check_settled(self):
         incidents = self._open_incidents()
-        reported = {each["name"] for incident in incidents for each in incident["services"]}
+        reported = set().union(*map(_members, incidents))
         paused = {each["target"] for each in self.world.get("/actions?state=running")["items"] if each["paused"]}
         for shape in self._services:
             name, kinds = shape.name, self._kinds(shape.name)
@@ -211,17 +212,22 @@ class Oracle:
             asked = self._kinds(stop.service, stop.at - 30, stop.at) & {"rollout", "vote"}
             if asked or any(each["source"] == "operator" and _time(each["at"]) > stop.started_at for each in recent):
                 continue
-            served = {run.build for runs in self._runs_between(shape.name, 0, stop.at) for run in runs if run.ready}
-            protected = shape.volume or (self.story.may_hold_data(shape) and stop.build not in served)
-            killed = stop.phase == "starting" and protected and age_s < ALLOWANCE_S
+            earlier = {
+                run for runs in self._runs_between(shape.name, 0, stop.at) for run in runs if run.build == stop.build
+            }
+            release = not any(run.ready for run in earlier)
+            keeps_crashing = release and sum(run.started_at < stop.started_at for run in earlier) > shape.replicas
+            protected = (shape.volume or (release and self.story.may_hold_data(shape))) and not keeps_crashing
+            visible = any(_time(each["finished_at"]) > stop.started_at for each in recent)  # else Swarm acted late
+            killed = stop.phase == "starting" and protected and visible and age_s < ALLOWANCE_S
             self._require(not killed, "killed_start", shape.name, f"{stop.build.tag} was stopped after {age_s:.0f} s")
             repaired = stop.phase == "serving" and {each["kind"] for each in recent} == {"restart_service"}
             self._require(not repaired, "killed_serving", shape.name, f"was restarted at {stop.at - self._began:.0f} s")
 
     def _check_messages(self):
         for event, (first, last) in self._periods.items():
-            if event.kind == "store_outage" and last - first > PAGE_S + 3 * self._lag_s:
-                paged = any(first < at <= last for at, _ in self._pages())
+            if event.kind == "store_outage" and last - first > PAGE_S + self._lag_s:
+                paged = any(first < at <= first + PAGE_S + self._lag_s for at, _ in self._pages())
                 self._require(
                     paged or "plane_outage" in self._kinds("", first, last), "silent_store", "", "has no page"
                 )
@@ -241,9 +247,13 @@ class Oracle:
     def _is_worth_a_page(self, shape, at):
         kinds = self._kinds(shape.name, 0, at) | self._kinds(shape.needs, 0, at)
         events = [each for each in self.story.events_of(shape.name) if self._periods.get(each, (at,))[0] < at]
-        if self.story.needs_approval or not (len(events) == 1 and kinds == {"release"}):
-            return bool(kinds - {"pause", "load", "vote", "freeze", "prune", "plane_outage", "registry_outage"}) or (
-                "pause" in self._kinds(shape.needs, 0, at)
+        asks = self.story.needs_approval or ("reversible", False) in shape.rollout
+        if asks or not (len(events) == 1 and kinds == {"release"}):
+            drift = shape.autoscaled and "pause" in kinds  # the plane owns its count
+            return (
+                drift
+                or bool(kinds - {"pause", "load", "vote", "freeze", "prune", "plane_outage", "registry_outage"})
+                or ("pause" in self._kinds(shape.needs, 0, at))
             )
         # One release, and nothing hinders its rollback: only an outage of about a minute is worth a page.
         first = next((when for when, runs in self._states[shape.name] if not any(run.ready for run in runs)), math.inf)
@@ -257,7 +267,8 @@ class Oracle:
                 self._require(ready, "false_success", name, f"passed {watch['id']} with no ready replica")
                 seen = {run for runs in self._runs_between(name, began, ended) for run in runs}
                 ending = {run.started_at for run in seen if run.build.behaviour in ("late", "quits")}
-                still = any(at > ended - 60 for at in ending)
+                whole = not watch["replica"] or self.story.shape(name).replicas == 1
+                still = whole and any(at > ended - 60 for at in ending)
                 self._require(
                     len(ending) < 5 or not still, "false_success", name, f"passed {watch['id']} and keeps ending"
                 )
@@ -332,6 +343,10 @@ class Oracle:
         ]
         ordered = sorted([*self._lines, *lines], key=lambda line: line[0])
         return "\n".join([repr(self.story), *(f"{at - self._began:6.0f} {text}" for at, text in ordered)])
+
+
+def _members(incident):
+    return {each["name"] for each in incident["services"]}
 
 
 def _failing(incident):

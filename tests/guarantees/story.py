@@ -39,6 +39,7 @@ class Shape:
     pause_s: int = 0  # of a release, after its first replica
     autoscaled: bool = False  # one replica for ten jobs, up to six
     job: bool = False  # declared so; it exits with 0 after 20 s
+    rollout: tuple[tuple[str, object], ...] = ()  # further keys of its block
 
     __repr__ = _brief
 
@@ -140,6 +141,13 @@ def generate(seed, platform=None, *, span_s=600, kinds=KINDS):
         event = Event(at, name, "" if kind.fleet_wide else shape.name, random.choice(kind.lasts_s), value)
         story = replace(story, events=(*story.events, event))
     return story
+
+
+def single(platform, shape, *events, **policy):
+    """The story of one service, and of the database that it needs. An event is (at, kind, lasts_s, value)."""
+    shapes = (Shape(shape.needs, volume=True), shape) if shape.needs else (shape,)
+    own = (Event(at, kind, "" if KINDS[kind].fleet_wide else shape.name, *more) for at, kind, *more in events)
+    return Story(platform, shapes, tuple(own), **policy)
 
 
 def _shapes(random, platform):

@@ -34,6 +34,7 @@ __all__ = [
     "FleetIndex",
     "HealthCheck",
     "HealthKind",
+    "Inactive",
     "InstanceStatus",
     "Mode",
     "ObservedInstance",
@@ -414,6 +415,16 @@ class InstanceStatus(StrEnum):
     UNKNOWN = "unknown"
 
 
+class Inactive(StrEnum):
+    """Why a replica is neither ready nor known to have failed. Its status is unknown."""
+
+    COMPLETED = "completed"  # a declared job
+    PRESUMED_JOB = "presumed_job"  # it exited with 0, and is configured like a job
+    STANDBY = "standby"
+    STOPPED = "stopped"  # or paused, by a person
+    UNEXPLAINED_EXIT = "unexplained_exit"  # nothing shows whether it crashed or was stopped
+
+
 class Presence(StrEnum):
     """Whether the service has been started, which distinguishes a start from a restart."""
 
@@ -446,6 +457,12 @@ class ObservedInstance(Record, gc=False):  # 10,000 per pass, and never in a ref
     restarts: int = 0  # by the platform, after a crash
     start_grace_s: float = 0.0  # while it starts: how long the platform's own health check allows for that
     outdated: bool = False  # the platform is replacing it by a replica of its current template
+    inactive: Inactive | None = None
+    starting_since: Micros | None = None  # the start of its current run, while that has never been ready
+    start_period_s: float = 0.0  # the time for a start that its user has declared to the platform
+    # What follows is set by the plane, never by an observer: see `domain.availability.allowance`.
+    allowance_s: float = 0.0
+    protected: bool = False  # only a person may have it stopped
 
 
 class ObservedService(Record, gc=False):
@@ -485,6 +502,8 @@ class ObservedService(Record, gc=False):
     stepping: bool = False  # the plane is rolling it out, so its replicas are repaired one by one
     warning: str = ""  # a problem that its status does not show
     image: RunningImage | None = None  # always reported for a service that follows a registry
+    has_volume: bool = False  # its replicas can write to a volume or bind mount
+    needs_volume: bool = False  # it depends on a workload that can
 
     @property
     def follows_dependency(self) -> bool:

@@ -85,5 +85,7 @@ class Rollout(Record):
     waiting: str = ""  # for what
     until: Micros | None = None  # the end of a timed pause
     needs_person: bool = False  # the wait has no end of its own
+    protected: bool = False  # its new copy is within its start allowance
+    blind: bool = False  # no health check reaches its new copy
     notes: tuple[str, ...] = ()
     evidence: Mapping[str, JsonValue] = {}

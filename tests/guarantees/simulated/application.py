@@ -43,7 +43,8 @@ class Process:
         """The plane stops it."""
         application, now = self.application, self.application.now()
         if self.alive:
-            failed = math.isinf(self.ready_at) or math.isfinite(self.ends_at)
+            orphaned = application.needed is not None and "remove" in application.needed.faults
+            failed = math.isinf(self.ready_at) or math.isfinite(self.ends_at) or orphaned
             phase = "failed" if failed else "serving" if self.ready_at <= now else "starting"
             application.log.append(Interruption(now, application.shape.name, phase, self.build, self.started_at))
         self.exit(0)

@@ -7,6 +7,7 @@ from msgspec.structs import replace
 from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.rollout_state import Verb
 from fleetwarden.domain.rollouts.steps import Life
+from fleetwarden.ports.evidence import InstanceEvidence
 from tests.guarantees.world import Build, Run
 from tests.simulation.stepped_substrate import SteppedSubstrate
 
@@ -20,6 +21,11 @@ class Processes(SteppedSubstrate):
     def open(self, context):
         self.on_change = context.on_change
         return self
+
+    def capture(self, service, only, **_):
+        replicas = self._observed(service.name, self.clock.now()).instances
+        chosen = (each for each in replicas if only is None or each.id in only)
+        return [InstanceEvidence(id=each.id, status=each.status.value, lines=("the last line",)) for each in chosen]
 
     def block(self, shape):
         health = {"tcp": 8000, "start_grace_s": shape.start_period_s}

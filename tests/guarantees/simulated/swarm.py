@@ -39,6 +39,7 @@ class Task:
                 engine.pull(container["Image"]) if engine.registry.available else engine.image_id(container["Image"])
             )
             self.state, self.error, self.process = "starting", "", engine.launch(image, container["Env"])
+            self.changed_at = now
             self.health = container["Healthcheck"] and Health(self.process)
         else:
             self.end("rejected", f"No such image: {container['Image']}")

@@ -48,7 +48,7 @@ URL = "http://127.0.0.1:8800"
 BUSY_STEP_S, IDLE_STEP_S = 5, 10  # a pass with a shorter interval runs at this one, and whenever it is woken
 ORDER = (
     "supervision", "fleet_autoscaler", "fleet_reconciler", "push", "deploy_watch", "updates",
-    "worker", "action_executor", "service_faults", "incidents", "messages",
+    "worker", "action_executor", "service_faults", "incidents", "messages", "store_probe", "store_alert",
 )  # fmt: skip
 HOUSEKEEPING_S = 30  # the least interval of the other passes
 _MEMORY = "/dev/shm" if Path("/dev/shm").is_dir() else None
@@ -140,10 +140,11 @@ class SimulatedWorld(ExitStack):
         fleet = self.plane.configuration.current().fleet
         assert len(fleet.services) == len(self.story.shapes), fleet.problems
         passes = self.plane.loop._subscriptions
-        self._intervals = {name: passes[name].interval_s for name in ORDER}
+        self._intervals = {name: passes[name].interval_s for name in ORDER if name in passes}
         self._intervals |= {
             name: max(each.interval_s, HOUSEKEEPING_S) for name, each in passes.items() if name not in ORDER
         }
+        self._intervals.pop("disk_alert", None)  # it reads this machine's disk
         self._due = dict.fromkeys(self._intervals, 0)
         self._woken = {name: self.plane.wakes.event(name) for name in self._intervals}
         if not _clients:
@@ -186,7 +187,8 @@ class SimulatedWorld(ExitStack):
                 if name in due or woken.is_set():
                     woken.clear()
                     self.clock.advance(0.001)
-                    self.plane.tick(name)
+                    if self.plane.tick(name) and name == "push" and not periodic:
+                        self._woken["service_faults"].set()  # it really runs every second
                     while self._turns:
                         self._turns.pop(0)()
             due = ()

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, Presence, ServiceStatus
+from fleetwarden.domain.fleet import Inactive, InstanceStatus, ObservedInstance, Presence, ServiceStatus
 
-__all__ = ["COMPLETED", "STANDBY", "roll_up"]
+__all__ = ["roll_up"]
 
-# The details of replicas that are not ready by design.
-COMPLETED, STANDBY = "job completed", "standby"
+_BY_DESIGN = (Inactive.COMPLETED, Inactive.STANDBY)
 
 
 def roll_up(
@@ -21,7 +20,7 @@ def roll_up(
     states = [instance.status for instance in instances]
     ready = states.count(InstanceStatus.UP)
     detail = "; ".join(f"#{instance.id} {instance.detail or instance.status.value}" for instance in _worst(instances))
-    if ready + sum(instance.detail in (COMPLETED, STANDBY) for instance in instances) == total:
+    if ready + sum(instance.inactive in _BY_DESIGN for instance in instances) == total:
         return ServiceStatus.UP, detail
     if all(state is InstanceStatus.UNKNOWN for state in states):
         return ServiceStatus.UNKNOWN, detail

@@ -181,7 +181,9 @@ class ProposalOperations:
         )
         if open_now is not None and open_now.rollout and open_now.request.kind == Kind.DEPLOY:
             began, wanted = open_now.request.evidence.facts, open_now.request.params.get("version")
-            if began.get("status") == "up" and wanted != began.get("version") in versions.running(seen):
+            kept = began.get("version") and open_now.rollout.stopped_old  # until the new copy is ready
+            runs = began.get("status") == "up" and began.get("version") in versions.running(seen)
+            if wanted != began.get("version") and (kept or runs):
                 return {"version": began["version"]}
         if open_now is not None:  # its result determines the version to roll back from
             raise Conflict(

@@ -10,7 +10,8 @@ from collections.abc import Callable, Iterator, Mapping
 
 from fleetwarden.app.diagnostics.checks import Finding
 from fleetwarden.domain.autoscaling import averages
-from fleetwarden.domain.fleet import ObservedService, Service
+from fleetwarden.domain.availability.judgement import Availability, judge
+from fleetwarden.domain.fleet import Mode, ObservedService, Service
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.signals.model import Aggregation, Definition
 from fleetwarden.domain.signals.parser import PUSHED, SignalsDocument
@@ -53,6 +54,12 @@ def _averages(subject: Subject) -> Iterator[Definition]:
             yield each
 
 
+def _may_hold_data(subject: Subject) -> bool:
+    service, observed = subject.service, subject.observed
+    by_default = service.capabilities.adopts and service.rollout.reversible is None
+    return by_default and bool(service.depends_on or (observed is not None and observed.has_volume))
+
+
 CORRECTIONS = (
     Correction(
         code="last_sender",
@@ -88,6 +95,34 @@ CORRECTIONS = (
         wrong="a pushed mean could count as one replica, which stopped autoscaling",
         right="a signal's only sender reports the mean, unless it names a replica or the signal has aggregated: false",
         affects=lambda subject: any(each.source == PUSHED for each in _averages(subject)),
+    ),
+    Correction(
+        code="silent_outage",
+        release="0.4.0",
+        wrong="an outage without a failed replica sent no page, and could pass a watch",
+        right="it pages after 60 seconds, and passes none",
+        affects=lambda subject: subject.service.mode is Mode.LIVE,
+    ),
+    Correction(
+        code="interrupted_start",
+        release="0.4.0",
+        wrong="a migration or recovery was stopped once its health check failed",
+        right="a start that may hold data gets 15 minutes, unless it has rollout.reversible: true",
+        affects=_may_hold_data,
+    ),
+    Correction(
+        code="spent_restarts",
+        release="0.4.0",
+        wrong="restarts that did not help used up their rate limit within a minute",
+        right="the last ones are saved for later",
+        affects=lambda subject: subject.service.mode is Mode.LIVE,
+    ),
+    Correction(
+        code="presumed_job",
+        release="0.4.0",
+        wrong="a workload that had exited and only looked like a job was shown as up",
+        right="it is unknown until it has the label fleetwarden.job=true",
+        affects=lambda subject: judge(subject.service, subject.observed) is Availability.PRESUMED_JOB,
     ),
 )
 

@@ -30,6 +30,7 @@ from fleetwarden.controllers.reconciler.controller import Reconciler, ReconcileS
 from fleetwarden.controllers.runtime.scheduler import TickState
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.domain.actions import ActionApproval, ActionDecision, ActionExecution, Kind
+from fleetwarden.domain.availability.judgement import judge
 from fleetwarden.domain.errors import Misconfigured, NotFound, StoreUnavailable
 from fleetwarden.domain.fleet import DesiredState, Mode, ObservedService, Presence, Service, ServiceStatus
 from fleetwarden.domain.health import DependencyEvidence, FleetHealthEvidence, HealthStatus
@@ -266,6 +267,7 @@ class FleetViews:
             },
             "observed": _observed(seen),
             "status": status,
+            "availability": judge(service, seen),
             "ready": 0 if seen is None else seen.ready,
             "instances": [] if seen is None else [serializers.instance(instance) for instance in seen.instances],
             "last_decision": None if decision is None else serializers.decision(decision),

@@ -10,6 +10,7 @@ from fleetwarden.app.responses.autoscaling import Evaluation, Intent
 from fleetwarden.app.responses.fields import Block, Json, Time
 from fleetwarden.app.responses.overrides import ForeignChange, ServiceOverride
 from fleetwarden.domain.actions import ExecutionState, Tier, Verdict
+from fleetwarden.domain.availability.judgement import Availability
 from fleetwarden.domain.fleet import DesiredState, InstanceStatus, Mode, Presence, ServiceStatus
 from fleetwarden.domain.health import HealthStatus
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState, WorkState
@@ -353,6 +354,7 @@ class Service(TypedDict):
     desired: Desired
     observed: Observed | None
     status: ServiceStatus
+    availability: NotRequired[Availability]  # older planes omit it
     ready: int
     instances: list[Instance]
     last_decision: Decision | None

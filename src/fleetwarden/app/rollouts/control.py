@@ -92,7 +92,7 @@ def _commanded(name: str, rollout: Rollout, command: str, why: str, person: str,
     if rollout.paused_by and not full:
         message = f"the rollout was paused by {rollout.paused_by}, not by a step"
         raise Conflict(message, code="not_paused", hint=f"fleetwarden rollout resume {name}")
-    if not (full or rollout.until or rollout.needs_person):
+    if not (full or rollout.until or (rollout.needs_person and not rollout.replica)):
         raise Conflict("the rollout is not in a step's pause", code="not_paused", hint="--full skips all later pauses")
     count = _EVERY_REPLICA if full else rollout.updated
     promoted = replace(rollout, promoted=count, paused_by="", waiting="", until=None, needs_person=False)
@@ -111,6 +111,7 @@ def _abort_watch(tx: Tx, service: Service, command: str, why: str) -> str:
     if command != "abort":
         cause = "every replica is replaced" if service.capabilities.stepped else "its platform replaces the replicas"
         raise Conflict(f"the rollout of {service.name} can only be aborted: {cause}", code="no_steps")
+    watch = replace(watch, findings=replace(watch.findings, aborted=True))
     ended = end_watch(tx, watch, WatchVerdict(status=WatchStatus.FAILED, reason=f"aborted by {why}"))
     tx.work.enqueue(step_of(ended, tx.now()))
     return "is aborted; its rollback is proposed"

@@ -105,6 +105,8 @@ def _irreversible(
 ) -> str:
     """Why the change enters or leaves an irreversible version, or "". The requester's word is not needed."""
     rollout = request.kind in ROLLOUTS
+    if request.kind == Kind.ROLLBACK and service.rollout.reversible is False:
+        return f"{service.name} has rollout.reversible: false"
     if after is None or not (rollout or (before is not None and before.version != after.version)):
         return ""
     if is_irreversible(tx, service, after.version):

@@ -47,6 +47,10 @@ class RolloutEvidence:
             for seq in known.keys() - actions:
                 known.pop(seq, None)
 
+    def needs_volume(self, service: Service) -> bool:
+        """Valid after `gather`, which observes its dependencies."""
+        return self._observations.allowances.needs_volume(service)
+
     def gather(
         self, record: OutboxRecord, service: Service, view: steps.View, at: Micros
     ) -> tuple[Callable[[Rollout], Rollout], str]:

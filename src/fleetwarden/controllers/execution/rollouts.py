@@ -190,6 +190,7 @@ class RolloutController:
         except Retryable as error:
             return self._wait(record, fence, f"it cannot be observed: {error}"[:300])
         judge, outage = self._evidence.gather(record, service, view, at)
+        view = replace(view, needs_volume=view.needs_volume or self._evidence.needs_volume(service))
         turn = _Turn(record, service, at, view, judge, outage, inputs)
         before, after = self._store.read(partial(self._preview, turn))
         if after is None or after == before:
@@ -230,6 +231,8 @@ class RolloutController:
         request, fleet = record.request, context.configuration.fleet
         if (service := fleet.services.get(request.target)) is None:
             return rollout, "the registry cannot be read"
+        if rollout.protected and service.desired is DesiredState.RUNNING:  # a halt would stop its new copy
+            return rollout, "its new replica is starting"
         if service.mode is not Mode.LIVE:
             return steps.halted(rollout, SUPERSEDED, f"its mode is now {service.mode}"), ""
         if service.desired is DesiredState.STOPPED and not request.is_manual:
@@ -338,12 +341,13 @@ def _moved(record: OutboxRecord, service: Service) -> bool:
 
 def _notify_stalled(tx: Tx, record: OutboxRecord, rollout: Rollout) -> None:
     name = record.request.target
+    go_on = "" if rollout.replica else f"go on: fleetwarden rollout promote {name}; "
     tx.journal.write(
         topic="notice",
         actor=record.request.asked_by,
         subject=name,
         severity="warning",
         summary=f"{name}: the rollout waits with {rollout.updated} of {rollout.total} updated, because "
-        f"{rollout.waiting}; go on: fleetwarden rollout promote {name}; go back: fleetwarden rollout abort {name}",
+        f"{rollout.waiting}; {go_on}go back: fleetwarden rollout abort {name}",
         detail={**NoticeKind.ROLLOUT.detail(), "action": record.id},
     )

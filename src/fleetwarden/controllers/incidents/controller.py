@@ -16,7 +16,7 @@ from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.incidents import lifecycle
 from fleetwarden.domain.incidents.grouping import Group, grouped
 from fleetwarden.domain.incidents.model import Incident, Remedy
-from fleetwarden.domain.incidents.wording import sentence
+from fleetwarden.domain.incidents.wording import listed, sentence
 from fleetwarden.ports.stores import Store, Tx
 
 __all__ = ["CADENCE", "KEPT_FOR", "KEPT_MAX", "IncidentController"]
@@ -74,13 +74,15 @@ def _write(fence: LeaseFence | None, tx: Tx) -> int:
             incident = tx.incidents.put(incident)
             tx.incidents.prune(now - KEPT_FOR, keep=KEPT_MAX)
         if severity := lifecycle.severity_due(incident, group, now):
+            names = [fault.service for fault in lifecycle.unannounced(incident, group)]
+            news = f"New in this incident: {listed(names)}" if names and incident.failing > 1 else ""
             incident = lifecycle.notified(incident, severity, now)
             steps = [step.label for step in incident.steps[:1]]
             _notify(
                 tx,
                 incident,
                 severity,
-                " ".join(map(sentence, filter(None, [incident.title, incident.progress, *steps]))),
+                " ".join(map(sentence, filter(None, [incident.title, news, incident.progress, *steps]))),
             )
         tx.incidents.put(incident)
         joined = [fault.service for fault in group.faults if assigned.get(fault.service) != incident.seq]

@@ -13,13 +13,17 @@ import structlog
 from msgspec.structs import replace
 
 from fleetwarden.controllers.admission.context import PolicyInputs
+from fleetwarden.controllers.incidents.presumed_jobs import warn_of_presumed_jobs
 from fleetwarden.controllers.incidents.situations import situations
 from fleetwarden.controllers.observation.capture import CaptureCollector
 from fleetwarden.controllers.reconciler.controller import ReconcileStatus
+from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.domain.actions import LeaseFence
+from fleetwarden.domain.availability.judgement import Availability, failed_replicas, has_failed, judge
+from fleetwarden.domain.availability.outages import OUTAGE_MIN, Shortage, continued
 from fleetwarden.domain.blocks import Block, Cause
-from fleetwarden.domain.fleet import ObservedService, Service
-from fleetwarden.domain.incidents.faults import Delays, assess, ended, failed_replicas, is_failing
+from fleetwarden.domain.fleet import Mode, ObservedService, Service, ServiceStatus
+from fleetwarden.domain.incidents.faults import Delays, assess, ended, is_unobserved
 from fleetwarden.domain.incidents.model import Fault, Output
 from fleetwarden.domain.sharding import covered_by
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
@@ -61,6 +65,8 @@ class FaultRecorder:
         self._acting = acting
         self._delays = delays
         self._captured: dict[str, object] = {}  # by service: the failure whose output was last read
+        self._shortages: dict[str, Shortage] = {}
+        self._warned: set[tuple[str, str]] = set()  # presumed jobs, by name and uid
 
     def run(self) -> int:
         """Return the number of faults that changed. Raises StoreUnavailable, or Fenced if the lease is lost."""
@@ -68,7 +74,8 @@ class FaultRecorder:
         known, escalated = self._store.read(lambda tx: (tx.faults.all(), tx.blocked.all()))
         self._captured = {name: failure for name, failure in self._captured.items() if name in known}
         statuses = None if self._statuses is None else self._statuses()
-        names = {*known, *escalated, *_suspects(statuses or {}, seen, files.fleet.services)}
+        lasting = self._follow_shortages(files, seen, statuses or {})
+        names = {*known, *escalated, *lasting, *_suspects(statuses or {}, seen, files.fleet.services)}
         if not names or files.fleet.error or (fence := self._lease()) is None:
             return 0
         own = sorted(filter(covered_by(fence), names))
@@ -80,6 +87,35 @@ class FaultRecorder:
         if changed or taken:
             self._store.transact("service_faults", partial(_write, fence, changed, taken))
         return len(changed)
+
+    def _follow_shortages(
+        self, files: Configuration, seen: Mapping[str, ObservedService], statuses: Mapping[str, ReconcileStatus]
+    ) -> list[str]:
+        """Judge the live services that are not simply up, and return those whose shortage may be overdue."""
+        current: dict[str, ObservedService | None] = {}
+        for name, status in statuses.items():
+            observed = seen.get(name)
+            if status.block is None and (observed is None or observed.status is ServiceStatus.UP):
+                continue
+            service = files.fleet.services.get(name)
+            if service is None or service.mode is not Mode.LIVE or service.substrate not in self._acting:
+                continue
+            if is_unobserved(service, observed, status.block):
+                current[name] = observed if observed is not None and observed.status is ServiceStatus.UNKNOWN else None
+            elif observed is not None:
+                current[name] = observed
+        if not current:
+            self._shortages = {}
+            return []
+        now, fleet = self._store.read(lambda tx: (tx.now(), effective_configuration(tx, files, list(current)).fleet))
+        judged = {name: judge(fleet.services[name], observed) for name, observed in current.items()}
+        after = {name: continued(self._shortages.get(name), judged[name], current[name], now) for name in current}
+        self._shortages = {name: shortage for name, shortage in after.items() if shortage is not None}
+        jobs = {(name, seen[name].uid) for name, found in judged.items() if found is Availability.PRESUMED_JOB}
+        if new := sorted(jobs - self._warned):
+            self._store.transact("presumed_jobs", lambda tx: warn_of_presumed_jobs(tx, new))
+        self._warned = jobs
+        return [name for name, each in self._shortages.items() if each.seen_at - each.since >= OUTAGE_MIN]
 
     def _assessed(
         self,
@@ -103,7 +139,7 @@ class FaultRecorder:
         else:  # a plane that has just taken over has no status yet, and must not report that nothing blocks the repair
             blocks = {name: statuses[name].block for name in declared if name in statuses}
         for situation in situations(
-            tx, files, PolicyInputs(self._configuration), blocks, known, escalated, seen, self._acting
+            tx, files, PolicyInputs(self._configuration), blocks, known, escalated, seen, self._acting, self._shortages
         ):
             name = situation.service.name
             after[name] = assess(known.get(name), situation, self._delays)
@@ -118,7 +154,8 @@ class FaultRecorder:
             name, observed = fault.service, seen.get(fault.service)
             if observed is None or name not in services or len(found) >= CAPTURES_MAX:
                 continue
-            failed = failed_replicas(observed) if fault.healthy_since is None else []
+            stalled = [each for each in observed.instances if fault.overdue and (each.starting_since or each.inactive)]
+            failed = (failed_replicas(observed) or stalled) if fault.healthy_since is None else []
             failure = [(each.id, each.identity, each.restarts) for each in failed[:1]]
             if failure and self._captured.get(name) != failure:
                 self._captured[name] = failure
@@ -144,7 +181,7 @@ def _suspects(
         if status.block is not None and status.block.cause is Cause.UNOBSERVED:
             suspect = services[name].spec is not None and not (observed is not None and observed.missing)
         else:
-            suspect = status.block is not None if observed is None else is_failing(observed)
+            suspect = status.block is not None if observed is None else has_failed(observed)
         if suspect:
             yield name
 

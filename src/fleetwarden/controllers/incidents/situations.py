@@ -11,8 +11,9 @@ from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.versions import rollback_after
 from fleetwarden.controllers.state.watch_finish import NO_ACTION, PENDING
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, OutboxRecord, Revision, Source
+from fleetwarden.domain.availability.outages import Shortage
 from fleetwarden.domain.blocks import Block, Cause
-from fleetwarden.domain.fleet import Mode, ObservedService, Service, ServiceStatus
+from fleetwarden.domain.fleet import Mode, ObservedService, Presence, Service, ServiceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.incidents.faults import REPAIRS, Escalation, FailedRelease, Situation
 from fleetwarden.domain.incidents.model import Fault
@@ -41,6 +42,7 @@ def situations(
     escalated: Mapping[str, BlockedRow],
     seen: Mapping[str, ObservedService],
     acting: Collection[str],
+    shortages: Mapping[str, Shortage],
 ) -> Iterator[Situation]:
     """One for each service of `blocks`."""
     if not (names := list(blocks)):
@@ -58,14 +60,16 @@ def situations(
         pending = tuple(each for each in approvals.get(name, ()) if each.status is ApprovalState.PENDING)
         granted = next((each.request for each in approvals.get(name, ()) if _is_granted(each)), None)
         record, last, block = records.get(name), executions.get(name), blocks[name]
-        running = record.request if record is not None and _in_progress(record) else None
+        running = record.request if record is not None and _in_progress(record, observed) else None
         outdated = observed is not None and last is not None and last.ok and last.at > observed.observed_at
+        if outdated and last is not None and last.kind == Kind.ROLLBACK and not (running or last.dry_run):
+            running = tx.outbox.get(last.action_seq).request  # its effect has not been observed yet
         judged = row is not None or (fault is not None and fault.escalated_at is not None)
         if block is not None and block.cause is Cause.QUARANTINE and not block.kind:  # it holds no repair
             block = None
         release = _failed_release(tx, service, observed, pending, row) if judged and observed is not None else None
         if release is not None and release.runs and release.undecided and block is None:
-            block = _deferred_rollback(tx, inputs, service)
+            block = postponed(inputs.open(tx, [name]), _request(service, Kind.ROLLBACK, Source.DEPLOY_WATCH))
         watched = (
             observed is not None
             and len(names) <= WATCHED_MAX
@@ -88,6 +92,9 @@ def situations(
             recurs=name in troubled,
             simulated=service.mode is Mode.DRY_RUN or service.substrate not in acting,
             final=observed is not None and observed.source == FROM_ALERTS,
+            denial=_denial(tx, inputs, service) if watched else None,
+            shortage=shortages.get(name),
+            first_start=name in shortages and observed is not None and _is_first_start(tx, observed),
         )
 
 
@@ -95,7 +102,15 @@ def _is_granted(approval: ActionApproval) -> bool:
     return approval.status is ApprovalState.GRANTED and approval.request.kind in REPAIRS
 
 
-def _in_progress(record: OutboxRecord) -> bool:
+def _is_first_start(tx: Tx, observed: ObservedService) -> bool:
+    unproven = observed.uid and observed.status is not ServiceStatus.UNKNOWN and not observed.revisions
+    return observed.presence is Presence.NEVER_STARTED or bool(unproven and not tx.releases.of(observed.name).ready)
+
+
+def _in_progress(record: OutboxRecord, observed: ObservedService | None) -> bool:
+    """A rollout that waits between two replicas explains no failure, and holds no repair."""
+    if (rollout := record.rollout) and rollout.waiting and not rollout.replica and record.request.kind != Kind.ROLLBACK:
+        return observed is not None and observed.observed_at <= rollout.replaced_at
     return record.state is not OutboxState.RECOVERY_PENDING and not record.request.dry_run
 
 
@@ -113,13 +128,16 @@ def _watched(tx: Tx, observed: ObservedService) -> str | None:
     return watch.version if watch is not None and runs and watch.on_fail is OnFail.ROLLBACK else None
 
 
-def _deferred_rollback(tx: Tx, inputs: PolicyInputs, service: Service) -> Block | None:
-    """The freeze that holds a rollback which no repair waits for, as after a failed signal check."""
-    by = Source.DEPLOY_WATCH
-    request = ActionRequest(
-        kind=Kind.ROLLBACK, target=service.name, group=service.group, params={}, source=by, requested_by=by, key=""
+def _request(service: Service, kind: Kind, by: Source) -> ActionRequest:
+    """One that the reconciler does not make, so that its status cannot say what holds it."""
+    return ActionRequest(
+        kind=kind, target=service.name, group=service.group, params={}, source=by, requested_by=by, key=by
     )
-    return postponed(inputs.open(tx, [service.name]), request)
+
+
+def _denial(tx: Tx, inputs: PolicyInputs, service: Service) -> Block | None:
+    block = inputs.open(tx, [service.name]).evaluate(_request(service, Kind.RESTART, Source.OPERATOR)).block
+    return block if block is not None and (block.info.postpones or block.cause is Cause.RATE) else None
 
 
 def _verified_at(tx: Tx, name: str) -> Micros:

@@ -16,6 +16,7 @@ from typing import Final
 import msgspec
 import structlog
 
+from fleetwarden.controllers.observation.allowances import StartAllowances
 from fleetwarden.domain.actions import OutboxRecord
 from fleetwarden.domain.errors import FleetError
 from fleetwarden.domain.events.model import AlertState
@@ -137,6 +138,7 @@ class ObservationCollector:
         self._clock = clock
         self._slow_s = max(slow_s, SLOW_MIN_S)
         self.observers = tuple(observers)
+        self.allowances = StartAllowances(store)
         self._lock = Lock()
         self._last: dict[str, ObservedService] = {}
 
@@ -175,6 +177,7 @@ class ObservationCollector:
                 known = seen.get(name)
                 if known is None or observed.observed_at > known.observed_at:
                     seen[name] = observed
+        seen |= self.allowances.applied(services, seen)
         rolling = {record.request.target: record for record in rollouts}
         seen |= {name: in_rollout(seen[name], record) for name, record in rolling.items() if name in seen}
         served = {substrate for observer in self.observers for substrate in observer.substrates}

@@ -16,10 +16,21 @@ from fleetwarden.controllers.admission.gate import DeferralCheck
 from fleetwarden.controllers.reconciler.failed_revisions import NeededRollback, rollback_before
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, OutboxRecord
 from fleetwarden.domain.blocks import Block, Cause
-from fleetwarden.domain.fleet import ObservedService, Service
+from fleetwarden.domain.fleet import InstanceStatus, ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, Micros, rfc3339
 from fleetwarden.domain.lifecycles import OPEN_RECORDS
-from fleetwarden.domain.reconciliation.backoff import PAUSE_FIRST_S, SPAN, Streak, held_reason, next_try_at, streak_of
+from fleetwarden.domain.policy.budgets import RateUse
+from fleetwarden.domain.policy.validation import replica_param
+from fleetwarden.domain.reconciliation.backoff import (
+    PAUSE_FIRST_S,
+    SPAN,
+    Streak,
+    backoff_s,
+    held_reason,
+    next_try_at,
+    rationed_until,
+    streak_of,
+)
 from fleetwarden.domain.reconciliation.dependencies import dependants_to_stop, holds_up, repairs
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts.watch import WatchStatus
@@ -130,10 +141,18 @@ class ProposalFilter:
         for row in tx.executions.failing(targets, now - SPAN):
             streaks.setdefault(row.target, []).append(row)
         refused = tx.approvals.rejected(targets, now - self._rejected_hold) if self._rejected_hold else ()
+        watched = _watched_repairs(tx, down)
+        failing = {
+            each.key: found for each in requests if (found := _streak(each, streaks.get(each.target, ()), watched))
+        }
+        retries = [
+            each for each in requests if each.kind == Kind.RESTART and each.key in failing and _was_futile(tx, each)
+        ]
+        context = inputs.open(tx, [each.target for each in retries]) if retries else None
         return _Known(
             now=now,
-            streaks=streaks,
-            watched_repairs=_watched_repairs(tx, down),
+            streaks=failing,
+            budgets={each.key: use for each in retries if context and (use := context.evaluate(each).rate)},
             rollbacks={
                 request.key: rollback
                 for request in requests
@@ -166,22 +185,13 @@ class ProposalFilter:
         return _block(request, Cause.REJECTED, reason, at, refused.id)
 
     def _failing(self, request: ActionRequest, known: _Known) -> Block | None:
-        if request.kind == Kind.RESTART and request.evidence.facts.get("follows_dependency"):
-            return None  # a new cause, which earlier repairs could not have cured
-        streak = streak_of(request, known.streaks.get(request.target, ()))
-        if (repaired_at := known.watched_repairs.get(request.digest())) is not None:
-            # The same repair is needed within its watch: it has failed, although the watch has not recorded that yet.
-            streak = Streak(
-                target=request.target,
-                kind=request.kind,
-                digest=request.digest(),
-                count=1 if streak is None else streak.count + 1,
-                first_at=repaired_at if streak is None else streak.first_at,
-                last_at=repaired_at if streak is None else max(repaired_at, streak.last_at),
-            )
-        if streak is None or known.now >= (until := next_try_at(streak, self._interval_s)):
+        if (streak := known.streaks.get(request.key)) is None:
             return None
-        return _block(request, Cause.BACKOFF, held_reason(streak, self._interval_s), until)
+        budget = known.budgets.get(request.key)
+        rationed = 0 if budget is None else rationed_until(budget, backoff_s(streak.count, self._interval_s))
+        if known.now >= (until := max(rationed, next_try_at(streak, self._interval_s))):
+            return None
+        return _block(request, Cause.BACKOFF, held_reason(streak, self._interval_s, rationed), until)
 
     def restart_failed(self, target: str) -> bool:
         """For a service that needs a repair: whether its last start or repair failed to keep it up."""
@@ -198,10 +208,49 @@ class _Known(Record):
     """Ledger data for the targets of one pass."""
 
     now: Micros
-    streaks: Mapping[str, Sequence[Streak]]
+    streaks: Mapping[str, Streak]  # by the key of a request
+    budgets: Mapping[str, RateUse]  # by the key of a repair whose last attempt was futile
     rejected: Mapping[str, ActionApproval]  # by the digest of the request
-    watched_repairs: Mapping[str, Micros]  # by digest: when it was executed
     rollbacks: Mapping[str, NeededRollback]  # by the key of a repair
+
+
+def _streak(request: ActionRequest, streaks: Sequence[Streak], watched: Mapping[str, Micros]) -> Streak | None:
+    """The failures that delay a request.
+
+    While nothing is ready, the restarts of one failed replica and of all are attempts at the same repair.
+    """
+    facts, attempts = request.evidence.facts, [request]
+    if request.kind == Kind.RESTART and facts.get("follows_dependency"):
+        return None  # a new cause, which earlier repairs could not have cured
+    if request.kind == Kind.RESTART and not facts.get("ready") and facts.get("total", 0) > 1:
+        of_all = {name: value for name, value in request.params.items() if name != "replica"}
+        down = (each["id"] for each in facts.get("instances", ()) if each["status"] == InstanceStatus.DOWN)
+        others = (
+            [of_all] if "replica" in request.params else [of_all | {"replica": replica_param(each)} for each in down]
+        )
+        attempts += [msgspec.structs.replace(request, params=params) for params in others]
+    found = [streak for each in attempts if (streak := _own_streak(each, streaks, watched))]
+    return max(found, key=lambda streak: streak.last_at, default=None)
+
+
+def _own_streak(request: ActionRequest, streaks: Sequence[Streak], watched: Mapping[str, Micros]) -> Streak | None:
+    """A repair that is needed again within its watch has failed, although the watch has not recorded that yet."""
+    streak = streak_of(request, streaks)
+    if (repaired_at := watched.get(request.digest())) is None:
+        return streak
+    return Streak(
+        target=request.target,
+        kind=request.kind,
+        digest=request.digest(),
+        count=1 if streak is None else streak.count + 1,
+        first_at=repaired_at if streak is None else streak.first_at,
+        last_at=repaired_at if streak is None else max(repaired_at, streak.last_at),
+    )
+
+
+def _was_futile(tx: Tx, repair: ActionRequest) -> bool:
+    """Whether the last attempt never made it healthy. One that helped for a while is worth repeating soon."""
+    return not any(watch.healthy for watch in tx.watches.list(Page(target=repair.target, limit=1)))
 
 
 def _repaired(tx: Tx) -> Mapping[str, OutboxRecord]:

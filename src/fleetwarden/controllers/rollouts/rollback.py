@@ -28,7 +28,7 @@ from fleetwarden.domain.actions import ActionRequest, Kind, LeaseFence, Source
 from fleetwarden.domain.blocks import Block
 from fleetwarden.domain.contract.lifecycle import IntentOperation, SignalSummaryRef
 from fleetwarden.domain.contract.records import RollbackPolicy
-from fleetwarden.domain.fleet import InstanceStatus, Mode, ObservedService, Presence, Service
+from fleetwarden.domain.fleet import InstanceStatus, Mode, ObservedInstance, ObservedService, Presence, Service
 from fleetwarden.domain.identifiers import SECOND, Micros, digest, seconds
 from fleetwarden.domain.reconciliation.planner import PlannedAction
 from fleetwarden.domain.rollouts import versions
@@ -115,6 +115,8 @@ class WatchFollowUp:
             return self._escalated(watch, target.reason)
         if key is None:
             return self._escalated(watch, f"gave up after {ATTEMPTS_MAX} rollbacks to {target.version}")
+        if any(each.status is InstanceStatus.STARTING for each in _protected(watch, seen)):
+            return self._later(watch, AGAIN_S, f"a replica of {watch.service} is within its start allowance", held=True)
         why = target.reason
         if watch.source == EXTERNAL:
             earlier = "its earlier revision" if target.version == watch.version else f"version {target.version}"
@@ -130,11 +132,7 @@ class WatchFollowUp:
             by=Source.DEPLOY_WATCH,
             acting=self._acting,
         )
-        if watch.source == EXTERNAL:
-            request = self._of_external(request, watch, service)
-        elif service.capabilities.adopts:  # elsewhere a new version changes the request's identity
-            facts = {**request.evidence.facts, REPLACES: watch.version}
-            request = replace(request, evidence=replace(request.evidence, facts=facts))
+        request = self._with_conditions(request, watch, service, seen)
         if (refusal := self._refusal(request, service)) is not None:
             return self._escalated(watch, refusal)
         if (blocker := self._postponed(request)) is not None:
@@ -147,13 +145,21 @@ class WatchFollowUp:
         [admission] = self._gate.admit([request], fence=fence)
         return self._answered(watch, target, admission)
 
-    def _of_external(self, request: ActionRequest, watch: DeployWatch, service: Service) -> ActionRequest:
-        """The tool that made the release may own the revision, and would only apply it again."""
-        facts = {**request.evidence.facts, LEAVES: watch.definition}
-        if self._store.read(lambda tx: tx.releases.of(service.name)).fails_again:
-            facts[APPROVAL] = "another tool has applied this failed revision again"
-        elif not service.rollout.roll_back_external:
-            facts[APPROVAL] = "another tool made the release, and may own it (see rollout.roll_back_external)"
+    def _with_conditions(
+        self, request: ActionRequest, watch: DeployWatch, service: Service, seen: ObservedService
+    ) -> ActionRequest:
+        """Bind a rollback to what it replaces, and say why it requires approval."""
+        facts = dict(request.evidence.facts)
+        if watch.source == EXTERNAL:  # the tool that made the release may own it, and would only apply it again
+            facts[LEAVES] = watch.definition
+            if self._store.read(lambda tx: tx.releases.of(service.name)).fails_again:
+                facts[APPROVAL] = "another tool has applied this failed revision again"
+            elif not service.rollout.roll_back_external:
+                facts[APPROVAL] = "another tool made the release, and may own it (see rollout.roll_back_external)"
+        elif service.capabilities.adopts:  # elsewhere a new version changes the request's identity
+            facts[REPLACES] = watch.version
+        if _protected(watch, seen):
+            facts[APPROVAL] = "a new replica has never been ready, and may still be migrating its data"
         return replace(request, evidence=replace(request.evidence, facts=facts))
 
     def _postponed(self, request: ActionRequest) -> Block | None:
@@ -264,3 +270,8 @@ class WatchFollowUp:
     def _result_with_notice(self, watch: DeployWatch, severity: str, what: str, *, action: int = 0) -> Step:
         summary = f"{describe_failure(watch)}: {what}"
         return FollowUpResult(after_s=None, note=what, severity=severity, told=summary, action=action)
+
+
+def _protected(watch: DeployWatch, seen: ObservedService) -> list[ObservedInstance]:
+    """The replicas that its rollback may not stop unasked."""
+    return [] if watch.findings.aborted else [each for each in seen.instances if each.protected]

@@ -304,7 +304,7 @@ class _Batch:
         new = last is None or not _same(last, probe) or findings != adopted.findings or bool(outage)
         after = _counted(adopted, probe, findings, changed=last is None or not _same(last, probe))
         earliest_end = now + PROBES_AFTER_ROLLOUT * after.poll
-        undecided = now >= after.deadline and not after.healthy
+        undecided = now >= after.deadline and not (after.healthy and after.serves)
         if after.deadline < earliest_end and _progressing(service, self._seen.get(watch.service), undecided=undecided):
             after, new = self._extended(after, earliest_end), True
         if after.deadline < earliest_end and interrupted and after.changes_version:  # that action's watch takes it over
@@ -345,6 +345,13 @@ class _Batch:
         outbox = self._tx.outbox
         record = outbox.rollout_of(watch.service) or outbox.open_of(watch.service) if down or never_healthy else None
         if record is None or record.request.dry_run or (never_healthy and record.request.kind == Kind.SCALE):
+            return False
+        if (
+            record.rollout is not None
+            and record.rollout.waiting
+            and not record.rollout.replica
+            and not watch.changes_version
+        ):
             return False
         repair = record.request.kind == Kind.RESTART and not record.request.is_manual
         return record.state is OutboxState.RUNNING and not repair
@@ -388,6 +395,8 @@ def _progressing(service: Service | None, observed: ObservedService | None, *, u
     """
     if service is None or observed is None:
         return False
+    if undecided and any(each.protected and each.status is InstanceStatus.STARTING for each in observed.instances):
+        return True
     starting = undecided and any(replica.status is InstanceStatus.STARTING for replica in observed.instances)
     grace_s = max([service.start_grace_s, *(replica.start_grace_s for replica in observed.instances)])
     limit_s = service.capabilities.progress_deadline_s if observed.rolling_out else starting * grace_s

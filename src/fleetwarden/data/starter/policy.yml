@@ -14,8 +14,8 @@ rules:                                             # the most specific wins, the
   - {kind: notify, target: "*", tier: auto}
   # Every kind of change. This also holds a stop by scaling to 0, and a deploy by restarting an edited command.
   - {kind: "*_service", target: "*", tier: approval_required}
-  # Restart failed services automatically: up to 20 of them, each at most three times an hour:
-  # - {kind: restart_service, target: "*", tier: auto_notify, blast_radius: {max_targets: 20, window_s: 3600}}
+  # Restart up to 20 failed services automatically. Twenty restarts an hour allow a retry every five minutes:
+  # - {kind: restart_service, target: "*", tier: auto_notify, rate_limit: {max: 20, window_s: 3600}, blast_radius: {max_targets: 20, window_s: 3600}}
   # Start declared services automatically:
   # - {kind: start_service, target: "*", group: default, tier: auto}
   # Scale automatically, as often as a cooldown of 15 s allows:

@@ -1,5 +1,6 @@
 """Decide whether a service has a fault, when it is worth a notification, and when it has recovered.
 
+A reported failure is a fault at once. So is an outage that has lasted, whatever else is known: see `_with_shortage`.
 A crash loop is up for moments, so a fault ends only after a successful watch or a while of health.
 """
 
@@ -8,9 +9,11 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind
+from fleetwarden.domain.availability.judgement import Availability, failed_replicas, has_failed, judge
+from fleetwarden.domain.availability.outages import OUTAGE_MIN, Shortage, is_overdue
 from fleetwarden.domain.blocks import Block, Cause
 from fleetwarden.domain.fleet import (
-    DesiredState,
+    Inactive,
     InstanceStatus,
     Mode,
     ObservedInstance,
@@ -36,9 +39,8 @@ __all__ = [
     "Situation",
     "assess",
     "ended",
-    "failed_replicas",
-    "is_failing",
     "is_repair",
+    "is_unobserved",
 ]
 
 STABLE: Micros = 30 * SECOND
@@ -46,12 +48,12 @@ STABLE_AFTER_RELAPSE: Micros = 300 * SECOND
 SHOWN_MIN: Micros = 4 * SECOND  # a fault that has ended stays this long, for its incident to take the last report
 FOLLOW_UP_MAX: Micros = 20 * SECOND  # a failed release waits this long for its rollback to be decided
 VERDICT_MAX: Micros = 45 * SECOND  # a failing release waits at least this long for the verdict of its watch
-UNOBSERVED_MIN: Micros = 60 * SECOND  # an engine or a plane may take this long to restart
 RELAPSE = "relapse"  # the code of an escalation that only reports a crash
 REPEATED_FAILURE = "repeated_failure"
 TEXT_MAX = 500
 _APPROVALS = (Cause.APPROVAL, Cause.WINDOW, Cause.LIMIT)
 _FREEZES = (Cause.FREEZE, Cause.FREEZE_FILE, Cause.RESTORED)
+_PROPOSALS = (Remedy.PROPOSE, Remedy.BREAK_GLASS, Remedy.ROLL_BACK)
 _FOR_A_PERSON = (*_APPROVALS, Cause.RATE, Cause.RATE_ZERO, Cause.UNKNOWN_OUTCOME)
 REPAIRS = (Kind.ROLLBACK, Kind.RESTART, Kind.START)  # in the order in which their approvals are offered
 
@@ -99,6 +101,8 @@ class Situation(Record):
     - `watched`: the version of a release that is still being judged, or None.
     - `verified_at`: when a watch last succeeded with every replica ready.
     - `recurs`: it had an incident a short while ago.
+    - `first_start`: it has never been seen ready.
+    - `denial`: the freeze or rate limit that would deny a person's restart.
     - `simulated`: its actions are dry runs. `final`: the observation will not be repeated, as with a resolved alert.
     """
 
@@ -117,10 +121,9 @@ class Situation(Record):
     recurs: bool = False
     simulated: bool = False
     final: bool = False
-
-
-def failed_replicas(observed: ObservedService) -> list[ObservedInstance]:
-    return [each for each in observed.instances if each.status is InstanceStatus.DOWN or each.incurable]
+    shortage: Shortage | None = None
+    first_start: bool = False
+    denial: Block | None = None
 
 
 def is_repair(request: ActionRequest) -> bool:
@@ -128,18 +131,61 @@ def is_repair(request: ActionRequest) -> bool:
     return request.kind in REPAIRS and not request.is_manual
 
 
-def is_failing(observed: ObservedService) -> bool:
-    return observed.status is ServiceStatus.DOWN or (
-        observed.status is ServiceStatus.DEGRADED and bool(failed_replicas(observed))
+def is_unobserved(service: Service, observed: ObservedService | None, block: Block | None) -> bool:
+    """The last observation may be out of date. A service that only alerts report on has none while it is healthy."""
+    cause = None if block is None else block.cause
+    if cause is Cause.NOT_READY:
+        return observed is None
+    return (
+        cause is Cause.UNOBSERVED and service.spec is not None and judge(service, observed) is not Availability.EXITED
     )
 
 
 def assess(known: Fault | None, situation: Situation, delays: Delays) -> Fault | None:
     """The service's fault after this observation, or None if it has none."""
+    return _with_shortage(_reported(known, situation, delays), situation, delays)
+
+
+def _with_shortage(fault: Fault | None, situation: Situation, delays: Delays) -> Fault | None:
+    """An outage that is overdue pages now, and a missing replica notifies. Everything else only chooses the words."""
+    service, observed, shortage, now = situation.service, situation.observed, situation.shortage, situation.now
+    frozen = situation.block is not None and situation.block.cause in _FREEZES
+    deliberate = observed is not None and observed.presence is Presence.STOPPED_BY_OTHER  # its drift is reported
+    urgent = shortage is not None and shortage.outage and not (frozen or situation.first_start)
+    if (
+        shortage is None
+        or deliberate
+        or not is_overdue(shortage, service, observed, delays.outage if urgent else delays.other)
+    ):
+        return fault and replace(fault, overdue=False)
+    known = fault or _new(situation, shortage.since, opens_at=now)
+    if observed is None or judge(service, observed) is Availability.UNOBSERVED or _is_unobserved(situation):
+        was_failing = known.title and not (known.ready or known.observer) and known.healthy_since is None
+        fault = known if was_failing else _unobserved(known, situation, delays)
+    elif fault is None or fault.healthy_since is not None or not has_failed(observed):
+        release = situation.release if situation.release is not None and situation.release.runs else None
+        fault = _failing(_measured(known, situation, observed), situation, observed, release, delays)
+    return replace(
+        fault,
+        opens_at=min(known.opens_at, now),
+        notify_at=fault.since,
+        critical=fault.critical or shortage.outage,
+        overdue=shortage.outage,
+        healthy_since=None,
+        withdrawn=False,
+    )
+
+
+def _new(situation: Situation, since: Micros, *, opens_at: Micros) -> Fault:
+    name, kind = situation.service.name, IncidentKind.DEGRADED
+    return Fault(service=name, since=since, kind=kind, title="", relapsed=situation.recurs, opens_at=opens_at)
+
+
+def _reported(known: Fault | None, situation: Situation, delays: Delays) -> Fault | None:
     service, observed, now = situation.service, situation.observed, situation.now
     # A stop that nobody has adopted contradicts the files only if they declare a count.
     drifted = situation.block is not None and situation.block.cause is Cause.DRIFT and not service.count_as_found
-    if (reason := _excused(service, observed)) and not drifted and not (situation.escalation and service.wanted):
+    if (reason := judge(service, observed).exemption) and not drifted and not (situation.escalation and service.wanted):
         return None if known is None else ended(known, f"{service.name} {reason}", now)
     idle = known is None or known.observer or known.healthy_since is not None
     if idle and situation.escalation is None and _is_unobserved(situation):
@@ -155,7 +201,7 @@ def assess(known: Fault | None, situation: Situation, delays: Delays) -> Fault |
 def _assess_observed(
     known: Fault | None, situation: Situation, observed: ObservedService, delays: Delays
 ) -> Fault | None:
-    service, now = situation.service, situation.now
+    now = situation.now
     if known is not None and situation.escalation is None and observed.observed_at < known.observed_at:
         return known  # a slow observation, or that of a plane which has just taken over
     if known is not None and known.observer and known.opens_at > now:
@@ -164,8 +210,7 @@ def _assess_observed(
         if situation.escalation is None and not _begins(situation, observed):
             return None
         since = now if situation.escalation is None else min(now, situation.escalation.at)
-        known = Fault(service=service.name, since=since, kind=IncidentKind.DEGRADED, title="")
-        known = replace(known, relapsed=situation.recurs, opens_at=since + delays.other)
+        known = _new(situation, since, opens_at=since + delays.other)
     fault = _measured(known, situation, observed)
     release = situation.release
     if release is not None and not (release.runs and not release.accepted) and release.at < fault.since - SHOWN_MIN:
@@ -176,7 +221,7 @@ def _assess_observed(
     if observed.status is ServiceStatus.UP and not unresolved:
         return _recovering(fault, situation, observed, release)
     if fault.title and not (
-        is_failing(observed) or unresolved or situation.escalation
+        has_failed(observed) or unresolved or situation.escalation
     ):  # it starts, and may fail again
         return fault if fault.healthy_since is not None else replace(fault, **_plan(situation, observed, None))
     return _failing(fault, situation, observed, release if release is not None and release.runs else None, delays)
@@ -190,18 +235,15 @@ def ended(fault: Fault, title: str, now: Micros) -> Fault | None:
 
 
 def _is_unobserved(situation: Situation) -> bool:
-    """A service that only alerts report on has no observation while it is healthy."""
-    cause = None if situation.block is None else situation.block.cause
-    if cause is Cause.NOT_READY:
-        return situation.observed is None
-    return cause is Cause.UNOBSERVED and situation.service.spec is not None
+    return is_unobserved(situation.service, situation.observed, situation.block)
 
 
 def _unobserved(known: Fault | None, situation: Situation, delays: Delays) -> Fault:
-    service, observed, block = situation.service, situation.observed, situation.block
-    assert block is not None
+    service, observed = situation.service, situation.observed
+    detail = "" if observed is None else observed.detail
+    block = situation.block or Block(cause=Cause.UNOBSERVED, reason=detail, service=service.name)
     if known is None:
-        due = situation.now + max(delays.outage, UNOBSERVED_MIN)
+        due = situation.now + max(delays.outage, OUTAGE_MIN)
         known = Fault(
             service=service.name,
             since=situation.now,
@@ -223,20 +265,10 @@ def _unobserved(known: Fault | None, situation: Situation, delays: Delays) -> Fa
     )
 
 
-def _excused(service: Service, observed: ObservedService | None) -> str:
-    if service.desired is DesiredState.STOPPED:
-        return "is now meant to be stopped"
-    if observed is not None and observed.missing:
-        return "was removed outside fleetwarden"
-    if observed is not None and service.count_as_found and observed.presence is Presence.STOPPED_BY_OTHER:
-        return "was stopped outside fleetwarden"
-    return "is now scaled to 0" if service.replicas == 0 and not (observed and observed.total) else ""
-
-
 def _begins(situation: Situation, observed: ObservedService) -> bool:
     if observed.presence is not Presence.STARTED:
         return _block(situation) is not None
-    return is_failing(observed) and not situation.changing
+    return has_failed(observed) and not situation.changing
 
 
 def _block(situation: Situation) -> Block | None:
@@ -270,7 +302,10 @@ def _failing(
 ) -> Fault:
     block, failed = _block(situation), failed_replicas(observed)
     kind = IncidentKind.FAILED_RELEASE if release else IncidentKind.DEGRADED if observed.ready else IncidentKind.DOWN
-    cause = next((each.detail for each in failed if each.detail), observed.detail) or fault.cause
+    unready = failed or [each for each in observed.instances if each.status is not InstanceStatus.UP]
+    cause = next((each.detail for each in unready if each.detail), observed.detail) or fault.cause
+    rolling_back = situation.running is not None and situation.running.kind == Kind.ROLLBACK
+    restored = fault.failed_version is not None and (rolling_back or not has_failed(observed))
     proposed = any(not each.request.is_manual for each in _approvals(situation))
     for_a_person = proposed or (block is not None and block.cause in _FOR_A_PERSON)
     frozen = block is not None and block.cause in _FREEZES
@@ -286,16 +321,16 @@ def _failing(
         notify_at = min(notify_at, release.at + FOLLOW_UP_MAX * release.undecided)
         handled = (release.undecided and not frozen) or (situation.running is not None and not _approvals(situation))
     else:
-        handled = fault.escalated_at is None
+        handled = fault.escalated_at is None or restored
         notify_at = notify_at if fault.escalated_at is None else min(notify_at, fault.escalated_at)
     return replace(
         fault,
         kind=kind,
-        title=_title(fault, observed, release, situation.watched),
+        title=_title(fault, observed, release, situation.watched, restored=restored),
         cause=clipped(cause if release is None or failed else release.reason, TEXT_MAX),
         opens_at=fault.opens_at if routine else fault.since,
         notify_at=notify_at,
-        critical=not (observed.ready and handled),
+        critical=not (handled and (observed.ready or restored or release is not None)),
         frozen=frozen,
         in_release=release is not None or situation.watched is not None,
         observer="",
@@ -308,8 +343,10 @@ def _failing(
     )
 
 
-def _title(fault: Fault, observed: ObservedService, release: FailedRelease | None, watched: str | None) -> str:
-    if observed.status is ServiceStatus.UNKNOWN:
+def _title(
+    fault: Fault, observed: ObservedService, release: FailedRelease | None, watched: str | None, *, restored: bool
+) -> str:
+    if observed.status is ServiceStatus.UNKNOWN and not _exited(observed):
         return f"{fault.service} has failed and cannot be observed"
     if observed.presence is not Presence.STARTED:
         return f"{fault.service} is not started"
@@ -317,6 +354,8 @@ def _title(fault: Fault, observed: ObservedService, release: FailedRelease | Non
         state = f"{abbreviated(release.version)} failed" if release.version else "has a failed release"
     elif watched is not None:
         state = f"{watched} is failing" if watched else "has a failing release"
+    elif restored:
+        state = f"{abbreviated(fault.failed_version or 'had a release that')} failed"
     elif fault.escalation == REPEATED_FAILURE or (fault.escalation and fault.relapsed):
         state = "keeps failing"
     elif fault.relapsed or fault.healthy_since is not None:
@@ -326,6 +365,33 @@ def _title(fault: Fault, observed: ObservedService, release: FailedRelease | Non
     else:
         state = "is degraded" if observed.ready else "is down"
     return f"{fault.service} {state}, {fault.ready} of {fault.total} ready"
+
+
+def _to_restart(observed: ObservedService, failed: list[ObservedInstance]) -> str:
+    """The replica that a person should restart, or "" for all. A rollout admits only single ones."""
+    return failed[0].id if failed and (observed.stepping or (len(failed) == 1 and observed.ready)) else ""
+
+
+def _exited(observed: ObservedService) -> list[ObservedInstance]:
+    return [each for each in observed.instances if each.inactive is Inactive.UNEXPLAINED_EXIT]
+
+
+def _left_alone(situation: Situation, observed: ObservedService) -> tuple[str, NextStep] | None:
+    """Why the plane does not touch a replica that is not ready, and what a person can do."""
+    name, running = situation.service.name, situation.running
+    for replica in _exited(observed):
+        why = "It exited unobserved, and may have been stopped on purpose"
+        return why, remedies.restart(name, _to_restart(observed, [replica]), "If it should run, restart it")
+    for replica in (each for each in observed.instances if each.protected):
+        why = "It has not been ready since it started, and may be migrating or recovering data, so it is left running"
+        back = replace(remedies.roll_back(name, ""), label="If it is stuck, roll it back")
+        if running is not None and running.kind == Kind.DEPLOY:
+            return why, replace(back, command=f"fleetwarden rollout abort {name}")
+        if situation.watched is not None:
+            return why, back
+        if running is None and not replica.incurable:
+            return why, remedies.restart(name, _to_restart(observed, [replica]), "If it is stuck, restart it")
+    return None
 
 
 def _approvals(situation: Situation) -> list[ActionApproval]:
@@ -363,15 +429,18 @@ def _plan(situation: Situation, observed: ObservedService, release: FailedReleas
             fix = remedies.inspect(name, "There is no good version to roll back to: deploy a fix")
             steps.insert(0, remedies.roll_back(name, release.back_to, current) if release.back_to else fix)
     if block is not None and block.cause not in (*_APPROVALS, Cause.ROLLBACK):
-        step = remedies.for_block(block, failed[0].id if len(failed) == 1 and observed.ready else "")
+        step = remedies.for_block(block, _to_restart(observed, failed))
         steps.insert(0 if block.info.postpones else len(steps), step)
     if release is not None and release.quarantined and running is None:
         steps.append(remedies.clear_quarantine(name, release.version))
+    if not _approvals(situation) and (left := _left_alone(situation, observed)) is not None:
+        progress, steps, blocked_by = left[0], [left[1], remedies.inspect(name)], ""
+    steps = _past_denial(steps, situation.denial)
     if situation.simulated or situation.service.mode is Mode.OBSERVE:
         how = "observes" if situation.service.mode is Mode.OBSERVE else "simulates actions on"
         steps = [remedies.inspect(name, f"The plane only {how} it: repair it by hand")]
     elif not (progress or steps) and observed.status is not ServiceStatus.UP:
-        progress = "An automatic repair may follow" if failed else "It is starting again"
+        progress = "An automatic repair may follow" if failed else "It is starting again" if _runs(observed) else ""
     return {
         "steps": tuple(dict.fromkeys(steps or [remedies.inspect(name)])),
         "requested": next((each.id for each in _approvals(situation)[:1] if each.request.is_manual), ""),
@@ -379,6 +448,24 @@ def _plan(situation: Situation, observed: ObservedService, release: FailedReleas
         "blocked_by": clipped(blocked_by, TEXT_MAX),
         "waits_for": block.ref if block is not None and block.cause is Cause.DEPENDENCY else "",
     }
+
+
+def _past_denial(steps: list[NextStep], denial: Block | None) -> list[NextStep]:
+    """The first step has to be one that can be executed now."""
+    if denial is None or not steps or (first := steps[0]).action not in _PROPOSALS:
+        return steps
+    if denial.cause is not Cause.RATE:
+        return [remedies.for_block(denial, ""), *steps]
+    return (
+        [replace(remedies.for_block(denial, first.ref), label=first.label), *steps[1:]]
+        if first.kind == denial.kind
+        else steps
+    )
+
+
+def _runs(observed: ObservedService) -> bool:
+    """False if an orchestrator has yet to start any of the replicas that it lacks."""
+    return not observed.template or any(each.starting_since for each in observed.instances)
 
 
 def _recovering(

@@ -97,7 +97,8 @@ def _explains(dependency: Fault | None, fault: Fault, *, new: bool) -> bool:
 
 def _join_burst(sets: _Sets, faults: Iterable[Fault], incidents: Collection[Incident], now: Micros) -> None:
     """Failures that nobody has been notified of join each other, and a mass failure that somebody has."""
-    recent = {sets.find(fault.service) for fault in faults if now - fault.since < BURST and not fault.in_release}
+    began = ((fault, fault.opens_at if fault.overdue else fault.since) for fault in faults if not fault.in_release)
+    recent = {sets.find(fault.service) for fault, at in began if now - at < BURST}
     notified = [each for each in incidents if each.notified_at is not None and sets.find(each.seq) in recent]
     collectors = notified[SEPARATE_MAX:] or [
         each for each in notified if each.is_mass_failure and each.affected > SEPARATE_MAX

@@ -16,7 +16,7 @@ from fleetwarden.domain.incidents.grouping import Group
 from fleetwarden.domain.incidents.model import Affected, Entry, Fault, Incident, IncidentKind, NextStep, Remedy
 from fleetwarden.domain.incidents.wording import listed
 
-__all__ = ["CRITICAL", "REMIND_AFTER", "advanced", "merged", "notified", "resolved", "severity_due"]
+__all__ = ["CRITICAL", "REMIND_AFTER", "advanced", "merged", "notified", "resolved", "severity_due", "unannounced"]
 
 CRITICAL, ERROR = "critical", "error"
 GATHER: Micros = 3 * SECOND  # without a new service, before the first notification
@@ -134,8 +134,8 @@ def _title(incident: Incident, group: Group, failing: Sequence[Fault], leading: 
             state = f"{breaker.sick} services have failed ({listed(breaker.names, breaker.sick)})"
         return f"Storm: {state}, and the circuit breaker is open"
     if len(leading) == 1:
-        others = len(failing) - 1
-        dependants = f"; {_services(others)} failing with it" if others else ""
+        others = [fault.service for fault in failing if fault is not leading[0]]
+        dependants = f"; {_services(len(others))} failing with it ({listed(others)})" if others else ""
         return leading[0].title + dependants
     if failing and all(fault.observer for fault in failing):
         return f"{len(failing)} services cannot be observed, so they are not repaired: {names}"
@@ -202,8 +202,9 @@ def severity_due(incident: Incident, group: Group, now: Micros) -> str:
         return ""
     stuck = bool(group.storms) or (wide and not _is_being_repaired(group))
     severity = CRITICAL if stuck or any(fault.critical for fault in due) else ERROR
+    overdue = any(fault.overdue for fault in due)
     if incident.notified_at is None:
-        unexplained = all(fault.waits_for for fault in _roots(group.faults)) and not group.storms
+        unexplained = all(fault.waits_for for fault in _roots(group.faults)) and not (group.storms or overdue)
         gathering = now - incident.grew_at < GATHER or unexplained
         opened_at = min((fault.opens_at for fault in group.faults if fault.opens_at <= now), default=0)
         began_at = max([incident.opened_at, opened_at, *(breaker.since for breaker in group.storms.values())])
@@ -211,8 +212,11 @@ def severity_due(incident: Incident, group: Group, now: Micros) -> str:
         return "" if gathering and now - began_at < GATHER_MAX else severity
     if severity == CRITICAL and incident.paged_at is None:
         # A repair that was announced gets its time, also if a change of leader hides its outcome for a moment.
-        repairing = wide and not group.storms and now - incident.notified_at < UPDATE_AFTER
+        repairing = wide and not (group.storms or overdue) and now - incident.notified_at < UPDATE_AFTER
         return "" if repairing else severity
+    if (joined := unannounced(incident, group)) and now - incident.notified_at >= GATHER_MAX:
+        explained = all(not set(fault.needs).isdisjoint(incident.announced) for fault in joined)
+        return ERROR if explained else severity
     if now - incident.notified_at >= REMIND_AFTER and (incident.failing or incident.storms):
         return severity
     news = _asks(incident.steps) not in ("", incident.notified_of)
@@ -226,6 +230,14 @@ def severity_due(incident: Incident, group: Group, now: Micros) -> str:
     return ERROR if incident.paged_at is not None and now - incident.paged_at < PAGE_AGAIN_AFTER else severity
 
 
+def unannounced(incident: Incident, group: Group) -> list[Fault]:
+    """The overdue outages that have joined the incident since its notifications."""
+    if incident.notified_at is None:
+        return []
+    missing = {each.name for each in incident.services}.difference(incident.announced)
+    return [fault for fault in group.faults if fault.overdue and fault.service in missing]
+
+
 def _is_being_repaired(group: Group) -> bool:
     """Whether the plane can repair every root cause that still fails without a person."""
     roots = _roots([fault for fault in group.faults if fault.healthy_since is None])
@@ -235,6 +247,8 @@ def _is_being_repaired(group: Group) -> bool:
 def notified(incident: Incident, severity: str, now: Micros) -> Incident:
     paged_at = now if severity == CRITICAL else incident.paged_at
     after = replace(incident, notified_at=now, notified_of=_asks(incident.steps), paged_at=paged_at)
+    before = set(incident.announced)
+    after = replace(after, announced=tuple(each.name for each in after.services if each.failing or each.name in before))
     return _logged(after, now, f"Notification written ({severity})")
 
 

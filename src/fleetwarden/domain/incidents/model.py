@@ -80,6 +80,7 @@ class Fault(Record):
     - `healthy_since`: set while it recovers, by the observation at `observed_at`.
     - `relapsed`: it has failed again after a recovery. `withdrawn`: it has ended because it was stopped or removed.
     - `declined`: a person has rejected the rollback of its release.
+    - `overdue`: its outage has lasted so long that a notification has to name it now.
     """
 
     service: str
@@ -115,6 +116,7 @@ class Fault(Record):
     relapsed: bool = False
     withdrawn: bool = False
     declined: bool = False
+    overdue: bool = False
 
 
 class Affected(Record):
@@ -146,6 +148,7 @@ class Incident(Record):
     - `release`: the action that rolled out the failed release. `tried` is filled in when it is resolved.
     - `grew_at`: when a service last joined it.
     - `notified_at`, `notified_of`, `paged_at`: the last notification, the next step in it, and the last critical one.
+    - `announced`: the services that were failing at one of its notifications.
     """
 
     seq: int = 0
@@ -172,6 +175,7 @@ class Incident(Record):
     notified_of: str = ""
     paged_at: Micros | None = None
     merged_into: int | None = None
+    announced: tuple[str, ...] = ()
 
     @property
     def id(self) -> str:

@@ -2,13 +2,24 @@
 
 from __future__ import annotations
 
+from msgspec.structs import replace
+
 from fleetwarden.domain.actions import ActionApproval, Kind
 from fleetwarden.domain.blocks import Block, Cause
 from fleetwarden.domain.images import abbreviated
 from fleetwarden.domain.incidents.model import NextStep, Remedy
 from fleetwarden.domain.incidents.wording import action_phrase
 
-__all__ = ["approve", "approve_all", "clear_breaker", "clear_quarantine", "for_block", "inspect", "roll_back"]
+__all__ = [
+    "approve",
+    "approve_all",
+    "clear_breaker",
+    "clear_quarantine",
+    "for_block",
+    "inspect",
+    "restart",
+    "roll_back",
+]
 
 _PREVIOUS = "its previous revision"
 _VERBS = {Kind.ROLLBACK.value: "roll it back"}
@@ -78,6 +89,11 @@ def roll_back(service: str, version: str, current: str = "") -> NextStep:
         service=service,
         kind=Kind.ROLLBACK,
     )
+
+
+def restart(service: str, replica: str, label: str) -> NextStep:
+    step = for_block(Block(cause=Cause.ON_REQUEST, reason="", service=service, kind=Kind.RESTART), replica)
+    return replace(step, label=label)
 
 
 def clear_quarantine(service: str, version: str) -> NextStep:

@@ -15,7 +15,8 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 import msgspec
 
 from fleetwarden.domain.actions import Kind
-from fleetwarden.domain.fleet import DesiredState, ObservedService, Presence, Service, ServiceStatus
+from fleetwarden.domain.availability.judgement import Availability, judge
+from fleetwarden.domain.fleet import ObservedService, Presence, Service, ServiceStatus
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros
 from fleetwarden.domain.records import Record
 
@@ -42,6 +43,7 @@ FLEET = ""
 IN_FLIGHT = frozenset({Kind.STOP, Kind.DEPLOY, Kind.ROLLBACK})  # a failure stops counting while these run
 NAMES_KEPT = 20
 _WELL = (ServiceStatus.UP, ServiceStatus.DEGRADED)
+_GONE = (Availability.STOPPED, Availability.REMOVED, Availability.PRESUMED_JOB)
 
 
 class StormLimits(Record):
@@ -131,7 +133,7 @@ class BreakerHistory:
         healthy: set[str] = set()
         for service in services:
             name, observed = service.name, seen.get(service.name)
-            if service.desired is DesiredState.STOPPED or (observed is not None and observed.missing):
+            if judge(service, observed) in _GONE:
                 self._up.discard(name)
                 self.fell.pop(name, None)
             elif observed is None:

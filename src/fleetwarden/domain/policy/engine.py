@@ -102,6 +102,7 @@ class Ruling(Record, gc=False):
     approvers: Approvers | None = None  # of a queued request; None: the owning team
     implied: tuple[tuple[ActionRequest, Ruling], ...] = ()  # the other kinds that it was evaluated under
     block: Block | None = None  # unless it allows the request
+    rate: RateUse | None = None  # of its tightest rate limit
 
     @property
     def allows(self) -> bool:
@@ -226,6 +227,7 @@ class _Walk:
         "observing",
         "overrides",
         "policy",
+        "rate",
         "request",
         "situation",
         "targets_at_most",
@@ -247,6 +249,7 @@ class _Walk:
         self.situation, self.now, self.exclude = situation, now, exclude
         self.targets_at_most = targets_at_most
         self.account = account_of(policy, overrides, request)
+        self.rate: RateUse | None = None
         self.numbers: dict[str, JsonValue] = {ACCOUNT: self.account} if self.account else {}
         # Set by the structure and tier checks, and read only by later ones.
         self.observing: bool
@@ -361,7 +364,7 @@ class _Walk:
                 use, bound = found, candidate
         if use is None:
             return None
-        self.numbers["rate"] = use.numbers(bound.rate_where)
+        self.rate, self.numbers["rate"] = use, use.numbers(bound.rate_where)
         if not use.full:
             return None
         limit = use.limit
@@ -550,6 +553,7 @@ def _ruling(
         rule_source=answer.where,
         policy_digest=walk.policy.digest,
         numbers=walk.numbers,
+        rate=walk.rate,
         queued_by=queued_by,
         notify=notify,
         approvers=approvers,

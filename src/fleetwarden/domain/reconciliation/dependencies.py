@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 
 from fleetwarden.domain.actions import ActionRequest, Kind, OutboxRecord
+from fleetwarden.domain.availability.judgement import Availability, judge
 from fleetwarden.domain.blocks import Block, Cause
 from fleetwarden.domain.fleet import (
     DesiredState,
@@ -265,6 +266,8 @@ def _unavailable_reason(
         return "whose own entry in the registry is rejected"
     if record is not None:
         return f"which is under repair ({record.id}, {record.request.kind})"
+    if (availability := judge(service, observed)) is Availability.EXITED:
+        return "which has exited"
     if observed is None or observed.status is ServiceStatus.UNKNOWN:
         return None
     if service.desired is DesiredState.STOPPED:
@@ -277,6 +280,6 @@ def _unavailable_reason(
         return None
     if observed.status is ServiceStatus.DOWN:
         return "which is down"
-    if observed.ready == 0 and not (observed.total and observed.status is ServiceStatus.UP):  # a completed job is up
+    if observed.ready == 0 and (availability.is_outage or not observed.total):
         return f"of which none of {observed.total} is ready"
     return None

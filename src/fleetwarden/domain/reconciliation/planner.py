@@ -13,6 +13,8 @@ from collections.abc import Mapping
 import msgspec
 
 from fleetwarden.domain.actions import ActionRequest, Evidence, Kind, Source, stands_for_intent
+from fleetwarden.domain.availability.allowance import EXCEEDED
+from fleetwarden.domain.availability.judgement import Availability, is_stopped_by_hand, judge
 from fleetwarden.domain.fleet import (
     DesiredState,
     InstanceStatus,
@@ -79,9 +81,17 @@ def identity(service: Service, observed: ObservedService | None = None) -> Mappi
 def converge(service: Service, observed: ObservedService | None) -> PlannedAction | NoAction:
     """Plan the service's next action. Held drift is part of the desired state, so it holds only its own field."""
     need = _next(service, observed)
+    if isinstance(need, PlannedAction) and observed is not None and _interrupts_start(need, observed):
+        need = _starting(observed)
     if service.paused and isinstance(need, NoAction) and need.code not in ("observe_only", "incurable"):
         return NoAction(code="foreign_paused", reason=service.paused)
     return need
+
+
+def _interrupts_start(need: PlannedAction | ActionRequest, observed: ObservedService) -> bool:
+    """Whether it would replace a replica that is within its start allowance."""
+    replaces_all = need.kind in (Kind.RESTART, Kind.DEPLOY) and "replica" not in need.params
+    return replaces_all and any(each.protected and not each.incurable for each in observed.instances)
 
 
 def _next(service: Service, observed: ObservedService | None) -> PlannedAction | NoAction:
@@ -90,7 +100,8 @@ def _next(service: Service, observed: ObservedService | None) -> PlannedAction |
     if observed is None:
         return NoAction(code="unobserved", reason="no observation, so no action is taken")
     if observed.status is ServiceStatus.UNKNOWN:
-        return NoAction(code="unknown", reason=f"its state is unknown{_because(observed)}, so no action is taken")
+        code = "presumed_job" if judge(service, observed) is Availability.PRESUMED_JOB else "unknown"
+        return NoAction(code=code, reason=f"its state is unknown{_because(observed)}, so no action is taken")
     service = revisions.as_rebuilt(service, observed)
     if service.desired is DesiredState.STOPPED:
         return _towards_stopped(service, observed)
@@ -131,7 +142,7 @@ def _towards_stopped(service: Service, observed: ObservedService) -> PlannedActi
 def _towards_started(service: Service, observed: ObservedService) -> PlannedAction | NoAction:
     if service.replicas == 0:
         return _settled(service, "scaled_to_zero", "0 replicas, none started", service.count_wish)
-    if service.count_as_found and service.state_wish is None and observed.presence is Presence.STOPPED_BY_OTHER:
+    if is_stopped_by_hand(service, observed) and service.state_wish is None:
         return NoAction(code="stopped", reason="stopped outside fleetwarden, and no replica count is declared")
     if (owned := not_ours(service, Kind.START)) is not None:
         return NoAction(code="count_not_ours", reason=owned)
@@ -175,7 +186,7 @@ def _repair(service: Service, observed: ObservedService, bad: list[ObservedInsta
 
 
 def _incurable(observed: ObservedService) -> NoAction:
-    spared = any(replica.incurable and replica.unready for replica in observed.instances)
+    spared = any(replica.incurable and (replica.unready or replica.protected) for replica in observed.instances)
     verdict = "an automatic restart might do harm" if spared else "a restart cannot help"
     reason = f"{observed.ready} of {observed.total} ready, and {verdict}{_because(observed)}"
     return NoAction(code="incurable", reason=reason)
@@ -213,14 +224,28 @@ def _count(service: Service, observed: ObservedService, bad: list[ObservedInstan
     )
 
 
-_STARTING = NoAction(code="starting", reason="still starting")
+def _starting(observed: ObservedService) -> NoAction:
+    """A replica that has no run yet is waiting for its platform, which may say why."""
+    if any(each.protected for each in observed.instances):
+        return NoAction(code="starting", reason="still starting, and not interrupted since it may hold data")
+    waiting = (
+        each for each in observed.instances if each.status is InstanceStatus.STARTING and not each.starting_since
+    )
+    detail = next((each.detail for each in waiting if observed.template), "")
+    return NoAction(code="starting", reason=f"cannot start yet: {detail[:DETAIL_MAX]}" if detail else "still starting")
+
+
 _AS_DECLARED = NoAction(code="as_declared", reason="as declared")  # shared instance for the common case
 
 
 def _at_rest(service: Service, observed: ObservedService) -> PlannedAction | NoAction:
     for instance in observed.instances:
         if instance.status is InstanceStatus.STARTING:
-            return _incurable(observed) if any(replica.incurable for replica in observed.instances) else _STARTING
+            return (
+                _incurable(observed)
+                if any(replica.incurable for replica in observed.instances)
+                else _starting(observed)
+            )
     for instance in observed.instances:
         if instance.restart_due:
             return msgspec.structs.replace(_restart(service, instance), reason=instance.restart_due)
@@ -266,6 +291,11 @@ def beside(need: PlannedAction, service: Service, observed: ObservedService) -> 
     fault, so the declared one is deployed, unless that is down too: in such an outage it could not be judged.
     A scale that is denied or pending approval blocks no repair or deploy.
     """
+    other = _fallback(need, service, observed)
+    return None if other is None or _interrupts_start(other, observed) else other
+
+
+def _fallback(need: PlannedAction, service: Service, observed: ObservedService) -> PlannedAction | None:
     if need.kind is Kind.SCALE:
         bad = [instance for instance in observed.instances if instance.status is InstanceStatus.DOWN]
         other = _repair(service, observed, bad) if bad else _at_rest(service, observed) if service.replicas else None
@@ -303,6 +333,8 @@ def undecidable(request: ActionRequest, observed: ObservedService | None) -> str
         return f"the state of {request.target} is unknown{_because(observed)}"
     if request.kind == Kind.ROLLBACK and request.source == Source.DEPLOY_WATCH and versions.unclear(observed):
         return f"a replica of {request.target} has not reported its version yet"
+    if not request.is_manual and _interrupts_start(request, observed):
+        return f"a replica of {request.target} is within its start allowance"
     return None
 
 
@@ -477,6 +509,7 @@ def facts(observed: ObservedService) -> Mapping[str, JsonValue]:
                 "version": i.version,
                 "detail": i.detail[:DETAIL_MAX],
                 **({"definition": i.definition} if i.definition else {}),
+                **({EXCEEDED: i.allowance_s} if i.allowance_s and not i.protected else {}),
             }
             for i in listed
         ],

@@ -29,7 +29,8 @@ def may_proceed(request: ActionRequest, running: OutboxRecord) -> bool:
         )
         # A plain restart takes failed replicas next, so a repair of one that it has yet to reach would be a second one.
         plain = running.request.kind == Kind.RESTART and not (rollout.release or rollout.paused_by or rollout.until)
-        repeats = plain and (replica is None or str(replica) not in rollout.replaced)
+        # If it is a repair itself, it is one attempt at all of them, and the next attempt follows its backoff.
+        repeats = plain and (replica is None or str(replica) not in rollout.replaced or not rollout.ready_before)
         # Its end is due, and with it the verdict on the release. That decides between a rollback and a repair.
         ends = rollout.release and rollout.halt is not None and not (rollout.replica or rollout.waiting)
         return not (touched or repeats or ends) and fresh and (replica is not None or supersedes(request))
@@ -47,7 +48,8 @@ def in_rollout(observed: ObservedService, running: OutboxRecord) -> ObservedServ
 
     def replaced(replica: ObservedInstance) -> ObservedInstance:
         status = replica.status if replica.status is InstanceStatus.UP else InstanceStatus.STARTING
-        return replace(replica, status=status, detail="being replaced", restart_due="", incurable=False)
+        detail = (replica.protected and replica.detail) or "being replaced"
+        return replace(replica, status=status, detail=detail, restart_due="", incurable=False, inactive=None)
 
     return replace(
         observed,

@@ -17,6 +17,7 @@ from enum import StrEnum, auto
 from msgspec.structs import replace
 
 from fleetwarden.domain.actions import ActionRequest, Kind, Outcome
+from fleetwarden.domain.availability.allowance import CRASHES_TOLERATED, allowance_s
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollout_state import Halt, Rollout, Step, Verb
@@ -72,6 +73,9 @@ class Copy(Record):
     failing: bool = False
     drains: bool = False
     busy: bool = False
+    never_ready: bool = False  # it lives, and has not passed its health check since it started
+    unreachable: bool = False  # by its health check, as while it is paused
+    crashes: int = 0  # after which the platform has restarted the awaited copy
 
 
 class Replica(Record):
@@ -99,6 +103,8 @@ class View(Record):
     ready_within_s: float = 0.0
     stable_s: float = 0.0  # how long a copy without a health check must run
     caveat: str = ""  # for the outcome
+    has_volume: bool = False  # see `ObservedService`
+    needs_volume: bool = False
 
 
 class Situation(Record):
@@ -131,7 +137,7 @@ def leaves_gap(rollout: Rollout) -> bool:
 
 def next_step(kind: str, rollout: Rollout, view: View, situation: Situation) -> tuple[Rollout, Step | None]:
     """The rollout's new state and its next step. Without a step it is `waiting`, or else it has finished."""
-    rollout = replace(rollout, waiting="", until=None, needs_person=False)
+    rollout = replace(rollout, waiting="", until=None, needs_person=False, protected=False)
     if not rollout.total:
         restarts = tuple(each.id for each in view.replicas if kind == Kind.RESTART)
         ready = tuple(each.id for each in view.replicas if _is(each.old, Life.READY))
@@ -237,7 +243,7 @@ def _old_is_leaving(rollout: Rollout) -> bool:
 
 
 def _released(rollout: Rollout) -> Rollout:
-    return replace(rollout, replica="", done_at={}, drained_old=False, stopped_old=False, reverting=False)
+    return replace(rollout, replica="", done_at={}, drained_old=False, stopped_old=False, reverting=False, blind=False)
 
 
 class _Replacement:
@@ -245,7 +251,15 @@ class _Replacement:
 
     def __init__(self, kind: str, rollout: Rollout, replica: Replica, view: View, situation: Situation) -> None:
         self._rollout = replace(rollout, waiting="")
-        self._replica, self._view, self._situation = replica, view, situation
+        self._allowance_s = allowance_s(
+            situation.block, has_volume=view.has_volume, needs_volume=view.needs_volume, release=rollout.release
+        )
+        new = replica.new
+        if new is not None and new.crashes > (CRASHES_TOLERATED if self._allowance_s and new.checked else 0):
+            new = replace(new, life=Life.UNHEALTHY, detail="it crashed", never_ready=False, unreachable=False)
+        self._replica, self._view, self._situation = replace(replica, new=new), view, situation
+        # The old copy of such a release runs again only by an approved rollback.
+        self._irreversible = situation.block.reversible is False and rollout.release and not rollout.start_first
         others = (each for each in view.replicas if each is not replica and _is_pending(rollout, each))
         # A restart is done once its last replica is started. The watch judges that one.
         self._awaits = kind != Kind.RESTART or rollout.start_first or any(_is(each.old, Life.READY) for each in others)
@@ -264,6 +278,10 @@ class _Replacement:
             return Step(verb=Verb.COMMIT)
         if Verb.RESTORE in done_at or self._replica.leftover:
             return Step(verb=Verb.RESTORE)
+        if new is None and self._rollout.stopped_old and Verb.START in done_at and self._is_recreated():
+            reason = f"another tool has recreated {_named(self._replica.id)}"
+            self._rollout = _released(halted(self._rollout, SUPERSEDED, reason))
+            return None
         started = new is not None and new.life is not Life.PENDING
         if new is not None and started:
             self._rollout = replace(self._rollout, done_at={Verb.START: self._situation.now, **done_at})
@@ -273,8 +291,8 @@ class _Replacement:
         old_failed = not _is(old, Life.READY, Life.STARTING) and (halt is None or halt.code != TARGET_CHANGED)
         serves_alone = self._is_ready() and (leaving or old_failed)
         halts = halt is not None and not serves_alone
-        held = self._situation.held and not (leaving or serves_alone)
-        if old is not None and (halts or held or self._rollout.reverting):
+        held = self._situation.held and not (leaving or serves_alone or self._rollout.protected)
+        if old is not None and ((halts and not (started and self._irreversible)) or held or self._rollout.reverting):
             return self._first(
                 None if new is None else (new, True), (old, False) if leaving else None, then=Verb.RESTORE
             )
@@ -285,8 +303,11 @@ class _Replacement:
                 return self._wait("its start hook")
             return self._first(None if self._rollout.start_first or old is None else (old, False), then=Verb.START)
         if self._awaits and not self._is_ready() and not halts:
-            return self._wait("it to become ready")
+            return self._wait("it to become ready" + (f" ({new.detail})" if new and new.unreachable else ""))
         return self._first(None if old is None else (old, False), then=Verb.COMMIT)
+
+    def _is_recreated(self) -> bool:
+        return self._replica.creates and not _is(self._replica.old, Life.EXITED)
 
     def _is_ready(self) -> bool:
         new = self._replica.new
@@ -298,6 +319,18 @@ class _Replacement:
         if not self._awaits or self._is_ready() or self._rollout.reverting:
             return
         within_s = self._view.ready_within_s
+        if new.unreachable:  # no evidence, no verdict
+            self._rollout = replace(self._rollout, blind=True, needs_person=self._elapsed(Verb.START, within_s))
+            return
+        if self._rollout.blind:  # its time begins again
+            done_at = {**self._rollout.done_at, Verb.START: self._situation.now}
+            self._rollout = replace(self._rollout, blind=False, done_at=done_at)
+        if new.never_ready and self._allowance_s:
+            within_s = max(within_s, self._allowance_s)
+            exceeded = self._elapsed(Verb.START, within_s)
+            if not exceeded or (self._rollout.release and not self._rollout.start_first):  # an extra copy may go
+                self._rollout = replace(self._rollout, protected=not exceeded, needs_person=exceeded)
+                return
         if new.life in (Life.STARTING, Life.READY):
             if not self._elapsed(Verb.START, within_s + self._view.stable_s):
                 return
@@ -306,7 +339,8 @@ class _Replacement:
             reason = new.detail or new.life.value
         rollout, outage = self._rollout, _shared_outage(self._rollout, self._view, self._situation)
         passes = outage and (rollout.ready_before or self._situation.outage)  # else the release may be meant to end it
-        if passes and rollout.release and self._replica.old is not None and rollout.retries < RETRIES_MAX:
+        retries = rollout.release and not self._irreversible and rollout.retries < RETRIES_MAX
+        if passes and retries and self._replica.old is not None:
             self._rollout = replace(rollout, reverting=True, retries=rollout.retries + 1)
             return
         reason = f"{_named(self._replica.id)} did not come up: {reason}" + (f", but {outage}" if outage else "")

@@ -1,7 +1,8 @@
 """Post-action health watch: its record, the evaluation of each observation, and the verdict.
 
 A watch fails as soon as its target is down after the grace period.  It succeeds at its deadline if the target was seen
-healthy and never down.  Without usable evidence it ends as unobserved.  A `Quarantine` records a version that failed.
+healthy, never down, and still serves.  Without usable evidence it ends as unobserved.  A `Quarantine` records a version
+that failed.
 """
 
 from __future__ import annotations
@@ -44,6 +45,7 @@ __all__ = [
 PROBES_MAX = 40  # changes that are kept: the first few and the newest
 FIRST_KEPT = 8
 REPLACED_WITHIN: Micros = 5 * SECOND  # a replacement may start just before its watch does
+BLIND_MAX: Micros = 30 * SECOND  # an older observation verifies nothing at the end of a watch
 CRASHES_MAX = 2  # of a new revision's replicas; with only one, its first crash fails the watch
 
 
@@ -98,6 +100,7 @@ class Findings(Record, omit_defaults=True):
     restarts: Mapping[str, int] = {}
     crashes: int = 0
     overdue: bool = False  # it was reported for having no ready replica at the end of its window
+    aborted: bool = False  # by a person
 
 
 class DeployWatch(Record):
@@ -157,6 +160,12 @@ class DeployWatch(Record):
     def last(self) -> Sight | None:
         """The latest probe's result."""
         return self.probes[-1].sight if self.probes else None
+
+    @property
+    def serves(self) -> bool:
+        """False if the latest observation found no ready replica. A completed job needs none."""
+        seen = [probe for probe in self.probes if probe.sight is not Sight.BLIND]
+        return all(probe.sight is Sight.HEALTHY or probe.ready for probe in seen[-1:])
 
 
 class Quarantine(Record):
@@ -289,9 +298,16 @@ def has_ready_replica(watch: DeployWatch, observed: ObservedService) -> bool:
 
 
 def with_crashes(watch: DeployWatch, probe: Probe, observed: ObservedService | None) -> tuple[Probe, Findings]:
-    """Count the crashes that the platform has hidden by restarting new replicas. Too many count as down."""
+    """Count the crashes that the platform has hidden by restarting replicas. Too many count as down."""
     before = watch.findings
-    ours = () if observed is None or not probe.sight.usable else _of_version(watch, observed)
+    if observed is None or not probe.sight.usable:
+        return probe, before
+    if watch.changes_version:
+        ours = _of_version(watch, observed)
+        limit = min(CRASHES_MAX, len(ours))
+    else:
+        ours = [each for each in observed.instances if watch.replica in ("", each.id)]
+        limit = CRASHES_MAX * len(ours)
     restarts = {
         each.id: each.restarts for each in ours if each.id in before.restarts or each.status is InstanceStatus.UP
     }
@@ -299,7 +315,7 @@ def with_crashes(watch: DeployWatch, probe: Probe, observed: ObservedService | N
         return probe, before
     risen = {name: more for name, count in restarts.items() if (more := count - before.restarts.get(name, count)) > 0}
     crashes = before.crashes + (sum(risen.values()) if probe.at >= watch.grace_until else 0)
-    if crashes > before.crashes and crashes >= min(CRASHES_MAX, len(ours)):
+    if crashes > before.crashes and crashes >= limit:
         detail = f"{', '.join(risen)} crashed and was restarted" + (
             f", {crashes} crashes in all" if crashes > 1 else ""
         )
@@ -364,6 +380,9 @@ def verdict(watch: DeployWatch, now: Micros, checks: Sequence[SignalCheck] = ())
         return WatchVerdict(status=WatchStatus.UNOBSERVED, reason=reason)
     if watch.healthy == 0:
         return WatchVerdict(status=WatchStatus.FAILED, reason=f"never healthy in {watch.usable} checks")
+    if not watch.serves or (watch.last is Sight.BLIND and now - watch.probes[-1].at >= BLIND_MAX):
+        reason = f"no replica was known to be ready when the watch ended ({watch.probes[-1].detail})"
+        return WatchVerdict(status=WatchStatus.UNOBSERVED, reason=reason)
     if silent := [check.signal for check in checks if check.signal not in watch.judged]:
         reason = f"no value of {', '.join(silent)} since the action was within bounds: the version could not be judged"
         return WatchVerdict(status=WatchStatus.UNOBSERVED, reason=reason)

@@ -9,11 +9,13 @@ from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import described, number, quoted, word
 from fleetwarden.domain.records import Record
 
-__all__ = ["START_FIRST", "STOP_FIRST", "RolloutBlock", "read_rollout"]
+__all__ = ["ALLOWANCE_S_MAX", "START_FIRST", "STOP_FIRST", "RolloutBlock", "read_rollout"]
 
 START_FIRST, STOP_FIRST = "start-first", "stop-first"
 PAUSE_S = 120.0  # after each of `steps`, unless `pause_s` is given
 STEPS_MAX = 20
+ALLOWANCE_S, ALLOWANCE_S_MAX = 900.0, 86_400.0
+_FLAGS = ("share_volumes", "roll_back_external", "reversible")
 _OF_STEPS = ("order", "steps", "pause_s", "drain_s")
 _PERCENT = re.compile(r"[1-9][0-9]?%|100%")
 
@@ -27,6 +29,8 @@ class RolloutBlock(Record):
     drain_s: float | None = None
     share_volumes: bool = False  # two copies of a container may use its writable volumes at once
     roll_back_external: bool = False  # policy alone decides on the rollback of a release by another tool
+    reversible: bool | None = None  # its releases can be interrupted and taken back; None: unless it may hold data
+    start_allowance_s: float = ALLOWANCE_S
 
     @property
     def spare(self) -> int:
@@ -44,7 +48,7 @@ def read_rollout(findings: Findings, node: Node, *, stepped: bool, adopts: bool)
     if not node.mapping:
         findings.problem(node, f"rollout: {described(node)}, expected a block such as {{order: {START_FIRST}}}")
         return None
-    keys = findings.keys(node, (*_OF_STEPS, "share_volumes", "roll_back_external"))
+    keys = findings.keys(node, (*_OF_STEPS, *_FLAGS, "start_allowance_s"))
     for name in filter(keys.__contains__, () if stepped else _OF_STEPS):
         reason = "this platform replaces its replicas itself; set its own update strategy instead"
         findings.problem(keys[name], f"rollout {name} is for processes and containers: {reason}")
@@ -56,10 +60,15 @@ def read_rollout(findings: Findings, node: Node, *, stepped: bool, adopts: bool)
     steps = _steps(findings, keys["steps"]) if "steps" in keys else ()
     pause_s = number(findings, "rollout pause_s", keys["pause_s"], 0, 86_400) if "pause_s" in keys else None
     drain_s = number(findings, "rollout drain_s", keys["drain_s"], 0, 300) if "drain_s" in keys else None
-    flags = {name: keys[name] for name in ("share_volumes", "roll_back_external") if name in keys}
+    flags = {name: keys[name] for name in _FLAGS if name in keys}
     for name, flag in flags.items():
         if not isinstance(flag.value, bool):
             findings.problem(flag, f"rollout {name}: {quoted(flag)} is neither true nor false")
+    allowance_s = ALLOWANCE_S
+    if (given := keys.get("start_allowance_s")) is not None:
+        allowance_s = number(findings, "rollout start_allowance_s", given, 1, ALLOWANCE_S_MAX) or ALLOWANCE_S
+        if flags["reversible"].value if "reversible" in flags else not adopts:
+            findings.problem(given, "rollout start_allowance_s is for a service with data: set reversible: false")
     if len(findings.problems) > before:
         return None
     return RolloutBlock(
@@ -67,6 +76,7 @@ def read_rollout(findings: Findings, node: Node, *, stepped: bool, adopts: bool)
         steps=steps,
         pause_s=PAUSE_S * bool(steps) if pause_s is None else pause_s,
         drain_s=drain_s,
+        start_allowance_s=allowance_s,
         **{name: bool(flag.value) for name, flag in flags.items()},
     )
 

@@ -1,11 +1,12 @@
 """Probe containers from outside, by the `health` block of their service.
 
 The result takes the place of the engine's own health status, so the rest of the substrate treats both alike. A check
-proves nothing until it has passed once: the plane may simply be unable to reach the container.
+proves nothing until it has passed once, and neither does a probe that has no route to the container.
 """
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 
@@ -23,7 +24,7 @@ from fleetwarden.domain.fleet import HealthCheck, HealthKind, InstanceStatus, Se
 from fleetwarden.domain.identifiers import SECOND, Micros, digest
 from fleetwarden.ports.system import Clock
 
-__all__ = ["ExternalChecks"]
+__all__ = ["ExternalChecks", "missing_route"]
 
 _HEALTH = {InstanceStatus.UP: "healthy", InstanceStatus.DOWN: "unhealthy"}
 _INHERITED = ("PATH", "HOME", "LANG", "DOCKER_HOST", "DOCKER_CONTEXT", "DOCKER_CONFIG")
@@ -70,9 +71,12 @@ class ExternalChecks:
         status, detail = judge(check, history, (self._clock.now() - container.started_at) / SECOND)
         cannot_run = status is InstanceStatus.UNKNOWN and history.at is None and bool(history.detail)
         counts = history.at is not None and (history.passed is not None or status is InstanceStatus.DOWN)
+        health = "unhealthy" if cannot_run else _HEALTH.get(status, "starting")
         return replace(
             container,
-            health="unhealthy" if cannot_run else _HEALTH.get(status, "starting"),
+            health="unreachable" if history.unreachable else health,
+            was_healthy=history.was_well,
+            start_period_s=check.start_grace_s,
             probe_output=detail,
             probed=(history.since, history.at or 0) if counts else (0, 0),
             startup_s=check.start_grace_s + check.timeout_s,
@@ -92,10 +96,17 @@ class ExternalChecks:
         return next(filter(None, (self._services.get(spec.selector) for spec in specs)), None)
 
     def _run(self, service: Service, container: Container, addresses: Mapping[str, str]) -> ProbeResult:
-        spec, address = spec_of(service), container.address or addresses.get(container.id, "")
-        check = spec.health
-        if not address and (check.tcp or "address" in placeholders(" ".join((check.http, *check.command)))):
+        check, address = spec_of(service).health, container.address or addresses.get(container.id, "")
+        if not address and _uses_address(check):
             return ProbeResult(None, "the container has no IP address")
+        result = self._result(service, container, address)
+        if not result.ok and (problem := missing_route(check, container, address)):
+            return ProbeResult(None, problem, unreachable=True)
+        return result
+
+    def _result(self, service: Service, container: Container, address: str) -> ProbeResult:
+        spec = spec_of(service)
+        check = spec.health
         values = {"address": address, "container": container.name, "name": service.name}
         if check.kind is HealthKind.HTTP:
             return probes.http_probe(expand(check.http, values), check.timeout_s)
@@ -103,6 +114,19 @@ class ExternalChecks:
             return probes.tcp_probe(int(check.tcp), check.timeout_s, address)
         command = [expand(word, values) for word in check.command]
         return probes.command_probe(command, spec.folder, self._environment, check.timeout_s)
+
+
+def _uses_address(check: HealthCheck) -> bool:
+    return bool(check.tcp) or "address" in placeholders(" ".join((check.http, *check.command)))
+
+
+def missing_route(check: HealthCheck, container: Container, address: str) -> str:
+    """Why the check cannot reach the container at this address, or ""."""
+    if not (address and _uses_address(check)) or probes.has_route(address, check.timeout_s):
+        return ""
+    networks = json.loads(container.inspection)["NetworkSettings"]["Networks"] or {}
+    named = (f"the network {name}" for name, each in networks.items() if each.get("IPAddress") == address)
+    return f"its health check has no route to {address}: connect the plane to {next(named, 'its network')}"
 
 
 def _key(container: Container, check: HealthCheck) -> object:

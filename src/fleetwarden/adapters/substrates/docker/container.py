@@ -14,9 +14,8 @@ from typing import Any, Self
 import msgspec
 
 from fleetwarden.adapters.substrates.docker import configuration, labels
-from fleetwarden.adapters.substrates.status import COMPLETED
 from fleetwarden.domain.actions import Revision
-from fleetwarden.domain.fleet import InstanceStatus
+from fleetwarden.domain.fleet import Inactive, InstanceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.redaction import redact_output
@@ -27,6 +26,7 @@ __all__ = [
     "ExitCause",
     "deployed_as",
     "environment_of",
+    "is_data_mount",
     "micros",
     "platform_in",
     "restarted_by_request",
@@ -39,6 +39,7 @@ CRASH_LOOP_UPTIME: Micros = 200 * SECOND  # shorter runs make three restarts in 
 JOB_RUN_MAX: Micros = 3600 * SECOND
 PROBE_OUTPUT_MAX = 160
 CLONED = ("Id", "Name", "Config", "HostConfig", "Mounts", "NetworkSettings", "ImageManifestDescriptor")
+_UNDECIDED = {"starting": InstanceStatus.STARTING, "unreachable": InstanceStatus.UNKNOWN}
 
 
 class ExitCause(StrEnum):
@@ -63,7 +64,7 @@ class Container(Record):
     settings: Mapping[str, str]  # a digest of each
     number: int  # within its Compose service
     state: str  # created, running, paused, restarting, removing, exited or dead
-    health: str  # starting, healthy or unhealthy; "" without a health check
+    health: str  # starting, healthy, unhealthy or unreachable; "" without a health check
     probe_output: str
     probed: tuple[Micros, Micros] | None  # see `ObservedInstance`; no event announces a change
     exit_code: int
@@ -90,6 +91,9 @@ class Container(Record):
     check_unproven: bool = False  # that check cannot run, or has never passed for this workload
     start_error: str = ""  # the end of the engine's chain of causes
     failing: bool = False  # its latest probe failed; no event announces that
+    start_period_s: float = 0.0
+    was_healthy: bool = False  # a probe of this run is known to have passed
+    has_volume: bool = False
     inspection: bytes = b""  # as JSON, the parts that a clone needs
 
     @classmethod
@@ -101,7 +105,8 @@ class Container(Record):
             found.get(labels.AUTOHEAL_TIMEOUT, str(config.get("StopTimeout"))),
             found.get(labels.NUMBER, ""),
         )
-        settings = configuration.setting_digests(body)
+        settings, check = configuration.setting_digests(body), config.get("Healthcheck") or {}
+        passes = (micros(each["Start"]) for each in health.get("Log") or () if not each["ExitCode"])
         return cls(
             id=body["Id"],
             name=body["Name"].removeprefix("/"),
@@ -113,9 +118,12 @@ class Container(Record):
             settings=settings,
             number=int(number) if number.isdecimal() else 0,
             state=state["Status"],
-            health=health.get("Status", ""),
+            health=_health(state, check),
+            was_healthy=max(passes, default=-1) >= micros(state["StartedAt"]),
+            start_period_s=check.get("StartPeriod", 0) / 1e9,
+            has_volume=any(each["RW"] and is_data_mount(each) for each in body.get("Mounts") or ()),
             probe_output=(health.get("Log") or [{}])[-1].get("Output", ""),
-            probed=_probed(health, config.get("Healthcheck") or {}),
+            probed=_probed(health, check),
             start_error=" ".join(": ".join(state.get("Error", "").split(": ")[-2:]).split()),
             failing=bool(health.get("FailingStreak")),
             exit_code=state["ExitCode"],
@@ -128,7 +136,7 @@ class Container(Record):
             retries_max=(body["HostConfig"].get("RestartPolicy") or {}).get("MaximumRetryCount", 0),
             stop_signal=_signal_number(config.get("StopSignal") or "TERM"),
             stop_timeout_s=int(timeout) if timeout.isdecimal() or timeout == "-1" else STOP_TIMEOUT_S,
-            startup_s=_startup_s(config.get("Healthcheck") or {}) if health else 0,
+            startup_s=_startup_s(check) if health else 0,
             env=environment_of(config),
             labels=found,
             namespaces={
@@ -200,7 +208,7 @@ class Container(Record):
                 last_line = next(redact_output(self.probe_output.strip().splitlines(), self.env), "")
                 return InstanceStatus.DOWN, f"health check failed: {last_line[:PROBE_OUTPUT_MAX]}".removesuffix(": ")
             detail = self.probe_output[:PROBE_OUTPUT_MAX] if self.probed_by_plane else ""
-            return (InstanceStatus.STARTING if self.health == "starting" else InstanceStatus.UP), detail
+            return _UNDECIDED.get(self.health, InstanceStatus.UP), detail
         if self.state == "restarting":
             short = self.finished_at - self.started_at < CRASH_LOOP_UPTIME
             if short and self.restart_count > CRASH_LOOP_RESTARTS and not self.retries_max:
@@ -216,7 +224,7 @@ class Container(Record):
     def _exit_status(self, cause: ExitCause, *, job: bool) -> tuple[InstanceStatus, str]:
         if job and cause in (ExitCause.EXITED, ExitCause.UNKNOWN):
             failed = InstanceStatus.DOWN, f"job failed: {self.exit_description}"
-            return failed if self.exit_code else (InstanceStatus.UNKNOWN, COMPLETED)
+            return failed if self.exit_code else (InstanceStatus.UNKNOWN, "job completed")
         if cause is ExitCause.EXITED:
             return InstanceStatus.DOWN, self.exit_description
         if cause is ExitCause.ENGINE_SHUTDOWN:
@@ -226,6 +234,14 @@ class Container(Record):
         if cause is not ExitCause.UNKNOWN:
             return InstanceStatus.UNKNOWN, "stopped"
         return InstanceStatus.UNKNOWN, f"{self.exit_description}; not known to be a crash"
+
+    def inactive(self, cause: ExitCause, *, job: bool, declared: bool) -> Inactive | None:
+        """Why its status is unknown. None if it is in transition or out of reach."""
+        if self.state != "exited":
+            return Inactive.STOPPED if self.state == "paused" else None
+        if job and cause in (ExitCause.EXITED, ExitCause.UNKNOWN):
+            return Inactive.COMPLETED if declared else Inactive.PRESUMED_JOB
+        return Inactive.UNEXPLAINED_EXIT if cause is ExitCause.UNKNOWN else Inactive.STOPPED
 
     def on_request_only(self, cause: ExitCause, *, job: bool) -> str:
         """Why only a person may run it again, or ""."""
@@ -257,6 +273,18 @@ def deployed_as(found: Mapping[str, str], image: str) -> str:
 
 def environment_of(config: Mapping[str, Any]) -> dict[str, str]:
     return dict(entry.partition("=")[::2] for entry in config.get("Env") or ())
+
+
+def is_data_mount(mount: Mapping[str, Any]) -> bool:
+    """Of a container or a Swarm task. The engine does not say whether a path is a socket."""
+    return mount.get("Type") not in ("tmpfs", "npipe") and not mount.get("Source", "").endswith((".sock", ".socket"))
+
+
+def _health(state: Mapping[str, Any], check: Mapping[str, Any]) -> str:
+    """After a pause the engine says unhealthy until a probe passes, although none has failed."""
+    health = state.get("Health") or {}
+    unproven = state["Status"] == "running" and health.get("FailingStreak", 0) < (check.get("Retries") or 3)
+    return "starting" if unproven and health.get("Status") == "unhealthy" else str(health.get("Status", ""))
 
 
 def _signal_number(name: str) -> int:

@@ -14,7 +14,6 @@ from fleetwarden.adapters.substrates.docker import guards, hooks, recreate
 from fleetwarden.adapters.substrates.docker.container import Container, ExitCause
 from fleetwarden.adapters.substrates.docker.operation import Operation
 from fleetwarden.adapters.substrates.docker.replicas import Replica
-from fleetwarden.adapters.substrates.status import COMPLETED
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.fleet import InstanceStatus
@@ -52,8 +51,9 @@ class ContainerActions:
         if (replica := next((each for each in self._replicas if each.name == name), None)) is None:
             raise Refused(f"no replica {name}; expected one of {_names(self._replicas)}", code="no_such_replica")
         manual = operation.call.request.is_manual
-        left_alone = replica.status is InstanceStatus.UNKNOWN and not (manual and replica.detail == COMPLETED)
-        if left_alone or (replica.on_request_only and not manual):
+        if replica.untouchable or (
+            not manual and (replica.on_request_only or replica.status is InstanceStatus.UNKNOWN)
+        ):
             raise Refused(f"stopped or paused: {name}; use docker start or unpause", code="not_running")
         container, observed = self._unchanged(replica), operation.call.observed
         if observed is not None and container.identity not in {seen.identity for seen in observed.instances}:
@@ -128,7 +128,7 @@ class ContainerActions:
 
     def _unchanged(self, replica: Replica) -> Container:
         current = self._inspect(replica.container.id, replica.name)
-        if current.status is InstanceStatus.UNKNOWN and not current.detail == replica.detail == COMPLETED:
+        if current.untouchable or current.inactive not in (None, replica.inactive):
             raise Refused(f"{replica.name} was stopped or paused since it was observed", code="target_changed")
         return current.container
 

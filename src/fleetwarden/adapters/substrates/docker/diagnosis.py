@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing
 
 from fleetwarden.adapters.substrates.docker import guards, labels
+from fleetwarden.adapters.substrates.docker.checks import missing_route
 from fleetwarden.adapters.substrates.docker.connection import DEFAULT_CONTEXT
 from fleetwarden.adapters.substrates.docker.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver
@@ -79,6 +80,8 @@ def _containers(endpoint: Endpoint, services: Sequence[Service]) -> Iterator[str
                 yield f"{service.name}: {endpoint.not_found(spec)}"
             elif (service.scaling.max if service.scaling else service.replicas) > len(replicas):
                 guards.check_scalable(spec, replicas[0].container)
+            routes = (missing_route(spec.health, each.container, each.container.address) for each in replicas[:1])
+            yield from (f"{service.name}: {problem}" for problem in routes if problem)
             for first in (each.container for each in replicas[:1] if service.version or service.follow):
                 declared, jobs = endpoint.compose.declared(first), endpoint.jobs_with_image_of(first)
                 if risk := unconfirmed(service, replicas, declared, jobs):

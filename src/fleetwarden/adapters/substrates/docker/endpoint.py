@@ -19,7 +19,7 @@ from fleetwarden.adapters.substrates.docker.served import ServedRevisions
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec
 from fleetwarden.adapters.substrates.docker.state import EndpointState
 from fleetwarden.domain.errors import Refused
-from fleetwarden.domain.fleet import InstanceStatus
+from fleetwarden.domain.fleet import Inactive, InstanceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.images import same_tag
 from fleetwarden.ports.system import Clock
@@ -99,14 +99,16 @@ class Endpoint:
 
     def replica(self, container: Container, leftover: Container | None = None, *, acting: bool = False) -> Replica:
         cause = self.state.exit_cause(container, self.clock.now())
-        job = any(spec in self._jobs for spec in labels.specs_of(container.name, container.labels))
+        declared = any(spec in self._jobs for spec in labels.specs_of(container.name, container.labels))
         # A replacement suspends the old container's restart policy and stops it, which does not make that a job.
         by_itself = cause is not ExitCause.INTERRUPTED and not (leftover is not None and leftover.restarts)
-        job = job or (by_itself and container.ended_like_a_job and self._others_restart(container))
+        job = declared or (by_itself and container.ended_like_a_job and self._others_restart(container))
         status, detail = container.status(cause, job=job)
         lost, cannot_start = followers.shared_namespaces(container, self._owners(container))
         on_request_only, restart_due = container.on_request_only(cause, job=job), ""
-        on_request_only = on_request_only or self._restart_was_futile(container)
+        never_ready = self._is_never_ready(container)
+        if never_ready and not on_request_only:
+            on_request_only = self._restart_was_futile(container)
         if acting:
             if cause is ExitCause.INTERRUPTED or container.state == "created":
                 status, detail = InstanceStatus.STARTING, "an action is in progress"
@@ -120,6 +122,9 @@ class Endpoint:
         elif container.state == "running" and status is not InstanceStatus.UNKNOWN and not (job or cannot_start):
             needed = {spec: self._containers_of(spec) for spec in labels.restarts_after(container.labels)}
             restart_due = followers.restarted_dependency(container, needed, self.state, self.clock.now())
+        inactive = container.inactive(cause, job=job, declared=declared) if status is InstanceStatus.UNKNOWN else None
+        if inactive is Inactive.PRESUMED_JOB:
+            detail = f"{container.exit_description}, and may be a job; if so, label it {labels.JOB}=true"
         return Replica(
             container=container,
             leftover=leftover,
@@ -130,7 +135,21 @@ class Endpoint:
             cannot_start=cannot_start,
             restart_due=restart_due,
             job=job,
+            inactive=inactive,
+            never_ready=never_ready and not lost,
         )
+
+    def needs_volume(self, container: Container) -> bool:
+        """Whether a Compose service that it depends on has a volume."""
+        needed = labels.dependencies(container.labels)
+        return any(each.has_volume for spec in needed for each in self._containers_of(spec))
+
+    def _is_never_ready(self, container: Container) -> bool:
+        """The engine keeps only five probes, so a pass is recorded."""
+        if container.was_healthy or container.health == "healthy":
+            self.state.record_healthy(container.id, container.started_at)
+        checked = container.state == "running" and bool(container.health)
+        return checked and self.state.history(container.id).healthy_run < container.started_at
 
     @contextmanager
     def acting_on(self, spec: DockerSpec, replicas: Sequence[Replica]) -> Iterator[None]:
@@ -205,11 +224,9 @@ class Endpoint:
 
     def _restart_was_futile(self, container: Container) -> str:
         """Why a container that has been unhealthy since the plane restarted it is left alone for a while, or ""."""
-        history, started = self.state.history(container.id), container.started_at
-        if not 0 <= history.own_run < started or history.healthy_run == started or container.state != "running":
+        started = container.started_at
+        if not 0 <= self.state.history(container.id).own_run < started:
             return ""
-        if container.health == "healthy":
-            self.state.update(container.id, healthy_run=started)
         if container.health != "unhealthy" or container.restart_count or self.clock.now() - started > FUTILE_FOR:
             return ""
         needed = (each for spec in labels.dependencies(container.labels) for each in self._containers_of(spec))

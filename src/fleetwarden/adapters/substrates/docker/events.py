@@ -117,6 +117,8 @@ class EventWatcher:
             self._signalled(container_id, event)
         elif action == "die" and at > history.died_at:
             self._state.update(container_id, died_at=at)
+        elif action == "health_status: healthy":
+            self._state.record_healthy(container_id, at)
         if action == "health_status: unhealthy" or (action == "die" and at > history.died_at):
             for spec in specs_of(attributes.get("name", ""), attributes):
                 if spec.selector in self._services:

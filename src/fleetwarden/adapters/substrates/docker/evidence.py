@@ -8,7 +8,7 @@ from fleetwarden.adapters.substrates.docker.container import environment_of
 from fleetwarden.adapters.substrates.docker.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.engine import EngineError
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec
-from fleetwarden.adapters.substrates.docker.swarm import FAILED, container_of, read_services
+from fleetwarden.adapters.substrates.docker.swarm import container_of, read_services
 from fleetwarden.domain.fleet import InstanceStatus
 from fleetwarden.domain.redaction import redacted_tail
 from fleetwarden.ports.evidence import READ_BYTES_MAX, InstanceEvidence
@@ -44,7 +44,7 @@ class Capture:
                 if self._only is None or name in self._only:
                     instance = service.instance(name)
                     down = instance.status is InstanceStatus.DOWN
-                    task = next(task for task in tasks if not down or task["Status"]["State"] in FAILED)
+                    task = service.exits(name)[0] if down else tasks[0]
                     env = environment_of(task["Spec"].get("ContainerSpec", {}))
                     lines, cut = self.tail(f"/tasks/{task['ID']}", env) if container_of(task) else ((), False)
                     yield InstanceEvidence(

@@ -146,6 +146,8 @@ class DockerFleetObserver:
                 observed = self._unknown(service, "stopped while docker compose up recreates its project", at)
             if risk := unconfirmed(service, replicas, declared, endpoint.jobs_with_image_of(replicas[0].container)):
                 observed = replace(observed, unconfirmed=risk)
+            if any(each.never_ready and endpoint.needs_volume(each.container) for each in replicas):
+                observed = replace(observed, needs_volume=True)
             if starts_first(service, replicas[0].container, declared):
                 observed = replace(observed, ready_in_rollout=observed.ready)
             if service.follow is not None:
@@ -159,6 +161,8 @@ class DockerFleetObserver:
             if (swarm := found.get(spec.swarm)) is None:
                 yield replace(self._unknown(service, endpoint.not_found(spec), at), missing=True)
                 continue
+            if self.swarm_services.get(service.name, swarm).template != swarm.template:
+                self._failing_since.pop(service.name, None)  # Swarm gets its time again for another revision
             self.swarm_services[service.name] = swarm
             self._record_image(endpoint, service, swarm)
             observed = swarm.observe(service, at, self._failing_since.get(service.name) or at)

@@ -10,7 +10,15 @@ from fleetwarden.adapters.substrates.docker.spec import DockerSpec, spec_of
 from fleetwarden.adapters.substrates.docker.state import EndpointState
 from fleetwarden.adapters.substrates.status import roll_up
 from fleetwarden.domain.actions import Revision
-from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService, Presence, Service, ServiceStatus
+from fleetwarden.domain.fleet import (
+    Inactive,
+    InstanceStatus,
+    ObservedInstance,
+    ObservedService,
+    Presence,
+    Service,
+    ServiceStatus,
+)
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.records import Record
 
@@ -27,6 +35,19 @@ class Replica(Record):
     cannot_start: str = ""  # why a start would fail, with the remedy
     restart_due: str = ""  # see `ObservedInstance`
     job: bool = False
+    inactive: Inactive | None = None
+    never_ready: bool = False  # it runs, and has not passed its health check since it started
+
+    @property
+    def completed(self) -> bool:
+        return self.inactive in (Inactive.COMPLETED, Inactive.PRESUMED_JOB)
+
+    @property
+    def untouchable(self) -> bool:
+        """Whether not even a person's restart applies to it: it was stopped or paused, or another tool is at work."""
+        unreachable = self.container.state == "running" and self.container.health == "unreachable"
+        ended = self.completed or self.inactive is Inactive.UNEXPLAINED_EXIT
+        return self.status is InstanceStatus.UNKNOWN and not (ended or unreachable)
 
     @property
     def name(self) -> str:
@@ -109,6 +130,9 @@ def observe_containers(
             restarts=replica.container.restart_count,
             start_grace_s=replica.container.startup_s if replica.container.in_first_start else 0.0,
             incurable=replica.status is InstanceStatus.DOWN and replica.crash_looping,
+            inactive=replica.inactive,
+            starting_since=replica.container.started_at if replica.never_ready else None,
+            start_period_s=replica.container.start_period_s,
         )
         for replica in replicas
     )
@@ -144,4 +168,5 @@ def observe_containers(
         revisions=stored,
         deployable=tuple(deployable),
         side_effects=side_effects,
+        has_volume=any(replica.container.has_volume for replica in found),
     )

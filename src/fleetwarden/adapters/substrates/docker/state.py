@@ -39,7 +39,7 @@ class History(msgspec.Struct, frozen=True, omit_defaults=True):
     own_cause: ExitCause = ExitCause.UNKNOWN
     own_key: str = ""
     own_at: Micros = 0
-    healthy_run: Micros = -1  # the start time of the last run that the plane began and saw healthy
+    healthy_run: Micros = -1  # a time within the last run that was healthy
     hooked_key: str = ""  # of the rollout that has run its post_start hook
 
 
@@ -84,6 +84,13 @@ class EndpointState:
             self._content.containers[container_id] = msgspec.structs.replace(self.history(container_id), **fields)
             self._dirty = True
             self.save()
+
+    def record_healthy(self, container_id: str, at: Micros) -> None:
+        """The next observation saves it."""
+        with self._lock:
+            if (history := self.history(container_id)).healthy_run < at:
+                self._content.containers[container_id] = msgspec.structs.replace(history, healthy_run=at)
+                self._dirty = True
 
     def exit_cause(self, container: Container, now: Micros) -> ExitCause:
         """Why the container's latest run ended, or is about to."""

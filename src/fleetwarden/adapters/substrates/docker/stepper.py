@@ -24,10 +24,8 @@ from fleetwarden.adapters.substrates.docker.override_file import record_image
 from fleetwarden.adapters.substrates.docker.replicas import Replica as Found
 from fleetwarden.adapters.substrates.docker.self_target import check_not_self
 from fleetwarden.adapters.substrates.docker.spec import spec_of
-from fleetwarden.adapters.substrates.status import COMPLETED
 from fleetwarden.domain.actions import Kind, Outcome
 from fleetwarden.domain.errors import NotCalled, Refused
-from fleetwarden.domain.fleet import InstanceStatus
 from fleetwarden.domain.rollout_state import Halt, Rollout, Verb
 from fleetwarden.domain.rollouts.revisions import DEFINITION
 from fleetwarden.domain.rollouts.steps import Copy, Life, Replica, View
@@ -115,6 +113,8 @@ class _Steps:
             stop_grace_s=timeout_s,
             ready_within_s=first.startup_s + hooks.HOOK_S * bool(endpoint.compose.declared(first).post_start) + SLACK_S,
             stable_s=STABLE_S * (self._kind in ROLLOUTS or rollout.start_first),
+            has_volume=first.has_volume,
+            needs_volume=endpoint.needs_volume(first),
             caveat="" if failure else self._caveat(targets),
         )
 
@@ -129,9 +129,9 @@ class _Steps:
             return True
         if self._kind == Kind.RESTART and not self._call.request.is_manual and replica.on_request_only:
             return False
-        return replica.status is not InstanceStatus.UNKNOWN or (
-            self._kind == Kind.RESTART and replica.detail == COMPLETED
-        )
+        if replica.inactive is None or replica.untouchable:
+            return not replica.untouchable
+        return self._kind == Kind.RESTART and self._call.request.is_manual
 
     def _check(self, found: Sequence[Found], targets: Sequence[Found], store_url: str) -> None:
         check_not_self(self._endpoint, self._spec, None, store_url)
@@ -166,7 +166,8 @@ class _Steps:
                 return Halt(code=SUPERSEDED, reason=reason)
         for replica in (each for each in targets if each.name == self._rollout.replica):
             for container in filter(None, (replica.container, replica.leftover)):
-                if self._endpoint.replica(container).stopped_by_other:
+                awaited = container.state == "paused" and self._is_own_run(container)
+                if self._endpoint.replica(container).stopped_by_other and not awaited:
                     return Halt(
                         code="target_changed", reason=f"{replica.name} was stopped or paused outside fleetwarden"
                     )
@@ -243,9 +244,10 @@ class _Steps:
 
     def _copy(self, container: Container, *, drains: bool = False) -> Copy:
         replica = self._endpoint.replica(container)
-        if replica.detail == COMPLETED and self._is_own_run(container):
+        if replica.completed and self._is_own_run(container):
             return Copy(life=Life.READY, identity=container.identity, checked=True)  # a job is up once it has completed
         lives = {"healthy": Life.READY, "": Life.READY, "starting": Life.STARTING}
+        lives["unreachable"] = Life.STARTING if replica.never_ready else Life.READY
         life = lives.get(container.health, Life.UNHEALTHY) if container.state == "running" else Life.UNHEALTHY
         if not container.alive:
             life = Life.PENDING if container.state == "created" else Life.EXITED
@@ -253,9 +255,11 @@ class _Steps:
         return Copy(
             life=life,
             identity=container.identity,
-            detail=replica.detail if container.state == "running" else container.exit_description,
+            detail=replica.detail if container.state in ("running", "paused") else container.exit_description,
             checked=bool(container.health),
             failing=container.failing,
+            never_ready=replica.never_ready or (container.state == "restarting" and bool(container.health)),
+            unreachable=container.state == "paused" or (container.alive and container.health == "unreachable"),
             drains=drains or hook,
             busy=self._background.running(self._key, container.id),
         )
@@ -265,7 +269,7 @@ class _Steps:
             container = self._endpoint.checks.applied_to(container)
         copy = self._copy(container)
         if container.restart_count and container.alive:
-            return replace(copy, life=Life.UNHEALTHY, detail="it crashed")
+            return replace(copy, crashes=container.restart_count)
         hooked = self._endpoint.state.history(container.id).hooked_key == self._key
         if container.state == "running" and not hooked and self._endpoint.compose.declared(container).post_start:
             return replace(copy, life=Life.PENDING, busy=self._background.running(self._key, container.id + HOOK))

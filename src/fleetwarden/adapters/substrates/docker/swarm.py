@@ -8,12 +8,20 @@ from collections.abc import Collection, Mapping, Sequence
 from msgspec.structs import replace
 
 from fleetwarden.adapters.substrates.docker import labels
-from fleetwarden.adapters.substrates.docker.container import deployed_as, micros
+from fleetwarden.adapters.substrates.docker.container import CRASH_LOOP_UPTIME, deployed_as, is_data_mount, micros
 from fleetwarden.adapters.substrates.docker.engine import Engine, Json
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec
-from fleetwarden.adapters.substrates.status import COMPLETED, roll_up
+from fleetwarden.adapters.substrates.status import roll_up
 from fleetwarden.domain.actions import Kind
-from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService, Presence, Service, ServiceStatus
+from fleetwarden.domain.fleet import (
+    Inactive,
+    InstanceStatus,
+    ObservedInstance,
+    ObservedService,
+    Presence,
+    Service,
+    ServiceStatus,
+)
 from fleetwarden.domain.identifiers import Micros, digest
 from fleetwarden.domain.redaction import redact
 
@@ -61,7 +69,11 @@ class SwarmService:
     @property
     def runs_once(self) -> bool:
         """Whether it is a job, or is written like one."""
-        return self.is_job or (self.spec["TaskTemplate"].get("RestartPolicy") or {}).get("Condition") == "none"
+        return self.is_job or self._restarts_on == "none"
+
+    @property
+    def _restarts_on(self) -> str:
+        return str((self.spec["TaskTemplate"].get("RestartPolicy") or {}).get("Condition", "any"))
 
     @property
     def is_job(self) -> bool:
@@ -87,20 +99,31 @@ class SwarmService:
         tagged = image.partition("@")[0]
         return deployed_as(self.labels, image) or (tagged if ":" in tagged.rpartition("/")[2] else image)
 
+    def exits(self, name: str) -> list[Json]:
+        """The replica's tasks of its current template that ended unasked, newest first. A job is meant to complete."""
+        tasks, states = self.slots[name], FAILED if self.runs_once else (*FAILED, "complete")
+        return [past for past in tasks if past["Status"]["State"] in states and past["Spec"] == tasks[0]["Spec"]]
+
     def instance(self, name: str) -> ObservedInstance:
         tasks = self.slots[name]
         task = tasks[0]
         state, image = task["Status"]["State"], image_of(task["Spec"])
         # Swarm creates a successor at once, so a crash loop shows only in the task before.
         halted = self.update_state == "paused" and template_digest(task["Spec"]) == self.template
-        failed = (*FAILED, "complete") if halted else FAILED  # a task that Swarm stops as unhealthy may exit with 0
-        ended = [past for past in tasks[:2] if past["Status"]["State"] in failed and past["Spec"] == task["Spec"]]
+        exits = self.exits(name)
+        # One exit with 0 may be a restart by hand. A task that Swarm stops as unhealthy may also exit with 0.
+        failing = halted or (bool(exits[1:]) and _lifetime(exits[0]) < CRASH_LOOP_UPTIME)
+        ended = [past for past in tasks[:2] if past in exits and (failing or past["Status"]["State"] in FAILED)]
+        inactive = None
         if _serving(task):
             status, detail = InstanceStatus.UP, ""
-        elif state == "complete" and self.on_request_only:
-            status, detail = InstanceStatus.UNKNOWN, COMPLETED
+        elif state == "complete" and self.is_job:
+            status, detail, inactive = InstanceStatus.UNKNOWN, "job completed", Inactive.COMPLETED
+        elif state == "complete" and (self.on_request_only or (self._restarts_on == "on-failure" and not halted)):
+            status, inactive = InstanceStatus.UNKNOWN, Inactive.PRESUMED_JOB
+            detail = f"exited with code 0, and may be a job; if so, label it {labels.JOB}=true"
         elif ended:
-            cause = self.body["UpdateStatus"].get("Message") if halted else ""
+            cause = self.body["UpdateStatus"].get("Message") if halted else "exited with code 0"
             status, detail = InstanceStatus.DOWN, ended[0]["Status"].get("Err") or cause or "failed"
         elif state in _ENDED:
             status, detail = InstanceStatus.UNKNOWN, state
@@ -113,7 +136,10 @@ class SwarmService:
             version=self.version(image),
             started_at=micros(task["CreatedAt"]),
             identity=task["ID"],
-            restarts=sum(past["Status"]["State"] in FAILED and past["Spec"] == task["Spec"] for past in tasks),
+            restarts=len(exits),
+            inactive=inactive,
+            starting_since=micros(task["Status"]["Timestamp"]) if state == "starting" else None,
+            start_period_s=(task["Spec"].get("ContainerSpec", {}).get("Healthcheck") or {}).get("StartPeriod", 0) / 1e9,
             outdated=self.update_state in ("updating", "paused") and template_digest(task["Spec"]) != self.template,
             incurable=status is InstanceStatus.DOWN and state == "starting",  # its successor is in its start period
         )
@@ -133,6 +159,7 @@ class SwarmService:
             status, detail = ServiceStatus.UP, "scaled to zero outside fleetwarden"
         elif len(instances) < total:
             status, detail = ServiceStatus.DEGRADED, detail or "waiting for Swarm to create tasks"
+        mounts = self.spec["TaskTemplate"].get("ContainerSpec", {}).get("Mounts") or ()
         return ObservedService(
             name=service.name,
             observed_at=at,
@@ -157,6 +184,7 @@ class SwarmService:
             template=self.template,
             ready_in_rollout=self._ready_in_update(ready),
             side_effects=_JOB_EFFECTS if self.on_request_only else _EFFECTS,
+            has_volume=any(is_data_mount(each) and not each.get("ReadOnly") for each in mounts),
         )
 
     def _ready_in_update(self, ready: int) -> int:
@@ -176,6 +204,10 @@ class SwarmService:
             if _wanted(task) or (task["DesiredState"] != "remove" and task["Status"]["State"] in (*FAILED, "complete"))
         ]
         return {name: slots[name] for name in sorted(current[: self.replicas], key=lambda name: (len(name), name))}
+
+
+def _lifetime(ended: Json) -> Micros:
+    return micros(ended["Status"]["Timestamp"]) - micros(ended["CreatedAt"])
 
 
 def _wanted(task: Json) -> bool:

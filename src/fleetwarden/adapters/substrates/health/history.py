@@ -22,6 +22,7 @@ class ProbeResult(msgspec.Struct, frozen=True):
 
     ok: bool | None
     detail: str
+    unreachable: bool = False  # it could not run because no route leads to the instance
 
 
 class ProbeHistory(msgspec.Struct, frozen=True):
@@ -33,11 +34,14 @@ class ProbeHistory(msgspec.Struct, frozen=True):
     at: Micros | None = None
     passed: HealthCheck | None = None  # the check, if the last probe passed
     since: Micros = 0  # when the consecutive passes or failures began; 0 if it has only ever passed
+    unreachable: bool = False  # as of the last probe
 
     def after(self, probed: ProbeResult, at: Micros, check: HealthCheck | None = None) -> ProbeHistory:
         """Return the history with one more result, ignoring out-of-order results."""
         if self.at is not None and at < self.at:
             return self
+        if probed.unreachable:
+            return ProbeHistory(self.was_well, detail=probed.detail, at=at, unreachable=True)
         if probed.ok is None:
             return msgspec.structs.replace(self, detail=probed.detail)
         since = self.since if probed.ok == (not self.failures) else at
@@ -48,6 +52,8 @@ class ProbeHistory(msgspec.Struct, frozen=True):
 
 def judge(check: HealthCheck, memory: ProbeHistory, age_s: float) -> tuple[InstanceStatus, str]:
     """Status of a live instance of that age, and the reason where it is not simply up."""
+    if memory.unreachable:
+        return InstanceStatus.UNKNOWN, memory.detail
     needed = "" if memory.failures > check.failures else f" of {check.failures}"
     count = f"{memory.detail} ({memory.failures}{needed} failed probes in a row)"
     if memory.failures and memory.was_well:

@@ -18,13 +18,16 @@ import subprocess
 import time
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future
+from ipaddress import ip_address, ip_network
 from queue import SimpleQueue
 from threading import Lock, Thread
 from urllib.parse import urlsplit
 
+import psutil
+
 from fleetwarden.adapters.substrates.health.history import ProbeResult
 
-__all__ = ["ProbePool", "command_probe", "http_probe", "tcp_probe"]
+__all__ = ["ProbePool", "command_probe", "has_route", "http_probe", "tcp_probe"]
 
 # Errors caused by this machine or the configuration, not by the probed instance.
 _NOT_ASKED = frozenset(
@@ -34,6 +37,7 @@ _NOT_ASKED = frozenset(
 _STATUS_LINE = re.compile(rb"HTTP/1\.[01] ([1-5][0-9][0-9])(?:[ \r]|$)")
 _INTERIM = re.compile(rb"HTTP/1\.[01] 1[0-9][0-9]")
 _ANSWER_BYTES_MAX = 65536
+_DISCARD_PORT = 9
 
 
 class _Deadline:
@@ -78,6 +82,21 @@ def tcp_probe(port: int, timeout_s: float, host: str = "127.0.0.1") -> ProbeResu
         return ProbeResult(False, f"port {port} did not accept within {timeout_s:g} s")
     except (OSError, OverflowError) as error:
         return _failed(error, f"port {port}: ")
+
+
+def has_route(address: str, timeout_s: float) -> bool:
+    """Whether this IP address is on a local network, or else accepts or refuses a connection.
+
+    Its service's own port cannot show that: a hung server with a full backlog drops packets too.
+    """
+    local = (each for found in psutil.net_if_addrs().values() for each in found if each.family == socket.AF_INET)
+    if any(ip_address(address) in ip_network(f"{each.address}/{each.netmask or 32}", strict=False) for each in local):
+        return True
+    try:
+        socket.create_connection((address, _DISCARD_PORT), timeout_s).close()
+    except OSError as error:
+        return isinstance(error, ConnectionRefusedError)
+    return True
 
 
 def command_probe(argv: Sequence[str], cwd: str, environment: Mapping[str, str], timeout_s: float) -> ProbeResult:

@@ -137,7 +137,30 @@ class _Variable(Fields):
 
 
 class _Probe(Fields):
-    pass
+    initial_delay_seconds: int = 0
+    period_seconds: int = 10
+    failure_threshold: int = 3
+
+
+class _Mount(Fields):
+    name: str
+    mount_path: str = ""
+    read_only: bool = False
+
+
+class _Volume(Fields):
+    """Only the kinds that hold no lasting data are decoded."""
+
+    name: str
+    config_map: Fields | None = None
+    secret: Fields | None = None
+    projected: Fields | None = None
+    downward_api: Fields | None = msgspec.field(name="downwardAPI", default=None)
+    empty_dir: Fields | None = None
+
+    @property
+    def lasts(self) -> bool:
+        return not (self.config_map or self.secret or self.projected or self.downward_api or self.empty_dir)
 
 
 class Container(Fields):
@@ -148,6 +171,17 @@ class Container(Fields):
     restart_policy: str = ""
     readiness_probe: _Probe | None = None
     liveness_probe: _Probe | None = None
+    startup_probe: _Probe | None = None
+    volume_mounts: tuple[_Mount, ...] = ()
+
+    @property
+    def start_period_s(self) -> int:
+        """The time that its probes declare for a start."""
+        ready, start = self.readiness_probe, self.startup_probe
+        return max(
+            0 if ready is None else ready.initial_delay_seconds + ready.period_seconds,
+            0 if start is None else start.initial_delay_seconds + start.period_seconds * start.failure_threshold,
+        )
 
 
 class _PodSpec(Fields):
@@ -156,6 +190,16 @@ class _PodSpec(Fields):
     containers: tuple[Container, ...] = ()
     init_containers: tuple[Container, ...] = ()
     resources: _Resources = msgspec.field(default_factory=_Resources)  # of the whole pod
+    volumes: tuple[_Volume, ...] = ()
+
+    @property
+    def has_volume(self) -> bool:
+        """Whether a container can write to lasting data."""
+        lasting = {volume.name for volume in self.volumes if volume.lasts}
+        mounts = (mount for each in (*self.init_containers, *self.containers) for mount in each.volume_mounts)
+        return any(
+            each.name in lasting and not (each.read_only or each.mount_path.endswith(".sock")) for each in mounts
+        )
 
 
 class _TemplateMetadata(Fields):

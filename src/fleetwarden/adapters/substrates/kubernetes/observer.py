@@ -20,7 +20,7 @@ from fleetwarden.adapters.substrates.kubernetes.repair import check_budgets, is_
 from fleetwarden.adapters.substrates.kubernetes.running_image import RunningImages
 from fleetwarden.adapters.substrates.kubernetes.spec import KubernetesSpec, spec_of
 from fleetwarden.adapters.substrates.kubernetes.status import observation
-from fleetwarden.domain.errors import FleetError, Refused, Retryable
+from fleetwarden.domain.errors import FleetError, NotFound, Refused, Retryable
 from fleetwarden.domain.fleet import InstanceStatus, ObservedService, Service, ServiceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros
 
@@ -64,6 +64,7 @@ class KubernetesFleetObserver:
                         source=self.name,
                         status=ServiceStatus.UNKNOWN,
                         detail=str(error),
+                        missing=isinstance(error, NotFound),
                     )
                 except Retryable as error:
                     outage = error

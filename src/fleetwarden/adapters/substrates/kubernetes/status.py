@@ -13,9 +13,17 @@ from fleetwarden.adapters.substrates.kubernetes.disruption import fewest_ready
 from fleetwarden.adapters.substrates.kubernetes.objects import FIELD_MANAGER, ContainerStatus, Pod, Workload, micros
 from fleetwarden.adapters.substrates.kubernetes.repair import why_not_automatically, why_not_evict
 from fleetwarden.adapters.substrates.kubernetes.spec import STATEFUL_SET, KubernetesSpec, spec_of
-from fleetwarden.adapters.substrates.status import STANDBY, roll_up
+from fleetwarden.adapters.substrates.status import roll_up
 from fleetwarden.domain.actions import Kind
-from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService, Presence, Service, ServiceStatus
+from fleetwarden.domain.fleet import (
+    Inactive,
+    InstanceStatus,
+    ObservedInstance,
+    ObservedService,
+    Presence,
+    Service,
+    ServiceStatus,
+)
 from fleetwarden.domain.identifiers import SECOND, Micros
 
 __all__ = ["last_exit", "observation", "pod_status", "replica"]
@@ -79,6 +87,7 @@ def observation(
         template=workload.spec.template.digest,
         action_key=workload.metadata.annotations.action,
         rolling_out=workload.rolling_out and not stalled,
+        has_volume=any(pod.spec.has_volume for pod in pods[:1]),
     )
 
 
@@ -107,7 +116,7 @@ def _with_prognosis(
 ) -> ObservedInstance:
     since = None if pod.ready else pod.running_since
     if since is not None and spec.active is not None and sum(each.ready for each in pods) >= spec.active:
-        return replace(found, status=InstanceStatus.UNKNOWN, detail=STANDBY, unready=False)
+        return replace(found, status=InstanceStatus.UNKNOWN, detail="standby", inactive=Inactive.STANDBY, unready=False)
     if since is not None and found.status is InstanceStatus.STARTING and at - since > NEVER_READY:
         return replace(found, incurable=True, detail="running for over 10 min, and never ready")
     if not pod.lost_readiness:
@@ -172,7 +181,19 @@ def replica(pod: Pod, workload: Workload, container: str, stalled: str = "") -> 
         identity=pod.metadata.uid,
         unready=pod.lost_readiness,
         restarts=sum(found.restart_count for found in pod.status.container_statuses),
+        starting_since=_starting_since(pod),
+        start_period_s=0 if pod.ready else max((each.start_period_s for each in pod.spec.containers), default=0),
     )
+
+
+def _starting_since(pod: Pod) -> Micros | None:
+    """The latest start of a container, if the pod has not been ready since and no other container has failed."""
+    if pod.ready or pod.lost_readiness:
+        return None
+    awaited = [each for each in (*pod.status.init_container_statuses, *pod.status.container_statuses) if not each.ready]
+    if any(each.state.running is None and _failure(each) for each in awaited):
+        return None
+    return max((micros(each.state.running.started_at) for each in awaited if each.state.running), default=None)
 
 
 def pod_status(pod: Pod) -> tuple[InstanceStatus, str]:

@@ -247,10 +247,11 @@ class ProcessObserver:
         port = None if spec.port is None else spec.port + slot.index
         if slot.leader is None:
             return self._dead(service, slot, port), at
-        status, reason, read_at, probed = InstanceStatus.UP, "", at, None
+        status, reason, read_at, probed, never_ready = InstanceStatus.UP, "", at, None, False
         if spec.health.kind is not HealthKind.ALIVE:
             memory = self._monitor.history(slot.leader.id)
             status, reason = judge(spec.health, memory, age_s(slot.leader.ticks))
+            never_ready = not memory.was_well
             read_at = at if memory.at is None else min(at, memory.at)
             if memory.failures:  # passes are left out, so that the observation of a healthy service does not change
                 probed = (memory.since, memory.at or 0) if status is InstanceStatus.DOWN else (0, 0)
@@ -273,6 +274,7 @@ class ProcessObserver:
             definition=record.definition if record is not None else "",
             detail="; ".join(note for note in notes if note),
             probed=probed,
+            starting_since=record.started_at if record is not None and never_ready else None,
         ), read_at
 
     def _dead(self, service: Service, slot: SlotView, port: int | None) -> ObservedInstance:

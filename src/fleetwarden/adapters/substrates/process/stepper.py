@@ -105,6 +105,7 @@ class ProcessStepper:
             detail=detail,
             checked=self._observer.is_checked(service, inventory, slot),
             failing=self._observer.failing(slot.leader.id),
+            never_ready=awaited and not ready,
             drains=spec.upstream is not None,
         )
 

@@ -1,0 +1,50 @@
+"""Apply the start allowance to observations. A fleet without a starting replica that may hold data costs no read."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from msgspec.structs import replace
+
+from fleetwarden.domain.actions import Kind
+from fleetwarden.domain.availability.allowance import allowance_s, with_allowance
+from fleetwarden.domain.fleet import ObservedService, Service, ServiceStatus
+from fleetwarden.ports.pages import Page
+from fleetwarden.ports.stores import Store, Tx
+
+__all__ = ["StartAllowances"]
+
+RESTARTS_READ = 10
+
+
+class StartAllowances:
+    """Remembers which services have a volume, since a service is often observed without its dependencies."""
+
+    def __init__(self, store: Store) -> None:
+        self._store = store
+        self._with_volume: set[str] = set()
+
+    def needs_volume(self, service: Service) -> bool:
+        """Whether a declared dependency has been seen with a volume."""
+        return not self._with_volume.isdisjoint(service.depends_on)
+
+    def applied(self, services: Sequence[Service], seen: Mapping[str, ObservedService]) -> dict[str, ObservedService]:
+        """The observations that it changes. Raises StoreUnavailable."""
+        self._with_volume.update([name for name, observed in seen.items() if observed.has_volume])
+        starting = []
+        for service in services:
+            if (observed := seen.get(service.name)) is None or observed.status is ServiceStatus.UP:
+                continue
+            needs = observed.needs_volume or self.needs_volume(service)
+            allowed = allowance_s(service.rollout, has_volume=observed.has_volume, needs_volume=needs, release=True)
+            if allowed and any(each.starting_since is not None for each in observed.instances):
+                starting.append((service, replace(observed, needs_volume=needs)))
+        if not starting:
+            return {}
+        return self._store.read(lambda tx: {each.name: _applied(tx, each, observed) for each, observed in starting})
+
+
+def _applied(tx: Tx, service: Service, observed: ObservedService) -> ObservedService:
+    served = (*observed.revisions, *tx.releases.of(service.name).ready)
+    restarts = tx.outbox.list(Page(target=service.name, kind=Kind.RESTART, limit=RESTARTS_READ))
+    return with_allowance(service, observed, served, restarts)

@@ -1,0 +1,1 @@
+"""Whether a service serves, and how long a replica may take to start."""

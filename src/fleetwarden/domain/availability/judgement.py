@@ -1,0 +1,118 @@
+"""The one judgement of a service: whether it should run, whether it serves, and why not. Pure.
+
+Substrates report facts about replicas. The first row of `RULES` that matches those facts decides.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from enum import StrEnum, auto
+
+from fleetwarden.domain.fleet import (
+    DesiredState,
+    Inactive,
+    InstanceStatus,
+    ObservedInstance,
+    ObservedService,
+    Presence,
+    Service,
+    ServiceStatus,
+)
+
+__all__ = ["RULES", "Availability", "failed_replicas", "has_failed", "is_stopped_by_hand", "judge"]
+
+
+class Availability(StrEnum):
+    """The values appear in the API."""
+
+    STOPPED = auto()
+    REMOVED = auto()
+    STOPPED_BY_HAND = auto()
+    SCALED_TO_ZERO = auto()
+    COMPLETED = auto()
+    PRESUMED_JOB = auto()
+    SERVING = auto()
+    DEGRADED = auto()  # it serves, and a replica has failed
+    INCOMPLETE = auto()  # it serves, and a replica is starting, missing or unaccounted for
+    UNOBSERVED = auto()
+    NOT_STARTED = auto()
+    EXITED = auto()  # for an unknown cause, so it is not restarted
+    DOWN = auto()
+    STARTING = auto()  # nothing is ready, and nothing has failed
+
+    @property
+    def should_run(self) -> bool:
+        return self not in _EXEMPTIONS
+
+    @property
+    def serves(self) -> bool:
+        return self in (Availability.SERVING, Availability.DEGRADED, Availability.INCOMPLETE)
+
+    @property
+    def is_outage(self) -> bool:
+        return self.should_run and not self.serves
+
+    @property
+    def exemption(self) -> str:
+        """Why it need not serve, as words that follow its name, or ""."""
+        return _EXEMPTIONS.get(self, "")
+
+
+_EXEMPTIONS = {
+    Availability.STOPPED: "is now meant to be stopped",
+    Availability.REMOVED: "was removed outside fleetwarden",
+    Availability.STOPPED_BY_HAND: "was stopped outside fleetwarden",
+    Availability.SCALED_TO_ZERO: "is now scaled to 0",
+    Availability.COMPLETED: "has completed",
+    Availability.PRESUMED_JOB: "has exited with code 0 and may be a job",
+}
+
+
+def failed_replicas(seen: ObservedService) -> list[ObservedInstance]:
+    return [each for each in seen.instances if each.status is InstanceStatus.DOWN or each.incurable]
+
+
+def has_failed(seen: ObservedService) -> bool:
+    """Whether the substrate reports a failure. An outage needs none."""
+    return seen.status is ServiceStatus.DOWN or (seen.status is ServiceStatus.DEGRADED and bool(failed_replicas(seen)))
+
+
+def is_stopped_by_hand(service: Service, seen: ObservedService) -> bool:
+    """Where a count is declared, such a stop is drift."""
+    return seen.presence is Presence.STOPPED_BY_OTHER and service.count_as_found
+
+
+def _all(seen: ObservedService, *reasons: Inactive) -> bool:
+    return not seen.ready and bool(seen.instances) and all(each.inactive in reasons for each in seen.instances)
+
+
+def _awaits_replica(seen: ObservedService) -> bool:
+    awaited = any(each.status is not InstanceStatus.UP and each.inactive in _AWAITED for each in seen.instances)
+    return awaited or max(seen.ready, len(seen.instances)) < seen.total
+
+
+_AWAITED = (None, Inactive.UNEXPLAINED_EXIT)
+RULES: tuple[tuple[Availability, Callable[[Service, ObservedService], object]], ...] = (
+    (Availability.STOPPED, lambda service, _: service.desired is DesiredState.STOPPED),
+    (Availability.REMOVED, lambda _, seen: seen.missing),
+    (Availability.STOPPED_BY_HAND, is_stopped_by_hand),
+    (Availability.SCALED_TO_ZERO, lambda service, seen: service.replicas == 0 and not seen.total),
+    (Availability.COMPLETED, lambda _, seen: _all(seen, Inactive.COMPLETED)),
+    (Availability.SERVING, lambda _, seen: seen.status is ServiceStatus.UP),
+    (Availability.PRESUMED_JOB, lambda _, seen: _all(seen, Inactive.PRESUMED_JOB)),
+    (Availability.EXITED, lambda _, seen: _all(seen, Inactive.UNEXPLAINED_EXIT)),
+    (Availability.UNOBSERVED, lambda _, seen: seen.status is ServiceStatus.UNKNOWN),
+    (Availability.NOT_STARTED, lambda _, seen: seen.presence is not Presence.STARTED),
+    (Availability.DOWN, lambda _, seen: seen.status is ServiceStatus.DOWN or (not seen.ready and has_failed(seen))),
+    (Availability.STARTING, lambda _, seen: not seen.ready),
+    (Availability.DEGRADED, lambda _, seen: has_failed(seen)),
+    (Availability.INCOMPLETE, lambda _, seen: _awaits_replica(seen)),
+)
+_NOTHING = ObservedService(name="", observed_at=0, source="", status=ServiceStatus.UNKNOWN)
+
+
+def judge(service: Service, observed: ObservedService | None) -> Availability:
+    for availability, matches in RULES:
+        if matches(service, observed or _NOTHING):
+            return availability
+    return Availability.SERVING

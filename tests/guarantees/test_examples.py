@@ -1,0 +1,162 @@
+"""Stories whose right result is more exact than the guarantees. Each also has to satisfy the oracle."""
+
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+
+from tests.guarantees.history import History
+from tests.guarantees.simulated.world import SimulatedWorld
+from tests.guarantees.story import COMPOSE, FOREVER, PROCESS, SWARM, Event, Shape, Story, single
+
+pytestmark = pytest.mark.slow
+WEB, APP, DB = Shape("web"), Shape("web", needs="db"), Shape("db", volume=True)
+
+
+def outcome(story, *, waived=()):
+    """What happened to the story's last service, before any step that a person took at the end."""
+    name = story.shapes[-1].name
+    with SimulatedWorld(story) as world:
+        history = History(story, world.start())
+        assert {each.rule for each in history.play()} == set(waived), history.oracle.trace()
+        actions = [each for each in reversed(world.get("/actions?limit=500")["items"]) if each["started_at"]]
+        return SimpleNamespace(
+            actions=[each["kind"].removesuffix("_service") for each in actions if each["kind"] != "start_service"],
+            messages=[each for _, each in world.messages],
+            pages=[each["text"] for _, each in world.messages if each["severity"] == "critical"],
+            serving=[run.build.behaviour for run in world.runs(name) if run.ready],
+            stopped_after_s=[each.at - each.started_at for each in world.interruptions if each.phase != "serving"],
+            service=world.get(f"/services/{name}"),
+            watches=[each["status"] for each in reversed(world.get("/watches")["items"])],
+        )
+
+
+@pytest.mark.parametrize(
+    ("released_by", "kind", "actions"),
+    [pytest.param("follow", "release", ["deploy"], marks=pytest.mark.smoke), ("hand", "outside_release", [])],
+)
+def test_a_long_migration_is_paged_and_completes(released_by, kind, actions):
+    result = outcome(single(COMPOSE, replace(APP, released_by=released_by), (3, kind, 0, "migrates")))
+    assert (result.serving, result.actions, result.watches) == (["migrates"], actions, ["success"])
+    [page] = result.pages
+    assert "may be migrating" in page
+    assert "roll it back" in page
+
+
+def test_a_recovery_is_not_restarted():
+    result = outcome(single(COMPOSE, DB, (3, "recovery", 0, 400)))
+    assert (result.serving, result.actions, len(result.pages)) == (["good"], [], 1)
+
+
+def test_a_database_that_hangs_after_it_was_ready_is_restarted_at_once():
+    result = outcome(single(COMPOSE, DB, (3, "hang")))
+    assert (result.serving, result.actions, result.pages) == (["good"], ["restart"], [])
+
+
+def test_each_restart_doubles_the_allowance_also_across_a_restart_of_the_plane():
+    shape = replace(DB, rollout=(("start_allowance_s", "2m"),))
+    result = outcome(single(COMPOSE, shape, (3, "recovery", 0, 400), (200, "plane_outage", 5)), waived=["killed_start"])
+    assert (result.serving, [int(each // 120) for each in result.stopped_after_s]) == (["good"], [1, 2])
+
+
+def test_a_release_that_outlasts_its_allowance_waits_for_a_person():
+    result = outcome(single(COMPOSE, APP, (3, "release", 0, "mute")))
+    assert (result.stopped_after_s, len(result.pages)) == ([], 1)
+
+
+@pytest.mark.parametrize("command", [("rollout", "abort", "web"), ("rollback", "web")])
+def test_a_person_can_take_a_release_back_within_its_allowance(command):
+    with SimulatedWorld(story := single(COMPOSE, APP, (3, "release", 0, "mute"))) as world:
+        History(story, world.start())._begin(story.events[0])
+        world.wait(120)
+        assert world.command(*command)[0] == 0
+        world.wait(600)
+        assert [(run.build.number, run.ready) for run in world.runs("web")] == [(1, True)]
+        assert world.get("/incidents?state=open")["items"] == []
+
+
+def test_a_reversible_release_is_taken_back_when_its_health_check_fails():
+    result = outcome(single(COMPOSE, replace(APP, rollout=(("reversible", True),)), (3, "release", 0, "mute")))
+    assert result.serving == ["good"]
+
+
+@pytest.mark.parametrize("platform", [PROCESS, COMPOSE, SWARM])
+def test_an_irreversible_release_is_taken_back_only_with_approval(platform):
+    shape = replace(WEB, rollout=(("reversible", False),))
+    result = outcome(single(platform, shape, (3, "release", 0, "crash"), (200, "vote", 0, "grant")))
+    assert "Approve the rollback" in result.pages[0]
+    assert (result.serving, result.actions[-1]) == (["good"], "rollback")
+
+
+@pytest.mark.parametrize("platform", [PROCESS, COMPOSE, SWARM])
+def test_a_bad_release_that_is_taken_back_at_once_is_reported_without_a_page(platform):
+    result = outcome(single(platform, WEB, (3, "release", 0, "crash")))
+    assert (result.serving, result.pages) == (["good"], [])
+    assert any(each["severity"] == "error" and "2-crash" in each["text"] for each in result.messages)
+
+
+@pytest.mark.parametrize(
+    ("replicas", "per_hour", "lasts_s", "attempts"), [(1, 3, 5, 2), (1, 3, 60, 3), (3, 3, 60, 3), (3, 20, 60, 4)]
+)
+def test_a_short_fault_is_repaired_within_the_rate_limit(replicas, per_hour, lasts_s, attempts):
+    result = outcome(
+        single(PROCESS, Shape("web", replicas), (3, "failing_starts", lasts_s), restarts_per_hour=per_hour)
+    )
+    assert (result.serving, result.actions) == (["good"] * replicas, ["restart"] * attempts)
+
+
+def test_an_outage_in_a_paused_rollout_pages_for_its_approval():
+    events = (3, "release", 0, "good"), (40, "rollout", 0, "pause"), (60, "crash_all", 0, 137)
+    result = outcome(single(PROCESS, Shape("web", 3, pause_s=600), *events, needs_approval=("restart",)))
+    assert "0 of 3 ready. Approve the restart" in result.pages[0]
+
+
+def test_services_without_a_node_share_one_page_with_swarms_reason():
+    shapes = tuple(Shape(f"app{number}") for number in range(5))
+    result = outcome(Story(SWARM, shapes, tuple(Event(3, "no_capacity", each.name, FOREVER) for each in shapes)))
+    [page] = result.pages
+    assert "no suitable node" in page
+    assert "no suitable node" in result.service["reason"]
+
+
+def test_an_outage_that_begins_in_a_storm_is_paged_by_name():
+    shapes = tuple(Shape(f"app{number}") for number in range(3))
+    events = (*(Event(3, "failing_starts", each.name, FOREVER) for each in shapes), Event(200, "crash", "web", 0, 1))
+    assert any("New in this incident: web" in page for page in outcome(Story(PROCESS, (*shapes, WEB), events)).pages)
+
+
+def test_a_swarm_release_that_keeps_exiting_with_0_is_rolled_back():
+    result = outcome(single(SWARM, WEB, (3, "release", 0, "quits")))
+    assert (result.serving, result.watches) == (["good"], ["failed", "success"])
+
+
+def test_an_unpaused_database_is_left_alone():
+    result = outcome(single(COMPOSE, DB, (3, "pause", 8)))
+    assert (result.actions, result.pages) == ([], [])
+
+
+def test_a_deploy_goes_on_after_a_pause_of_its_new_container():
+    result = outcome(single(COMPOSE, WEB, (3, "release", 0, "good"), (12, "pause", 200)))
+    assert (result.serving, result.actions, result.watches) == (["good"], ["deploy"], ["success"])
+
+
+def test_a_lost_route_restarts_nothing_and_names_the_network():
+    result = outcome(single(COMPOSE, replace(WEB, probed_by="plane"), (3, "lost_route", FOREVER)))
+    [page] = result.pages
+    assert "web cannot be observed" in page
+    assert "the network shop_default" in page
+    assert (result.actions, result.service["status"]) == ([], "unknown")
+
+
+def test_a_presumed_job_is_not_up_and_is_reported_once():
+    result = outcome(single(COMPOSE, replace(APP, probed_by="", restart_policy=False), (3, "crash", 0, 0)))
+    assert [each["severity"] for each in result.messages] == ["warning"]
+    assert (result.actions, result.service["status"], result.service["availability"]) == ([], "unknown", "presumed_job")
+
+
+def test_a_container_that_exited_unobserved_is_paged_as_down_with_its_restart():
+    result = outcome(single(COMPOSE, replace(WEB, restart_policy=False), (3, "plane_outage", 400), (9, "crash", 0, 1)))
+    [page] = result.pages
+    assert page.startswith("web is down")
+    assert "restart it" in page
+    assert result.actions == []

@@ -1,0 +1,52 @@
+"""The guarantees hold in generated histories, apart from the known failures."""
+
+import ast
+from pathlib import Path
+
+import pytest
+
+from tests.guarantees.known_failures import KNOWN, cause_of
+from tests.guarantees.simulated.world import play
+from tests.guarantees.story import KINDS, generate, shrink
+
+IN_CI = 200
+
+
+@pytest.mark.parametrize(
+    "seeds",
+    [
+        range(4),
+        *(pytest.param(range(first, first + 14), marks=pytest.mark.slow) for first in range(4, IN_CI, 14)),
+        *(pytest.param(range(first, first + 50), marks=pytest.mark.deep) for first in range(IN_CI, 1000, 50)),
+    ],
+    ids=str,
+)
+def test_the_guarantees_hold(seeds):
+    for seed in seeds:
+        findings, trace = play(story := generate(seed))
+        unknown = [str(each) for each in findings if not cause_of(story, each)]
+        assert not unknown, f"{trace}\nshrink it: python -m tests.guarantees {seed}"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("known", KNOWN, ids=lambda known: known.cause)
+def test_a_known_failure_still_fails_and_is_in_the_manual(known):
+    findings, trace = play(known.example)
+    assert known.cause in [cause_of(known.example, each) for each in findings], trace
+    assert known.cause.lower() in (Path(__file__).parents[2] / "docs/explanation/guarantees.md").read_text().lower()
+
+
+def test_the_fixed_seeds_have_every_kind_of_event():
+    assert {event.kind for seed in range(IN_CI) for event in generate(seed).events} == set(KINDS)
+
+
+def test_a_story_shrinks_to_the_event_that_matters():
+    story = next(each for each in map(generate, range(IN_CI)) if each.events[3:])
+    assert shrink(story, lambda simpler: story.events[2] in simpler.events).events == (story.events[2],)
+
+
+@pytest.mark.parametrize("module", ["oracle", "story", "history", "configuration", "world"])
+def test_the_oracle_imports_nothing_from_the_product(module):
+    nodes = ast.walk(ast.parse(Path(__file__).with_name(f"{module}.py").read_text()))
+    imports = [ast.unparse(node) for node in nodes if isinstance(node, ast.Import | ast.ImportFrom)]
+    assert [each for each in imports if "fleetwarden" in each] == []

@@ -1,0 +1,107 @@
+"""The oracle catches each planted fault in a generated history. A seed only saves the search for it."""
+
+from itertools import chain
+
+import pytest
+from msgspec.structs import replace
+
+from fleetwarden.adapters.substrates.docker import checks, container, swarm
+from fleetwarden.app.monitoring import alert_rules
+from fleetwarden.controllers.incidents import recorder
+from fleetwarden.controllers.observation import allowances
+from fleetwarden.controllers.reconciler import backoff
+from fleetwarden.domain.fleet import Inactive
+from fleetwarden.domain.incidents import faults, lifecycle, remedies
+from fleetwarden.domain.rollouts import steps
+from tests.guarantees.known_failures import cause_of
+from tests.guarantees.simulated.world import play
+from tests.guarantees.story import generate
+
+
+def an_outage_needs_a_failed_replica(patch):
+    patch(faults, "is_overdue", lambda *_: False)
+
+
+def a_page_names_only_the_root_cause(patch):
+    patch(lifecycle, "listed", lambda *_: "others")
+
+
+def every_start_pages(patch):
+    patch(recorder, "OUTAGE_MIN", 0)
+    patch(faults, "is_overdue", lambda *_: True)
+
+
+def the_store_fails_silently(patch):
+    patch(alert_rules, "PAGE_AFTER_S", 3600)
+
+
+def a_recovery_has_no_allowance(patch):
+    patch(allowances, "allowance_s", lambda *_, **__: 0)
+
+
+def a_migration_has_no_allowance(patch):
+    patch(steps, "allowance_s", lambda *_, **__: 0)
+
+
+def a_pause_counts_as_a_failed_probe(patch):
+    patch(container, "_health", lambda state, _: state.get("Health", {}).get("Status", ""))
+
+
+def a_lost_route_counts_as_a_failed_probe(patch):
+    patch(checks, "missing_route", lambda *_: "")
+
+
+def backoff_ignores_the_rate_limit(patch):
+    patch(backoff, "rationed_until", lambda *_: 0)
+
+
+def an_exit_with_0_is_no_crash(patch):
+    patch(swarm.SwarmService, "runs_once", True)
+
+
+def a_presumed_job_is_up(patch):
+    patch(container.Container, "inactive", lambda *_, job, **__: Inactive.COMPLETED if job else None)
+
+
+def an_incident_never_resolves(patch):
+    patch(faults, "_recovering", lambda fault, *_: fault)
+
+
+def an_incident_resolves_by_age(patch):
+    assess = recorder.assess
+    patch(
+        recorder,
+        "assess",
+        lambda known, *more: None if known and more[0].now > known.since + 10**8 else assess(known, *more),
+    )
+
+
+def an_offered_command_does_not_parse(patch):
+    offer = remedies.for_block
+    patch(remedies, "for_block", lambda *given: replace(offer(*given), command="fleetwarden deploy web --version 1"))
+
+
+PLANTED = [
+    (an_outage_needs_a_failed_replica, "silent_outage", 27),
+    (a_page_names_only_the_root_cause, "silent_outage", 42),
+    (every_start_pages, "needless_page", 6),
+    (the_store_fails_silently, "silent_store", 0),
+    (a_recovery_has_no_allowance, "killed_start", 45),
+    (a_migration_has_no_allowance, "worse_than_twin", 131),
+    (a_pause_counts_as_a_failed_probe, "killed_serving", 23),
+    (a_lost_route_counts_as_a_failed_probe, "killed_serving", 51),
+    (backoff_ignores_the_rate_limit, "slow_recovery", 77),
+    (an_exit_with_0_is_no_crash, "unsettled", 25),
+    (a_presumed_job_is_up, "false_status", 107),
+    (an_incident_never_resolves, "stale_incident", 0),
+    (an_incident_resolves_by_age, "false_resolve", 3),
+    (an_offered_command_does_not_parse, "bad_step", 1),
+]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("plant", "rule", "seed"), PLANTED)
+def test_a_planted_fault_is_caught(monkeypatch, plant, rule, seed):
+    plant(monkeypatch.setattr)
+    stories = map(generate, chain([seed], range(200)))
+    assert any(each.rule == rule and not cause_of(story, each) for story in stories for each in play(story)[0])
