@@ -85,7 +85,7 @@ PLANTED = [
     (an_outage_needs_a_failed_replica, "silent_outage", 27),
     (a_page_names_only_the_root_cause, "silent_outage", 42),
     (every_start_pages, "needless_page", 6),
-    (the_store_fails_silently, "silent_store", 0),
+    (the_store_fails_silently, "silent_store", 2),
     (a_recovery_has_no_allowance, "killed_start", 45),
     (a_migration_has_no_allowance, "worse_than_twin", 131),
     (a_pause_counts_as_a_failed_probe, "killed_serving", 23),

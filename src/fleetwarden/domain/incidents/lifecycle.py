@@ -23,6 +23,7 @@ GATHER: Micros = 3 * SECOND  # without a new service, before the first notificat
 GATHER_MAX: Micros = 30 * SECOND
 ONSET: Micros = 15 * SECOND  # a failure this close to the opening of a breaker stands for its storm
 UPDATE_AFTER: Micros = 60 * SECOND
+JOINED_AFTER: Micros = 9 * SECOND  # between the notifications of outages that join an incident
 PAGE_AGAIN_AFTER: Micros = 900 * SECOND  # an earlier update is only an error: the person is still awake
 REMIND_AFTER: Micros = 4 * 3600 * SECOND
 WIDE = 3  # so many services without a ready replica are notified at once: as an error while they are being repaired
@@ -214,7 +215,7 @@ def severity_due(incident: Incident, group: Group, now: Micros) -> str:
         # A repair that was announced gets its time, also if a change of leader hides its outcome for a moment.
         repairing = wide and not (group.storms or overdue) and now - incident.notified_at < UPDATE_AFTER
         return "" if repairing else severity
-    if (joined := unannounced(incident, group)) and now - incident.notified_at >= GATHER_MAX:
+    if (joined := unannounced(incident, group)) and now - incident.notified_at >= JOINED_AFTER:
         explained = all(not set(fault.needs).isdisjoint(incident.announced) for fault in joined)
         return ERROR if explained else severity
     if now - incident.notified_at >= REMIND_AFTER and (incident.failing or incident.storms):
