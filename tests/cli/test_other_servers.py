@@ -67,7 +67,9 @@ def test_every_release_sends_the_fields_that_identify_a_plane(release):
     checked = 0
     for key in surface:
         if route := re.fullmatch(r"http (\w+) /api/fleet(\S+) > 20[012]", key):
-            if route[2].startswith(("/gate/", "/policy/overrides/")):  # no command calls these
+            if route[2].startswith(("/gate/", "/policy/overrides/")) or route[2].endswith(
+                "/markdown"
+            ):  # no command calls these
                 continue
             assert [name for name in required_fields(*route.groups()) if f"{key} > {name}" not in surface] == [], key
             checked += 1
