@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from fleetwarden.app.auth.identity import local_admin
 from fleetwarden.domain.actions import Outcome
+from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.images import RunningImage, digest_in
 from fleetwarden.domain.specs import follow
 from fleetwarden.ports.stores import Page
@@ -97,6 +98,15 @@ def fleet(tmp_path):
         made = Fleet(tmp_path, registry)
         yield made
         made.stop()
+
+
+def test_clearing_a_quarantine_is_judged_on_the_followers_that_it_releases(fleet):
+    fleet.policy({"team": "ext", "target": "b", "tier": "forbidden"})
+    fleet.start("a", "b")
+    fleet.push("2", broken=True)
+    fleet.run(20)
+    with pytest.raises(Refused, match="deploy_service on b"):
+        fleet.plane.remedies.quarantining.clear(replace(ADMIN, roles=("operator",), teams=("ext",)), "a", reason="test")
 
 
 def test_a_broken_image_reaches_one_of_twenty_and_the_next_good_one_reaches_all(fleet):

@@ -29,7 +29,7 @@ from fleetwarden.app.assembly.components import Components
 from fleetwarden.app.assembly.observe_only import OBSERVATION, ObserveOnlyMode
 from fleetwarden.app.assembly.options import executor_limits, fleet_id, least_workers, plane_facts, restore_last_good
 from fleetwarden.app.auth import initial_token
-from fleetwarden.app.auth.caller_rules import CallerRules
+from fleetwarden.app.auth.commands import CommandGate
 from fleetwarden.app.auth.identity import Caller
 from fleetwarden.app.auth.sessions import Sessions
 from fleetwarden.app.auth.sso.service import SingleSignOn
@@ -641,7 +641,7 @@ class Plane:
             self.recovery,
             self.configuration.freeze_file,
             lambda: self.configuration.current().fleet,
-            CallerRules(self.store, self.configuration),
+            CommandGate(self.store, self.configuration),
             self.configuration,
         )
         self.approving = ApprovalOperations(
@@ -657,7 +657,7 @@ class Plane:
             self.remedies.updates.registry,
             acting=self.acting,
         )
-        self.wishes = OverrideOperations(self.store, self.configuration, self.wakes)
+        self.wishes = OverrideOperations(self.store, self.configuration, self.wakes, self.sightings.last_of)
         scaling = settings.fleet_autoscaler and settings.fleet_reconciler
         self.handovers = HandoverOperations(
             self.store, self.configuration, self.sightings, self.wakes, acting=self.acting, autoscaling=scaling

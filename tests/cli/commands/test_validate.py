@@ -86,6 +86,18 @@ def test_a_source_that_takes_over_cpu_is_named(shell, folder, signal, warned):
     assert ("cpu is read from the source main" in shell("validate").out) == warned
 
 
+@pytest.mark.parametrize("command", ["doctor", "policy check"])
+def test_a_prohibition_that_a_rule_for_one_service_lifts_is_named(shell, folder, command):
+    (folder / "fleet.yml").write_text("version: 1\nservices: [{name: keepdb}]")
+    ban, wide = (
+        "{kind: stop_service, target: 'keep*', tier: forbidden}",
+        "{kind: '*_service', target: keepdb, tier: auto}",
+    )
+    (folder / "policy.yml").write_text(f"version: 1\nrules: [{ban}, {wide}]")
+    ran = shell("--config", str(folder), *command.split())
+    assert "does not hold for stop_service on keepdb" in " ".join((ran.out + ran.err).split())
+
+
 def test_an_old_sqlite_is_named(shell, folder, monkeypatch):
     monkeypatch.setattr(sqlite3, "sqlite_version_info", (3, 34, 1))
     assert "SQLite 3.37" in shell("--config", str(folder), "doctor").out

@@ -71,7 +71,7 @@ def test_obstacles_outweigh_any_number_of_approvals(extra, rules, reason):
 
 def test_abandoned_actions_do_not_dilute_the_failures():
     events = [{"approval": "", "watch": "failed"}] * 3 + [{"approval": "", "action": "abandoned"}] * 30
-    [finding] = findings(events, "{kind: restart_service, target: '*', tier: auto}")
+    [finding] = findings(events, "{kind: restart_service, target: '*', tier: auto}", step_s=86_400)
     assert (finding.change, finding.count, finding.failed) == ("tighten", 3, 3)
 
 
@@ -112,6 +112,12 @@ def test_a_bad_release_counts_against_deploys_and_not_against_its_repairs(watch,
         12,
         3,
     )
+
+
+@pytest.mark.parametrize(("step_s", "changes"), [(10, []), (3601, []), (86_400, ["tighten"])])
+def test_the_repairs_of_one_crash_loop_count_once(step_s, changes):
+    events, rules = [{"approval": "", "watch": "failed"}] * 9, "{kind: restart_service, target: '*', tier: auto}"
+    assert [finding.change for finding in findings(events, rules, step_s=step_s)] == changes
 
 
 def test_dry_runs_are_no_evidence():

@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping
 
 from fleetwarden.app import serializers
 from fleetwarden.app.actions.freezes import FreezeOperations
-from fleetwarden.app.auth.caller_rules import CallerRules
+from fleetwarden.app.auth.commands import CommandGate
 from fleetwarden.app.auth.identity import (
     Caller,
     Role,
@@ -31,6 +31,9 @@ from fleetwarden.domain.identifiers import SECOND, JsonValue, parse_id
 from fleetwarden.domain.lifecycles import OutboxState
 from fleetwarden.domain.policy import engine as policies
 from fleetwarden.domain.policy.approvers import read_teams
+from fleetwarden.domain.policy.commands import (
+    Command,
+)
 from fleetwarden.domain.policy.overlaps import override_warnings
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
@@ -49,7 +52,7 @@ class Administration(FreezeOperations):
         recovery: Recovery,
         freeze_file: Callable[[], str],
         fleet: Callable[[], Fleet] | None = None,
-        rules: CallerRules | None = None,
+        rules: CommandGate | None = None,
         configuration: ConfigurationSource | None = None,
     ) -> None:
         super().__init__(store, freeze_file, fleet, rules)
@@ -72,7 +75,7 @@ class Administration(FreezeOperations):
         seq = parse_id("X", action)
         request = self._store.read(lambda tx: tx.outbox.get(seq)).request
         require(caller, Role.OPERATOR, request.group)
-        self._caller_rules.require(caller, request.kind, request.target)
+        self._commands.require(caller, Command(kind=request.kind, target=request.target, direction=request.direction))
         record = self._recovery.settle_by_person(seq, succeeded=outcome == "succeeded", reason=reason, by=caller.person)
         return serializers.record(record)
 

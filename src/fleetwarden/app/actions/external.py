@@ -12,6 +12,7 @@ import msgspec
 
 from fleetwarden.app import serializers
 from fleetwarden.app.actions.idempotency import check_request_fields, key_of, other_body
+from fleetwarden.app.auth.commands import CommandGate
 from fleetwarden.app.auth.identity import Caller, Role, require, require_somewhere
 from fleetwarden.app.context import Component, ComponentContext
 from fleetwarden.controllers.admission.context import PolicyInputs
@@ -26,6 +27,7 @@ from fleetwarden.domain.errors import Conflict, Misconfigured, Refused
 from fleetwarden.domain.fleet import Mode, Service
 from fleetwarden.domain.identifiers import SECOND, JsonValue, parse_id, rfc3339
 from fleetwarden.domain.policy import validation
+from fleetwarden.domain.policy.commands import Command
 from fleetwarden.domain.policy.external import POSTPONED, ExternalLimits, ExternalState, kind_problem
 from fleetwarden.ports.stores import Tx
 
@@ -203,6 +205,9 @@ class ExternalOperations(Component):
         found = self._found(action_id)
         service = self._parts.configuration.current().last_good_fleet.services.get(found.request.target)
         require(caller, Role.OPERATOR, None if service is None else service.group)
+        if found.request.token != caller.token:  # the claim checks the requester's own rules again
+            command = Command(kind=found.request.kind, target=found.request.target, decided=True)
+            CommandGate(self._parts.store, self._parts.configuration).require(caller, command)
         return found.decision.seq
 
     def _found(self, action_id: str) -> ExternalAction:

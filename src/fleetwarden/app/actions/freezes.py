@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 from difflib import get_close_matches
 
 from fleetwarden.app import serializers
-from fleetwarden.app.auth.caller_rules import CallerRules
+from fleetwarden.app.auth.commands import CommandGate
 from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.responses import core
 from fleetwarden.domain.actions import KNOWN_KINDS, OutboxRecord
@@ -20,6 +20,11 @@ from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.identifiers import SECOND, show_id
 from fleetwarden.domain.lifecycles import OutboxState
 from fleetwarden.domain.policy import freezes
+from fleetwarden.domain.policy.commands import (
+    LIFT_FREEZE,
+    SET_FREEZE,
+    Command,
+)
 from fleetwarden.domain.policy.external import kind_problem
 from fleetwarden.domain.reconciliation.recovery import after_horizon
 from fleetwarden.ports.stores import Freeze, Page, Store, Tx
@@ -42,10 +47,10 @@ class FreezeOperations:
         store: Store,
         freeze_file: Callable[[], str],
         fleet: Callable[[], Fleet] | None = None,
-        rules: CallerRules | None = None,
+        rules: CommandGate | None = None,
     ) -> None:
         self._store = store
-        self._caller_rules = rules or CallerRules(store)
+        self._commands = rules or CommandGate(store)
         self._freeze_file = freeze_file
         self._fleet = fleet or (lambda: Fleet(error="nothing was declared to this process"))
 
@@ -64,7 +69,6 @@ class FreezeOperations:
         service).
         """
         self._require(caller, scope, value)
-        self._caller_rules.require(caller, "set_freeze", value if scope == "service" else "")
         if len(reason) > REASON_MAX:
             raise Misconfigured(f"a reason of {len(reason)} characters is too long", hint=f"at most {REASON_MAX}")
         if for_s is not None and not 1 <= for_s <= FOR_MAX_S:
@@ -73,7 +77,6 @@ class FreezeOperations:
         file = self._freeze_file()
 
         def run(tx: Tx) -> core.FreezeStatus:
-            tx.lock_admission(exclusive=True)
             until = None if for_s is None else tx.now() + int(for_s * SECOND)
             freeze = tx.freezes.add(owner=caller.person, reason=reason, until=until, scope=scope, value=value)
             tx.journal.write(
@@ -87,7 +90,7 @@ class FreezeOperations:
             )
             return _frozen(tx, file, scope, value)
 
-        return self._store.transact("freeze_on", run)
+        return self._commands.run("freeze_on", caller, lambda _: self._effects(SET_FREEZE, [(scope, value)]), run)
 
     def thaw(self, caller: Caller, *, reason: str, scope: str = "", value: str = "") -> core.FreezeStatus:
         """Lift the freezes of exactly this scope. `all` is the fleet-wide freeze, and "" lifts every freeze.
@@ -96,16 +99,10 @@ class FreezeOperations:
         NotFound if a named partial scope is not frozen.
         """
         self._require(caller, scope or "all", value)
-        self._caller_rules.require(caller, "lift_freeze", value if scope == "service" else "")
         file = self._freeze_file()
 
         def run(tx: Tx) -> core.FreezeStatus:
-            tx.lock_admission(exclusive=True)
-            restore_freezes = {
-                epoch.freeze_seq for epoch in tx.epochs.holding()
-            }  # after a restore: only an admin's release ends it
-            liftable = [freeze for freeze in tx.freezes.active() if freeze.seq not in restore_freezes]
-            chosen = [freeze for freeze in liftable if not scope or (freeze.scope, freeze.value) == (scope, value)]
+            chosen = _liftable(tx, scope, value)
             if not chosen and scope == "all":
                 return _frozen(tx, file, "all", "")
             if scope and not chosen:
@@ -127,7 +124,23 @@ class FreezeOperations:
             )
             return _frozen(tx, file, "all", "")
 
-        return self._store.transact("freeze_off", run)
+        def effects(tx: Tx) -> list[Command]:
+            lifted = [(freeze.scope, freeze.value) for freeze in _liftable(tx, scope, value)]
+            return self._effects(LIFT_FREEZE, lifted or [(scope, value)])
+
+        return self._commands.run("freeze_off", caller, effects, run)
+
+    def _effects(self, kind: str, scopes: Sequence[tuple[str, str]]) -> list[Command]:
+        """One for each service that a scope covers, and one for the fleet unless it covers only certain services."""
+        services, targets = self._commands.services(), set[str]()
+        for scope, value in set(scopes):
+            if scope == "service":
+                targets.add(value)
+            elif scope == "group":
+                targets |= {name for name, service in services.items() if service.group == value} or {""}
+            else:
+                targets |= {"", *services}
+        return [Command(kind=kind, target=target) for target in sorted(targets)]
 
     def _require(self, caller: Caller, scope: str, value: str) -> None:
         """A role that is limited to a group freezes that group and its services, nothing else."""
@@ -159,6 +172,13 @@ class FreezeOperations:
             return False
         decided = self._store.read(lambda tx: tx.decisions.list(Page(kind=kind, limit=1)))
         return bool(decided) or not get_close_matches(kind, KNOWN_KINDS, n=1)
+
+
+def _liftable(tx: Tx, scope: str, value: str) -> list[Freeze]:
+    """The freezes of this scope, or of any. That of a restore ends only by an administrator's release."""
+    of_restores = {epoch.freeze_seq for epoch in tx.epochs.holding()}
+    active = (freeze for freeze in tx.freezes.active() if freeze.seq not in of_restores)
+    return [freeze for freeze in active if not scope or (freeze.scope, freeze.value) == (scope, value)]
 
 
 def _groups(fleet: Fleet) -> frozenset[str]:

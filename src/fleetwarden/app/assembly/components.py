@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from fleetwarden.app.actions.external import ExternalOperations
 from fleetwarden.app.actions.rollout_gates import RolloutGates
 from fleetwarden.app.actions.suggestions import SuggestionOperations
-from fleetwarden.app.auth.caller_rules import CallerRules
+from fleetwarden.app.auth.commands import CommandGate
 from fleetwarden.app.context import Component, ComponentContext
 from fleetwarden.app.events.playbooks import Playbooks
 from fleetwarden.app.events.setup import EventIntake
@@ -34,7 +34,7 @@ class Components:
         def fleet() -> Fleet:
             return parts.configuration.current().last_good_fleet
 
-        rules = CallerRules(parts.store, parts.configuration)
+        rules = CommandGate(parts.store, parts.configuration)
         self.storms = CircuitBreakerOperations(parts.store, fleet, rules)
         self.quarantining = QuarantineOperations(parts.store, fleet, parts.wakes, rules)
         self.rollout_control = RolloutControl(parts.store, fleet, parts.wakes, rules)

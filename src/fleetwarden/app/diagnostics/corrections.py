@@ -9,9 +9,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 
 from fleetwarden.app.diagnostics.checks import Finding
+from fleetwarden.domain.actions import Source
 from fleetwarden.domain.autoscaling import averages
 from fleetwarden.domain.availability.judgement import Availability, judge
 from fleetwarden.domain.fleet import Mode, ObservedService, Service
+from fleetwarden.domain.policy.commands import addresses_operators
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.signals.model import Aggregation, Definition
 from fleetwarden.domain.signals.parser import PUSHED, SignalsDocument
@@ -58,6 +60,17 @@ def _may_hold_data(subject: Subject) -> bool:
     service, observed = subject.service, subject.observed
     by_default = service.capabilities.adopts and service.rollout.reversible is None
     return by_default and bool(service.depends_on or (observed is not None and observed.has_volume))
+
+
+def _has_rule_for_commands(subject: Subject) -> bool:
+    service = subject.service
+    return any(
+        rule.target_glob.matches(service.name)
+        and rule.group in ("", service.group)
+        and rule.substrate in ("", service.substrate)
+        for rule in subject.configuration.policy.rules
+        if rule.per_caller or rule.source == Source.RECONCILER or addresses_operators(rule)
+    )
 
 
 CORRECTIONS = (
@@ -123,6 +136,13 @@ CORRECTIONS = (
         wrong="a workload that had exited and only looked like a job was shown as up",
         right="it is unknown until it has the label fleetwarden.job=true",
         affects=lambda subject: judge(subject.service, subject.observed) is Availability.PRESUMED_JOB,
+    ),
+    Correction(
+        code="command_bypass",
+        release="0.4.0",
+        wrong="an override or a command for several services could pass a rule for its caller",
+        right="each is judged as its caller's on every service that it affects",
+        affects=_has_rule_for_commands,
     ),
 )
 

@@ -141,7 +141,11 @@ def _configuration(settings: Settings, *, select: bool) -> list[Finding]:
     fleet, policy = current.fleet, current.policy
     unscaled = {(error.file, error.line) for each in fleet.services.values() if (error := each.scaling_error)}
     checks = (throttle_warnings, target_warnings, overlap_warnings)
-    advice = () if select else (*policy.warnings, *(each for check in checks for each in check(policy, fleet)))
+    advice = (
+        overlap_warnings(policy, fleet)
+        if select
+        else (*policy.warnings, *(each for check in checks for each in check(policy, fleet)))
+    )
     for problem in (*fleet.warnings, *advice):
         level: Level = "error" if not select and (problem.file, problem.line) in unscaled else "warning"
         found.append(

@@ -9,7 +9,7 @@ from collections.abc import Callable
 
 from fleetwarden.app import serializers
 from fleetwarden.app.actions.freezes import REASON_MAX
-from fleetwarden.app.auth.caller_rules import CallerRules
+from fleetwarden.app.auth.commands import CommandGate
 from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.settings import Settings, evidence_age_s
 from fleetwarden.controllers.observation.circuit_breaker import cleared, describe_scope, known_storms
@@ -18,6 +18,10 @@ from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.identifiers import JsonValue, rfc3339
 from fleetwarden.domain.policy.circuit_breaker import StormLimits, Storms
+from fleetwarden.domain.policy.commands import (
+    CLEAR_STORM,
+    Command,
+)
 from fleetwarden.ports.stores import Store
 
 __all__ = ["CircuitBreakerOperations", "condition_of", "storm_warnings"]
@@ -32,9 +36,9 @@ def condition_of(settings: Settings, store: Store) -> Condition:
 class CircuitBreakerOperations:
     """Circuit breaker operations. `fleet` returns the current registry."""
 
-    def __init__(self, store: Store, fleet: Callable[[], Fleet], rules: CallerRules | None = None) -> None:
+    def __init__(self, store: Store, fleet: Callable[[], Fleet], rules: CommandGate | None = None) -> None:
         self._store = store
-        self._caller_rules = rules or CallerRules(store)
+        self._commands = rules or CommandGate(store)
         self._fleet = fleet
 
     def status(self, caller: Caller) -> dict[str, JsonValue]:
@@ -48,13 +52,17 @@ class CircuitBreakerOperations:
         Raises Forbidden or Misconfigured (missing or overlong reason).
         """
         require(caller, Role.OPERATOR)
-        self._caller_rules.require(caller, "clear_storm")
         if not reason.strip():
             raise Misconfigured("closing the breaker needs a reason", hint="describe the cause and the fix")
         if len(reason) > REASON_MAX:
             raise Misconfigured(f"a reason of {len(reason)} characters is too long", hint=f"at most {REASON_MAX}")
         services = self._fleet().services
-        done = self._store.transact("storm_clear", lambda tx: cleared(tx, services, by=caller.person, reason=reason))
+        done = self._commands.run(
+            "storm_clear",
+            caller,
+            lambda _: [Command(kind=CLEAR_STORM, target=target) for target in ("", *services)],
+            lambda tx: cleared(tx, services, by=caller.person, reason=reason),
+        )
         return storm_view(done)
 
 

@@ -11,20 +11,21 @@ from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.fleet.status import FleetViews
 from fleetwarden.app.ledger.rule_texts import rule_text
 from fleetwarden.app.responses import core
+from fleetwarden.controllers.admission.context import PolicyInputs
 from fleetwarden.controllers.reconciler.controller import Reconciler
 from fleetwarden.controllers.state.desired import effective_configuration
-from fleetwarden.domain.actions import ActionDecision, Kind, Source
+from fleetwarden.domain.actions import ActionDecision, ActionRequest, Kind, Source
 from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.fleet import DesiredState, ObservedService, Service
 from fleetwarden.domain.identifiers import JsonValue, rfc3339
 from fleetwarden.domain.lifecycles import IntentState
 from fleetwarden.domain.policy.difference import IMPLIED_KIND, IMPLIES
-from fleetwarden.domain.policy.engine import Ruling
+from fleetwarden.domain.policy.engine import DEFAULTS, Ruling
 from fleetwarden.domain.reconciliation.impact import summary_of
 from fleetwarden.domain.reconciliation.planner import NoAction, PlannedAction, converge
 from fleetwarden.domain.specs.scaling import PolicyType, Rules, ScalingBlock, Select, Step
 from fleetwarden.ports.configuration import ConfigurationSource
-from fleetwarden.ports.stores import Store
+from fleetwarden.ports.stores import Store, Tx
 
 __all__ = ["Explainer"]
 
@@ -67,6 +68,7 @@ class Explainer:
             "reason": item["reason"],
             "proposed": None,
             "limits": [],
+            "rules": self._rules(request or (None if last is None else last.request), ruling),
             "block": block,
             "would_change_if": [] if block is None else [block["remedy"]],
             "evidence": _evidence(seen, last),
@@ -105,6 +107,26 @@ class Explainer:
             "limits": _limits(ruling),
             "would_change_if": [*off, *explanation["would_change_if"]],
         }
+
+    def _rules(self, request: ActionRequest | None, ruling: Ruling | None) -> list[JsonValue]:
+        """The rules in force that match the request or a kind that it implies, and why each wins or loses."""
+        if request is None:
+            return []
+        inputs, kinds = (
+            PolicyInputs(self._configuration),
+            [request, *(each for each, _ in (ruling.implied if ruling else ()))],
+        )
+
+        def read(tx: Tx) -> list[JsonValue]:
+            context = inputs.open(tx, [request.target])
+            return [
+                {"kind": str(each.kind), "source": rule.source, "rule": rule.rule, "role": rule.role, "why": rule.why}
+                for each in kinds
+                for rule in context.matching_rules(each)
+                if rule.level != DEFAULTS
+            ]
+
+        return self._store.read(read)
 
     def _decision_with_rule(self, decision: ActionDecision | None) -> JsonValue:
         """A decision, with the text of its rule as it was then."""

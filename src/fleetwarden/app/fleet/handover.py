@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from fleetwarden.app.auth.caller_rules import CallerRules
+from fleetwarden.app.auth.commands import CommandGate
 from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.plugins.substrates import providers
 from fleetwarden.app.serializers import Item
@@ -17,6 +17,9 @@ from fleetwarden.domain.autoscaling.parser import NATIVE, controller_mode
 from fleetwarden.domain.errors import Misconfigured, NotFound, Refused, Retryable, TargetBusy
 from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.domain.lifecycles import IntentState
+from fleetwarden.domain.policy.commands import (
+    Command,
+)
 from fleetwarden.domain.reconciliation.handover import check_handover
 from fleetwarden.domain.reconciliation.overrides import Baseline, ForeignField, ForeignState
 from fleetwarden.ports.configuration import ConfigurationSource
@@ -53,7 +56,9 @@ class HandoverOperations:
         require(caller, Role.OPERATOR, None if declared is None else declared.group)
         if declared is None:
             raise NotFound(f"no service {name!r} in the registry", hint="fleetwarden status lists them")
-        CallerRules(self._store, self._configuration).require(caller, Kind.SCALE, name)
+        for direction in ("up", "down"):  # the new writer may move the count either way
+            command = Command(kind=Kind.SCALE, target=name, direction=direction)
+            CommandGate(self._store, self._configuration).require(caller, command)
         if (mode := controller_mode(to)) is None:
             raise Misconfigured(f"invalid mode: {to!r}; expected native, external_hpa or external_keda")
         self._check_support(declared, mode)

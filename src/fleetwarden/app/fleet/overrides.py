@@ -6,22 +6,27 @@ lock, with a journal entry that records who and why. A request that could have n
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterator
 from typing import cast
 
-from fleetwarden.app.auth.caller_rules import CallerRules, own_rule
+from fleetwarden.app.auth.commands import CommandGate
 from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.auth.refusals import journaling_refusals
 from fleetwarden.app.plugins.substrates import check_count
 from fleetwarden.app.responses import overrides as responses
-from fleetwarden.controllers.admission.context import PolicyInputs
 from fleetwarden.controllers.runtime.wakeups import Wakeups
-from fleetwarden.controllers.state.desired import end_drift, resolve_drift
+from fleetwarden.controllers.state.desired import effective_configuration, end_drift, resolve_drift
 from fleetwarden.controllers.state.handovers import with_handovers
 from fleetwarden.controllers.state.overrides import note_override
-from fleetwarden.domain.actions import Kind, Tier
 from fleetwarden.domain.errors import Misconfigured, NotFound, Refused
-from fleetwarden.domain.fleet import DesiredState, Mode, Service
+from fleetwarden.domain.fleet import DesiredState, Mode, ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, JsonValue, rfc3339
+from fleetwarden.domain.policy.commands import (
+    RESOLVE_DRIFT,
+    Command,
+    Pin,
+    override_commands,
+)
 from fleetwarden.domain.reconciliation.overrides import ForeignChange, ForeignState, Override
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.desired import OverrideDraft
@@ -69,9 +74,17 @@ def change_view(change: ForeignChange) -> responses.ForeignChange:
 
 
 class OverrideOperations:
-    """Sets and clears overrides, and resolves drift."""
+    """Sets and clears overrides, and resolves drift. `observed` returns a service's last observation."""
 
-    def __init__(self, store: Store, configuration: ConfigurationSource, wakes: Wakeups) -> None:
+    def __init__(
+        self,
+        store: Store,
+        configuration: ConfigurationSource,
+        wakes: Wakeups,
+        observed: Callable[[str], ObservedService | None] = lambda _: None,
+    ) -> None:
+        self._commands = CommandGate(store, configuration)
+        self._observed = observed
         self._store = store
         self._configuration = configuration
         self._wakes = wakes
@@ -97,9 +110,7 @@ class OverrideOperations:
         check_count(service, replicas, self._configuration.current().fleet)
 
         def run(tx: Tx) -> responses.ServiceOverride:
-            tx.lock_admission(exclusive=True)
             self._refuse_over_quota(tx, service, replicas)
-            self._refuse_by_caller_rule(tx, caller, service, replicas, wanted, repeatable=True)
             until = None if for_s is None else tx.now() + int(for_s * SECOND)
             created = tx.service_overrides.put(
                 OverrideDraft(
@@ -119,38 +130,34 @@ class OverrideOperations:
             )
             return override_view(created)
 
-        return self._store.transact("put_service_override", run)
+        def effects(tx: Tx) -> Iterator[Command]:
+            yield from override_commands(name, Pin.SET, self._count(tx, service), replicas, wanted)
+            expires = for_s is not None  # the override that it replaces does not come back then
+            yield from self._unpinned(tx, name, count=expires or replicas is None, state=expires or wanted is None)
 
-    def _refuse_by_caller_rule(
-        self,
-        tx: Tx,
-        caller: Caller,
-        service: Service,
-        replicas: int | None,
-        state: DesiredState | None,
-        *,
-        repeatable: bool = False,
-    ) -> None:
-        """The reconciler requests an override's actions in its own name, which would bypass the caller's rules.
+        return self._commands.run("put_service_override", caller, effects, run)
 
-        A `repeatable` change is refused under an automatic rule too, since a loop would spend the shared budget.
-        """
-        context = PolicyInputs(self._configuration).open(tx, [service.name])
-        current = context.configuration.last_good_fleet.services.get(service.name, service).replicas
-        changes = [] if replicas is None else [(Kind.SCALE, "up" if replicas > current else "down")]
-        if state is DesiredState.STOPPED or replicas == 0:
-            changes.append((Kind.STOP, "down"))
-        elif state is not None:
-            changes.append((Kind.START, "up"))
-        for kind, direction in changes:
-            rule = own_rule(context, caller, kind, service.name, direction)
-            if rule is not None and (repeatable or rule.tier not in (Tier.AUTO, Tier.AUTO_NOTIFY)):
-                raise Refused(
-                    f"the override is unchanged, since it would bypass a rule: {kind} on {service.name} is "
-                    f"{rule.tier.value} for {caller.token} ({rule.where})",
-                    code="caller_rule",
-                    hint=f"propose the action instead: fleetwarden action propose {kind} {service.name}",
-                )
+    def _unpinned(self, tx: Tx, name: str, *, count: bool = True, state: bool = True) -> Iterator[Command]:
+        """The effects of returning these fields of the active override to their declared values."""
+        declared = self._commands.services().get(name)
+        override = next(iter(tx.service_overrides.standing([name])), None)
+        if declared is None or override is None:
+            return
+        current = self._count(tx, declared)
+        if count and override.replicas is not None:
+            moves = declared.scaling is None and not declared.count_as_found and current != declared.replicas
+            yield from override_commands(name, Pin.CLEAR if moves else Pin.NO_ACTION, current, declared.replicas, None)
+        if state and override.state is not None:
+            pin = Pin.NO_ACTION if override.state is declared.desired else Pin.CLEAR
+            yield from override_commands(name, pin, current, None, declared.desired)
+
+    def _count(self, tx: Tx, service: Service) -> int:
+        """The count that a scale would start from. A stopped or unobserved service has its desired count."""
+        services = effective_configuration(tx, self._configuration.current(), [service.name]).last_good_fleet.services
+        effective, seen = services.get(service.name, service), self._observed(service.name)
+        if seen is not None and (seen.total or effective.desired is DesiredState.RUNNING):
+            return seen.total
+        return effective.replicas
 
     def _refuse_over_quota(self, tx: Tx, service: Service, replicas: int | None) -> None:
         """A count that the contract always denies would only stop the autoscaler, and leave the count where it is."""
@@ -170,13 +177,9 @@ class OverrideOperations:
         _refuse_long(reason)
 
         def run(tx: Tx) -> responses.ServiceOverride:
-            tx.lock_admission(exclusive=True)
             known = [override for override in tx.service_overrides.standing() if override.service == name]
             if not known:
                 raise NotFound(f"{name} has no override", hint="fleetwarden override list shows the active ones")
-            if (declared := self._configuration.current().last_good_fleet.services.get(name)) is not None:
-                count = None if known[0].replicas is None else declared.replicas
-                self._refuse_by_caller_rule(tx, caller, declared, count, known[0].state and declared.desired)
             ended = tx.service_overrides.end(known[0].seq, how="cleared", by=caller.person)
             suffix = f": {reason}" if reason else ""
             summary = f"{caller.person} cleared override {ended.id} of {name} ({ended.words}){suffix}"
@@ -185,7 +188,7 @@ class OverrideOperations:
             )
             return override_view(ended)
 
-        return self._store.transact("clear_service_override", run)
+        return self._commands.run("clear_service_override", caller, lambda tx: self._unpinned(tx, name), run)
 
     def adopt(self, caller: Caller, name: str, *, reason: str) -> responses.ForeignAnswer:
         """Adopt drift as desired state, until `reassert` or an override of the same field.
@@ -200,12 +203,10 @@ class OverrideOperations:
 
     def _answer(self, caller: Caller, name: str, to: ForeignState, reason: str) -> responses.ForeignAnswer:
         self._require(caller, name)
-        CallerRules(self._store, self._configuration).require(caller, "resolve_drift", name)
         _refuse_long(reason)
         ends = (ForeignState.HELD,) if to is ForeignState.ADOPTED else (ForeignState.HELD, ForeignState.ADOPTED)
 
         def run(tx: Tx) -> responses.ForeignAnswer:
-            tx.lock_admission(exclusive=True)
             active = [change for change in tx.foreign.standing() if change.service == name]
             chosen = [change for change in active if change.status in ends]
             if not chosen:
@@ -230,7 +231,7 @@ class OverrideOperations:
             self._note(tx, "foreign_change", caller, name, summary, detail)
             return {"service": name, "changes": [change_view(change) for change in moved], "message": summary}
 
-        return self._store.transact(to.value, run)
+        return self._commands.run(to.value, caller, lambda _: [Command(kind=RESOLVE_DRIFT, target=name)], run)
 
     def _note(self, tx: Tx, topic: str, caller: Caller, name: str, summary: str, detail: dict[str, JsonValue]) -> None:
         tx.journal.write(

@@ -393,6 +393,7 @@ class Explanation(TypedDict):
     decision: Json | None
     signals: list[Json]
     limits: list[Json]
+    rules: NotRequired[list[Json]]
     block: Block | None
     would_change_if: list[str]
     overrides: ServiceOverride | None

@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from msgspec.structs import replace
 
-from fleetwarden.app.auth.caller_rules import CallerRules
+from fleetwarden.app.auth.commands import CommandGate
 from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.controllers.execution.executor import CADENCE as EXECUTOR
 from fleetwarden.controllers.runtime.wakeups import Wakeups
@@ -17,6 +17,9 @@ from fleetwarden.domain.errors import Conflict, Misconfigured, NotFound
 from fleetwarden.domain.fleet import Fleet, Service
 from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.policy.commands import (
+    Command,
+)
 from fleetwarden.domain.rollout_state import Rollout
 from fleetwarden.domain.rollouts import steps
 from fleetwarden.domain.rollouts.versions import ABORTED
@@ -33,10 +36,10 @@ class RolloutControl:
     """`fleet` returns the current registry."""
 
     def __init__(
-        self, store: Store, fleet: Callable[[], Fleet], wakes: Wakeups, rules: CallerRules | None = None
+        self, store: Store, fleet: Callable[[], Fleet], wakes: Wakeups, rules: CommandGate | None = None
     ) -> None:
         self._store = store
-        self._caller_rules = rules or CallerRules(store)
+        self._commands = rules or CommandGate(store)
         self._fleet = fleet
         self._wakes = wakes
 
@@ -52,11 +55,10 @@ class RolloutControl:
             raise Misconfigured(
                 f"invalid rollout command; expected one of {', '.join(COMMANDS)}, and full only to promote"
             )
-        self._caller_rules.require(caller, Kind.ROLLBACK if command == "abort" else Kind.DEPLOY, name)
+        effect = Command(kind=Kind.ROLLBACK if command == "abort" else Kind.DEPLOY, target=name)
         why = f"{caller.person}: {reason}" if reason else caller.person
 
         def run(tx: Tx) -> str:
-            tx.lock_admission(exclusive=True)
             if (running := tx.outbox.rollout_of(name)) is None:
                 message = _abort_watch(tx, service, command, why)
             else:
@@ -75,7 +77,7 @@ class RolloutControl:
             )
             return f"The rollout of {name} {message}"
 
-        return {"service": name, "message": self._store.transact("rollout_command", run)}
+        return {"service": name, "message": self._commands.run("rollout_command", caller, lambda _: [effect], run)}
 
 
 def _commanded(name: str, rollout: Rollout, command: str, why: str, person: str, *, full: bool) -> tuple[Rollout, str]:

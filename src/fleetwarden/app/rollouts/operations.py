@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from fleetwarden.app.actions.freezes import REASON_MAX
-from fleetwarden.app.auth.caller_rules import CallerRules
+from fleetwarden.app.auth.commands import CommandGate
 from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.responses import rollouts as responses
 from fleetwarden.controllers.runtime.wakeups import Wakeups
@@ -16,8 +16,13 @@ from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import Misconfigured, NotFound
 from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.identifiers import JsonValue, rfc3339, seconds, show_id
+from fleetwarden.domain.images import parse_reference
 from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.policy.commands import (
+    Command,
+)
 from fleetwarden.domain.rollouts.watch import DeployWatch, Probe, Quarantine
+from fleetwarden.domain.updates.model import UpdateState
 from fleetwarden.ports.stores import Store, Tx
 
 __all__ = ["QuarantineOperations", "quarantine_view", "watch_view"]
@@ -87,10 +92,10 @@ class QuarantineOperations:
     """Clears quarantines. `fleet` returns the current registry."""
 
     def __init__(
-        self, store: Store, fleet: Callable[[], Fleet], wakes: Wakeups, rules: CallerRules | None = None
+        self, store: Store, fleet: Callable[[], Fleet], wakes: Wakeups, rules: CommandGate | None = None
     ) -> None:
         self._store = store
-        self._caller_rules = rules or CallerRules(store)
+        self._commands = rules or CommandGate(store)
         self._fleet = fleet
         self._wakes = wakes
 
@@ -101,7 +106,6 @@ class QuarantineOperations:
         """
         declared = self._fleet().services.get(service)
         require(caller, Role.OPERATOR, "" if declared is None else declared.group)
-        self._caller_rules.require(caller, Kind.DEPLOY, service)
         if not reason.strip():
             raise Misconfigured("clearing a quarantine needs a reason", hint="describe the cause and the fix")
         if len(reason) > REASON_MAX:
@@ -127,4 +131,13 @@ class QuarantineOperations:
             tx.after_commit(self._wakes.reconciler(service))
             return [quarantine_view(quarantine) for quarantine in cleared]
 
-        return {"items": self._store.transact("quarantine_clear", run)}
+        return {"items": self._commands.run("quarantine_clear", caller, lambda tx: _released(tx, service), run)}
+
+
+def _released(tx: Tx, service: str) -> list[Command]:
+    """The deploys that a service's quarantines block: its own, and those of the followers of its failed images."""
+    references = (parse_reference(each.version) for each in tx.quarantines.standing() if each.service == service)
+    repositories = {reference.repository for reference in references if reference is not None}
+    blocked = (each for each in tx.updates.all().values() if each.state is UpdateState.FAILED)
+    followers = (each.service for each in blocked if each.repository in repositories)
+    return [Command(kind=Kind.DEPLOY, target=name) for name in (service, *followers)]

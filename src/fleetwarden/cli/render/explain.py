@@ -87,10 +87,20 @@ def show_explanation(screen: Screen, body: core.Explanation, words: Words) -> No
         screen.line(f"Nothing is proposed: {localised(str(body.get('reason') or ''), now)}.", indent=2)
         if decision:
             _past(screen, body, now)
+    _matching_rules(screen, body)
     for note in body.get("notes") or ():
         screen.line(words(localised(str(note), now)), indent=2)
     _conditions(screen, body, words, now)
     _follow(screen, body, words, now)
+
+
+def _matching_rules(screen: Screen, body: core.Explanation) -> None:
+    """A single rule has been shown already."""
+    if len(rules := body.get("rules") or ()) > 1:
+        screen.line("Rules that match now:", indent=2)
+        for each in rules:
+            screen.line(f"  {each['source']}  {each['rule']}", indent=4)
+            screen.line(f"    {each['role']} for {each['kind']}: {each['why']}", indent=6)
 
 
 def _situation(screen: Screen, body: core.Explanation, now: Any) -> None:

@@ -43,10 +43,15 @@ from fleetwarden.domain.policy import freezes
 from fleetwarden.domain.policy.approvers import counted, needed_for, progress
 from fleetwarden.domain.policy.budgets import ACCOUNT, BudgetLedger, Use
 from fleetwarden.domain.policy.circuit_breaker import Storms
+from fleetwarden.domain.policy.commands import (
+    Command,
+    objection,
+)
 from fleetwarden.domain.policy.difference import IMPLIED_KIND, IMPLIES, Exemption, strictest
-from fleetwarden.domain.policy.document import account_of, caller_rule, caller_rules, general_rule, pending_limit
+from fleetwarden.domain.policy.document import account_of, caller_rules, general_rule, pending_limit
 from fleetwarden.domain.policy.engine import Ruling
-from fleetwarden.domain.policy.rules import STRICTNESS, Rule
+from fleetwarden.domain.policy.explain import Considered, explain
+from fleetwarden.domain.policy.rules import Rule
 from fleetwarden.domain.reconciliation.ownership import not_ours
 from fleetwarden.domain.rollouts.releases import APPROVAL
 from fleetwarden.domain.rollouts.revisions import AS_BEFORE
@@ -145,13 +150,28 @@ class PolicyContext:
             overrides = ()
         return account_of(self.configuration.policy, overrides, request)
 
-    def caller_rule(self, request: ActionRequest) -> Rule | None:
-        """The strictest of the caller's own rules that apply to the request. Raises Misconfigured."""
-        policy = self.configuration.policy
-        finals = (*policy.finals.matching(request), *(each for each in self._rules if each.final))
-        rules = (caller_rule(policy, self._rules, request), *finals)
-        own = [rule for rule in rules if rule is not None and rule.per_caller and rule.matches(request)]
-        return max(own, key=lambda rule: STRICTNESS[rule.tier], default=None)
+    def command_objection(self, command: Command, request: ActionRequest) -> str:
+        """See `commands.objection`. An unreadable override raises Misconfigured only for a caller with own rules."""
+        try:
+            overrides = self._rules
+        except Misconfigured:  # no action runs then, and a freeze must still work
+            if self.account(request):
+                raise
+            overrides = ()
+        policy, usual = self.configuration.policy, policies.Situation()
+
+        def decide(each: ActionRequest, waives: frozenset[str]) -> Ruling:
+            return policies.decide(policy, overrides, each, self.budgets, usual, self.tx.now(), waives=waives)
+
+        return objection(policy, overrides, command, request, decide)
+
+    def matching_rules(self, request: ActionRequest) -> Sequence[Considered]:
+        """Each rule that matches, with why it wins or loses. None if an unreadable override denies everything."""
+        try:
+            overrides, situation = self._rules, self._situation(request)
+        except Misconfigured:
+            return ()
+        return explain(self.configuration.policy, overrides, request, self.budgets, situation, self.tx.now()).considered
 
     def quorum(self, approval: ActionApproval, unwaived: Ruling) -> Needed:
         """The approvers in force, given the ruling without the approval. If that names none, they are unchanged."""

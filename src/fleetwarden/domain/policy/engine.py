@@ -44,6 +44,7 @@ from fleetwarden.domain.records import Record
 from fleetwarden.domain.specs.windows import MaintenanceWindow
 
 __all__ = [
+    "DEFAULTS",
     "PENDING",
     "SHIPPED",
     "Options",

@@ -46,11 +46,11 @@ def overlap_warnings(policy: Policy, fleet: Fleet) -> tuple[Problem, ...]:
 
 
 def _lifted_prohibitions(policy: Policy, fleet: Fleet) -> Iterator[tuple[str, str]]:
-    """Prohibitions of one kind that lose to a rule which names neither that kind nor the service."""
+    """Prohibitions of one kind that lose to a rule which does not name that kind."""
     rules = policy.index.rules
     prohibitions = [rule for rule in rules if rule.tier is Tier.FORBIDDEN and rule.kind_glob.exact and not rule.final]
     for wide in policy.rules:
-        if wide.tier is Tier.FORBIDDEN or wide.kind_glob.exact or wide.target_glob.exact:
+        if wide.tier is Tier.FORBIDDEN or wide.kind_glob.exact:
             continue
         kinds = {rule.kind for rule in prohibitions if rule.specificity < wide.specificity}
         for request in _samples(fleet, wide) if kinds else ():

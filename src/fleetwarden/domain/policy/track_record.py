@@ -22,6 +22,7 @@ __all__ = ["WINDOW_S", "DecisionResult", "Outcomes", "Selection", "Tally", "Trac
 
 WINDOW_S = 3600  # of the observed rates, and within which an action counts as reversed
 _WINDOW: Micros = WINDOW_S * SECOND
+_INCIDENT_GAP: Micros = 2 * _WINDOW  # a rate limit can put a whole window between two repairs of one crash loop
 
 
 class DecisionResult(Record, gc=False):
@@ -100,6 +101,7 @@ class TrackRecord:
         self.peak_targets: defaultdict[str, int] = defaultdict(int)  # by kind
         self._recent: defaultdict[tuple[str, str], deque[Micros]] = defaultdict(deque)
         self._waves: defaultdict[str, OrderedDict[str, Micros]] = defaultdict(OrderedDict)
+        self._failed_repair_at: dict[str, Micros] = {}  # of the latest automatic one, by target
         self._deploys: dict[str, _Change] = {}  # the latest by target, as is the next
         self._counts: dict[str, _Change] = {}
 
@@ -152,9 +154,13 @@ class TrackRecord:
             earlier.fail()
         deploy = earlier if is_repair and earlier is not None and earlier.request.kind == Kind.DEPLOY else None
         if "failed" in (result.action, result.watch):
-            change.fail()
+            counts = (
+                not is_repair or result.decision.verdict is Verdict.QUEUE_APPROVAL or self._begins_incident(request, at)
+            )
+            if counts:
+                change.fail()
             if deploy is not None:
-                deploy.failed_repairs.append(outcomes)
+                deploy.failed_repairs += [outcomes] * counts
                 if deploy.result != "healthy":  # the repair's watch took the place of the deploy's
                     deploy.fail()
         elif result.action == "succeeded" and result.watch in ("", "success"):
@@ -162,6 +168,11 @@ class TrackRecord:
             change.result = "healthy"
         if not is_repair:
             latest[request.target] = change
+
+    def _begins_incident(self, request: ActionRequest, at: Micros) -> bool:
+        """Record a failed automatic repair. Those that follow each other closely are evidence of one fault."""
+        previous, self._failed_repair_at[request.target] = self._failed_repair_at.get(request.target), at
+        return previous is None or at - previous > _INCIDENT_GAP
 
     def _note_rates(self, request: ActionRequest, at: Micros) -> None:
         key = (request.kind, request.target)

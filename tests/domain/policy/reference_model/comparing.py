@@ -77,7 +77,7 @@ def _said(policy: product.Policy, rules: Sequence[product.Rule], one: Asked) -> 
     return product.decide(
         policy,
         rules,
-        ActionRequest(requested_by="somebody", key="k", **one.request),
+        ActionRequest(key="k", **one.request),
         Uses(one.uses),
         product.Situation(**one.situation),
         one.now,

@@ -20,6 +20,7 @@ SHIPPED_BLAST = {"max_targets": 3, "window_s": 3600}
 BLOCKS = ("rate_limit", "blast_radius", "maintenance_window")
 NARROWING = ("group", "source", "substrate", "direction")
 WEEK = ("mon", "tue", "wed", "thu", "fri", "sat", "sun")
+Entry = tuple[str, Mapping[str, Any]]  # a rule, after its source
 
 
 class Use(NamedTuple):
@@ -98,23 +99,96 @@ def literal(pattern: str) -> tuple[bool, int]:
     return exact, count
 
 
+def personal(rule: Mapping[str, Any]) -> bool:
+    return "caller" in rule or "team" in rule
+
+
 def matches(rule: Mapping[str, Any], request: Mapping[str, Any]) -> bool:
     for name in NARROWING:
         if name in rule and rule[name] != request[name]:
             return False
+    if personal(rule):
+        names, teams = (request["requested_by"], request["token"]), request["teams"]
+        if request["source"] not in ("api", "operator") or not any(
+            glob(rule.get("caller", "*"), name) for name in names
+        ):
+            return False
+        if "team" in rule and not any(glob(rule["team"], team) for team in teams):
+            return False
     return glob(rule.get("kind", "*"), request["kind"]) and glob(rule.get("target", "*"), request["target"])
+
+
+def rank(rule: Mapping[str, Any], selectors: Sequence[str] = (*NARROWING, "caller", "team")) -> list[Any]:
+    """How specific a rule is: by target, kind, number of selectors, caller and team."""
+    target, kind, caller, team = (literal(rule.get(name, "*")) for name in ("target", "kind", "caller", "team"))
+    return [target, kind, sum(name in rule for name in selectors), caller, team]
+
+
+def strictness(rule: Mapping[str, Any]) -> int:
+    return TIERS.index(rule["tier"])
 
 
 def beats(one: Mapping[str, Any], other: Mapping[str, Any]) -> bool:
     """Whether `one` decides before `other`, which stands before it in the same source."""
-    for name in ("target", "kind"):
-        for mine, its in zip(literal(one.get(name, "*")), literal(other.get(name, "*")), strict=True):
-            if mine != its:
-                return mine > its
-    counts = [sum(name in rule for name in NARROWING) for rule in (one, other)]
-    if counts[0] != counts[1]:
-        return counts[0] > counts[1]
-    return TIERS.index(one["tier"]) > TIERS.index(other["tier"])
+    return (rank(one), strictness(one)) > (rank(other), strictness(other))
+
+
+def within(name: str, one: Mapping[str, Any], other: Mapping[str, Any]) -> bool:
+    """Whether one rule's pattern for `name` is the other's, or a special case of it."""
+    narrow, wide = one.get(name, "*"), other.get(name, "*")
+    return narrow == wide or not literal(wide)[1] or (literal(narrow)[1] >= literal(wide)[1] and glob(wide, narrow))
+
+
+def within_services(one: Mapping[str, Any], other: Mapping[str, Any]) -> bool:
+    repeated = all(one.get(name) == other[name] for name in ("group", "substrate") if name in other)
+    return literal(one.get("target", "*"))[0] or (repeated and within("target", one, other))
+
+
+def within_callers(one: Mapping[str, Any], other: Mapping[str, Any]) -> bool:
+    return within("caller", one, other) and within("team", one, other)
+
+
+def is_override(entry: Entry) -> bool:
+    return entry[0].startswith("override:")
+
+
+def in_order(entries: Sequence[Entry]) -> list[Entry]:
+    return sorted(entries, key=lambda entry: (is_override(entry), rank(entry[1]), strictness(entry[1])), reverse=True)
+
+
+def own_rules(matching: Sequence[Entry], request: Mapping[str, Any]) -> list[Entry]:
+    """The caller's rules that no other displaces, the strictest first: the manual's "Several rules for one caller"."""
+    own = in_order([entry for entry in matching if personal(entry[1])])
+
+    def for_anyone(rule: Mapping[str, Any]) -> bool:
+        return rule.get("caller", "*") == rule.get("team", "*") == "*"
+
+    def displaces(upper: Entry, lower: Entry) -> bool:
+        one, other = upper[1], lower[1]
+        by_level = is_override(upper) and not is_override(lower)
+        if not (by_level or (rank(one) > rank(other) and within_services(one, other))):
+            return False
+        if within_callers(one, other):
+            return True
+        bans = [rule for _, rule in own if rule["tier"] == "forbidden" and not for_anyone(rule)]
+        if for_anyone(one) or any(within_callers(other, ban) for ban in bans):
+            return False
+        if other.get("caller", "*") == "*":  # a team's rule; the length of another team's name is no reason
+            return by_level or rank(one)[:-1] > rank(other)[:-1]
+        person = request["requested_by"]
+        return one.get("caller") == request["token"] != person and glob(other["caller"], person)
+
+    kept = [entry for place, entry in enumerate(own) if not any(displaces(upper, entry) for upper in own[:place])]
+    return sorted(kept, key=lambda entry: -strictness(entry[1]))
+
+
+def yields_to(own: Entry, general: Entry) -> bool:
+    """Whether the general rule decides although the caller has one."""
+    stricter = strictness(general[1]) > strictness(own[1])
+    if is_override(own) != is_override(general):
+        return is_override(general) and stricter
+    closer = rank(general[1], NARROWING)[:3] > rank(own[1], NARROWING)[:3] or not within_services(own[1], general[1])
+    return stricter and general[1]["tier"] in TIERS[2:] and closer
 
 
 def most_specific(rules: Sequence[tuple[str, Mapping[str, Any]]]) -> tuple[str, Mapping[str, Any]] | None:
@@ -160,7 +234,11 @@ def binding(
     written = [(f"policy.yml rule {place}", rule) for place, rule in enumerate(policy["rules"], 1)]
     written = [(source, rule) for source, rule in written if matches(rule, request)]
     defaults = policy["defaults"]
-    decides = most_specific(stored) or most_specific(written)
+    general = next(iter(in_order([entry for entry in (*stored, *written) if not personal(entry[1])])), None)
+    own = own_rules([*stored, *written], request)
+    if own and general is not None and yields_to(own[0], general):
+        own = []
+    decides = own[0] if own else general
     if decides is None:
         if "tier" in defaults:
             decides = "defaults of policy.yml", {"tier": defaults["tier"]}
@@ -181,10 +259,20 @@ def binding(
     }
     if request["kind"] in OBSERVING:
         usual = dict.fromkeys(BLOCKS)
-    return [
-        Bound(rule["tier"], source, *(rule.get(name, usual[name]) for name in BLOCKS))
-        for source, rule in [decides, *(rule for rule in finals if rule[0] != decides[0])]
+    inherited = usual | dict(general[1] if general else {})
+    bounds = [
+        Bound(
+            rule["tier"], source, *(rule.get(name, (inherited if personal(rule) else usual)[name]) for name in BLOCKS)
+        )
+        for source, rule in [
+            decides,
+            *(each for each in own[1:] if each not in finals),
+            *(rule for rule in finals if rule[0] != decides[0]),
+        ]
     ]
+    if own and general is not None and is_override(general) and not is_override(decides):
+        bounds.append(Bound(general[1]["tier"], general[0], *map(general[1].get, BLOCKS)))
+    return bounds
 
 
 def decide(  # noqa: C901, PLR0912 - the list of checks from top to bottom, as a person would read it out

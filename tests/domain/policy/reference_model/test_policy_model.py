@@ -9,7 +9,7 @@ import pytest
 
 from fleetwarden.domain.actions import Tier
 from fleetwarden.domain.identifiers import SECOND
-from fleetwarden.domain.policy import budgets, document
+from fleetwarden.domain.policy import budgets, caller_rules, document
 from fleetwarden.domain.policy import engine as policy
 from fleetwarden.domain.policy.rules import Rule, RuleIndex
 from tests.domain.policy.reference_model.comparing import compare
@@ -57,9 +57,19 @@ def _the_rules_that_ship_never_decide(patch: pytest.MonkeyPatch) -> None:
         rules=(), defaults=policy.SHIPPED.defaults, options=policy.SHIPPED.options, digest="", source=""))  # fmt: skip
 
 
+def _any_rule_of_a_caller_displaces_the_next(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(caller_rules, "_displaces", lambda *_, **__: True)
+
+
+def _a_callers_rule_lifts_every_restriction(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(document, "_is_more_specific", lambda general, own: False)
+
+
 @pytest.mark.parametrize(
     "plant",
     [
+        _any_rule_of_a_caller_displaces_the_next,
+        _a_callers_rule_lifts_every_restriction,
         _selectors_do_not_narrow,
         _finals_bind_nothing,
         _a_use_at_the_edge_counts,

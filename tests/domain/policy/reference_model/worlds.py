@@ -23,6 +23,8 @@ TARGET_PATTERNS = (*TARGETS, "*", "*", "a*", "*a", "*b*", "?", "??", "a?", "a*b"
 HOURS = ("00:00-12:00", "12:00-24:00", "22:00-04:00", "04:00-22:00", "06:30-06:31", "23:59-00:01", "00:00-24:00")
 SPANS = (1, 10, 60, 600, 3600, 86_400)
 SOURCES = ("api", "operator", "reconciler")
+CALLER_PATTERNS = ("ann", "ann", "bot", "ci:*", "ci:main", "*")
+TEAM_PATTERNS = ("dev", "oncall", "d*", "*")
 WAIVABLE = ("tier", "min_healthy", "blast", "window", "rate", "freeze", "storm")
 
 
@@ -86,6 +88,10 @@ def rule(chance: Random) -> dict[str, Any]:
                         ("direction", ("up", "down"))):  # fmt: skip
         if chance.random() < 0.15:
             made[name] = chance.choice(among)
+    if made.get("source") != "reconciler" and chance.random() < 0.4:
+        selectors = {"caller": chance.choice(CALLER_PATTERNS), "team": chance.choice(TEAM_PATTERNS)}
+        made |= dict(chance.sample(sorted(selectors.items()), chance.choice((1, 1, 2))))
+        made |= chance.choice(({}, {"kind": "*"}, {"target": "*"}))  # so that several match one request
     if chance.random() < 0.15:
         made["final"] = chance.random() < 0.8
     return made | blocks(chance, 0.25)
@@ -162,6 +168,9 @@ def request(chance: Random) -> dict[str, Any]:
         "kind": kind,
         "target": chance.choice(TARGETS),
         "params": params,
+        "requested_by": chance.choice(("ann", "ann", "bob")),
+        "token": chance.choice(("bot", "ci:main", "laptop")),
+        "teams": chance.choice(((), ("dev",), ("oncall",), ("dev", "oncall"))),
         "source": chance.choice(SOURCES),
         "group": chance.choice(("", "g", "h")),
         "substrate": chance.choice(("", "process")),

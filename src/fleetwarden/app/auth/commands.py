@@ -1,0 +1,90 @@
+"""The one way to run a command that changes the fleet without proposing an action."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+from typing import TypeVar
+
+from fleetwarden.app.auth.identity import Caller, Role
+from fleetwarden.app.auth.refusals import journaling_refusals
+from fleetwarden.controllers.admission.context import PolicyContext, PolicyInputs
+from fleetwarden.domain.actions import ActionRequest, Kind, Source
+from fleetwarden.domain.errors import Refused
+from fleetwarden.domain.fleet import Service
+from fleetwarden.domain.policy.commands import Command, Pin
+from fleetwarden.ports.configuration import ConfigurationSource
+from fleetwarden.ports.stores import Store, Tx
+
+__all__ = ["CommandGate"]
+
+T = TypeVar("T")
+
+
+class _CommandRefused(Refused):
+    def __init__(self, command: Command, objection: str) -> None:
+        if command.pin is Pin.NONE:
+            message = f"nothing was changed: {objection}"
+            hint = f"ask an administrator, or add an automatic rule for this caller and the kind {command.kind}"
+        else:
+            message = f"the override is unchanged, since it would bypass a rule: {objection}"
+            hint = f"propose the action instead: fleetwarden action propose {command.kind} {command.target}"
+        super().__init__(message, code="caller_rule", hint=hint)
+        self.command = command
+
+
+class CommandGate:
+    """Without a `configuration` it refuses nothing, which suits the local administrator's offline commands."""
+
+    def __init__(self, store: Store, configuration: ConfigurationSource | None = None) -> None:
+        self._store = store
+        self._configuration = configuration
+
+    def services(self) -> Mapping[str, Service]:
+        """The services that a command can affect, also while the registry's file is invalid."""
+        return {} if self._configuration is None else self._configuration.current().last_good_fleet.services
+
+    def run(
+        self, name: str, caller: Caller, effects: Callable[[Tx], Iterable[Command]], change: Callable[[Tx], T]
+    ) -> T:
+        """Judge each effect as the caller's and make the change, in one transaction under the admission lock.
+
+        Raises Refused, which is journaled. Except for overrides, administrators are exempt, so that no rule takes the
+        kill switch from them.
+        """
+        inputs = None if self._configuration is None else PolicyInputs(self._configuration)
+
+        def judged(tx: Tx) -> T:
+            tx.lock_admission(exclusive=True)
+            commands = [each for each in effects(tx) if each.pin is not Pin.NONE or not caller.may(Role.ADMIN)]
+            if inputs is not None and commands:
+                context = inputs.open(tx, sorted({each.target for each in commands if each.pin is not Pin.NONE}))
+                for command in commands:
+                    if objection := context.command_objection(command, _request(context, caller, command)):
+                        raise _CommandRefused(command, objection)
+            return change(tx)
+
+        try:
+            return self._store.transact(name, judged)
+        except _CommandRefused as refusal:
+            with journaling_refusals(self._store, caller, refusal.command.target, refusal.command.kind):
+                raise
+
+    def require(self, caller: Caller, command: Command) -> None:
+        """Judge a command that needs an observation or a transaction of its own. Raises like `run`."""
+        self.run("judge_command", caller, lambda _: [command], lambda _: None)
+
+
+def _request(context: PolicyContext, caller: Caller, command: Command) -> ActionRequest:
+    service = context.configuration.last_good_fleet.services.get(command.target)
+    request = ActionRequest(
+        kind=command.kind,
+        target=command.target,
+        params={"replicas": 1} if command.kind in (Kind.SCALE, Kind.START) else {},  # rules see only the direction
+        source=Source.OPERATOR,
+        requested_by=caller.person,
+        key="command",
+        group="" if service is None else service.group,
+        substrate="" if service is None else service.substrate,
+        direction=command.direction,
+    )
+    return caller.attribute(request)

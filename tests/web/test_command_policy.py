@@ -1,0 +1,112 @@
+"""Every route that changes something refuses a caller who is barred from one of the services that it affects."""
+
+from contextlib import closing
+
+import pytest
+
+from fleetwarden.app.auth.identity import Role, local_admin
+from fleetwarden.domain.actions import Tier
+from fleetwarden.domain.errors import Refused
+from fleetwarden.domain.policy.rules import Rule
+from fleetwarden.testing import a_policy, a_service
+from fleetwarden.web.console import routes as console
+from tests.acceptance.http.test_roles import ADMINISTER, MATRIX, address
+from tests.acceptance.http.world import API, World
+
+BARRED = Rule(team="ext", target="web", tier=Tier.FORBIDDEN, where="policy.yml:7")
+EXEMPT = {
+    "proposals, which the gate decides": ["/actions", "/gate/flagger", "/page/propose"],
+    "votes, which a rule's approvers decide": ["/approvals/grant", "/approvals/reject", "/page/approvals"],
+    "evidence for controllers": ["/signals", "/events", "/events/{source}", "/updates/check", "/page/updates"],
+    "no effect on a service": ["/policy/suggestions", "/notify/test", "/login", "/logout"],
+}
+FORMS = {
+    "/page/service": [{"change": change} for change in ("clear", "adopt", "revert")],
+    "/page/rollout": [{"command": command} for command in ("pause", "resume", "promote", "abort")],
+    "/page/freeze": [{"on": "yes"}, {"on": "no"}, {"on": "yes", "scope": "group", "value": "front"}],
+    "/page/settle": [{"action": "X-1", "outcome": "failed"}],
+}
+
+
+def is_exempt(path):
+    return any(path in paths for paths in EXEMPT.values())
+
+
+@pytest.fixture
+def world(tmp_path):
+    with closing(World(tmp_path, a_service("web", group="front", replicas=2), a_service("db"))) as made:
+        made.configuration.declare(policy=a_policy(Tier.AUTO, BARRED))
+        made.substrate.boot("web", 2)
+        made.substrate.boot("db")
+        made.look()
+        yield made
+
+
+def test_no_changing_route_bypasses_the_rules_of_its_caller(world):
+    admin, secret = world.client(), world.token("contractor", "operator", teams=("ext",))
+    external = admin.post("/actions", json={"kind": "migrate", "target": "web", "reason": "test"}).json()["decision_id"]
+    admin.post(f"/actions/{external}/claim", json={}).raise_for_status()
+    admin.put("/services/web/override", json={"replicas": 3, "reason": "test"}).raise_for_status()
+    client, browser, answers = world.client_of(secret), world.browser_of(secret), {}
+    for whole, operations in world.app.openapi()["paths"].items():
+        for method in () if is_exempt(path := whole.removeprefix(API)) else operations.keys() - {"get", "head"}:
+            roles, body = MATRIX[method, path]
+            if roles != ADMINISTER:
+                answers[method, path] = client.request(method, address(path.replace("{id}", "X-1")), json=body).text
+    for route in console.router.routes:
+        if "POST" in getattr(route, "methods", ()) and not is_exempt(route.path):
+            for fields in FORMS.get(route.path, [{}]):
+                browser.send(route.path, target="web", reason="test", **fields)
+                answers[route.path, str(fields)] = browser.message()
+    assert len(answers) >= 25
+    assert {route: text for route, text in answers.items() if BARRED.where not in text} == {}
+    assert admin.get("/journal", params={"kind": "refusal", "target": "web"}).json()["items"]
+
+
+def test_lifting_every_freeze_is_judged_by_the_freezes_that_are_active(world):
+    caller, freezes = (
+        world.plane.authenticate(world.token("contractor", "operator", teams=("ext",))),
+        world.plane.administration,
+    )
+    freezes.freeze(caller, reason="", for_s=None, scope="service", value="db")
+    assert not freezes.thaw(caller, reason="")["frozen"]
+    freezes.freeze(local_admin(), reason="", for_s=None, scope="service", value="web")
+    with pytest.raises(Refused, match="lift_freeze on web"):
+        freezes.thaw(caller, reason="")
+
+
+@pytest.mark.parametrize(
+    ("rule", "before", "override"),
+    [
+        ({"kind": "stop_service", "final": True}, None, {"state": "stopped"}),
+        ({"kind": "stop_service"}, None, {"replicas": 0}),
+        ({"kind": "start_service"}, {"state": "stopped"}, {"replicas": 2}),
+        ({"kind": "start_service"}, {"state": "stopped"}, {"state": "stopped", "for_s": 1}),
+        ({"kind": "scale_service", "direction": "down"}, {"replicas": 5}, {"replicas": 3}),
+    ],
+)
+def test_an_override_does_not_pass_a_rule_for_operators(world, rule, before, override):
+    world.configuration.declare(policy=a_policy(Tier.AUTO, Rule(source="operator", tier=Tier.FORBIDDEN, **rule)))
+    if before:
+        world.client().put("/services/web/override", json=before | {"reason": "test"}).raise_for_status()
+        for _ in range(2):
+            world.clock.advance(60)
+            world.look()
+    assert (
+        world.client().put("/services/web/override", json=override | {"reason": "test"}).json()["code"] == "caller_rule"
+    )
+
+
+def test_explain_says_why_each_matching_rule_wins_or_loses(world):
+    ban = Rule(kind="stop_service", target="w*", tier=Tier.FORBIDDEN, where="policy.yml:2")
+    wide = Rule(kind="*_service", target="web", tier=Tier.AUTO, where="policy.yml:3")
+    world.configuration.declare(policy=a_policy(Tier.AUTO, ban, wide))
+    world.client().post("/actions", json={"kind": "stop_service", "target": "web", "reason": "test"})
+    winner, loser = world.client(Role.VIEWER).get("/services/web/explain").json()["rules"]
+    assert (winner["source"], winner["role"], loser["source"], loser["role"]) == (
+        wide.where,
+        "decides",
+        ban.where,
+        "outranked",
+    )
+    assert "names it exactly" in loser["why"]
