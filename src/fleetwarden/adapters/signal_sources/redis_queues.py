@@ -1,10 +1,11 @@
-"""Counts waiting and running jobs in Redis: lists, streams, and the queues of Celery and RQ."""
+"""Counts waiting and running jobs in Redis: lists, streams, and the queues of Celery, RQ, Sidekiq and BullMQ."""
 
 from __future__ import annotations
 
 import re
 import time
 from collections.abc import Sequence
+from datetime import datetime
 from pathlib import Path
 from threading import Lock
 from typing import Any, Final
@@ -30,7 +31,20 @@ _CELERY_PRIORITIES: Final = (
     *(f"{separator}{level}" for separator in ("\x06\x16", ":") for level in range(1, 10)),
 )
 _CELERY_UNACKED: Final = "unacked"
+_BULLMQ_TICKS_PER_MS: Final = 4096  # the low bits of a delayed job's score keep the order of arrival
 _PREFIX_END: Final = re.compile(r"[\W_]")
+
+
+class _SidekiqJob(msgspec.Struct):
+    queue: str = "default"
+
+
+class _CeleryHeaders(msgspec.Struct):
+    eta: datetime | None = None
+
+
+class _CeleryMessage(msgspec.Struct):
+    headers: _CeleryHeaders
 
 
 class RedisQueues:
@@ -48,7 +62,8 @@ class RedisQueues:
             client = self._connected()
             if lookup.form == "stream":
                 return sum(_stream(client, name, lookup.within) for name in lookup.names)
-            return {"list": _collections, "celery": _celery, "rq": _rq}[lookup.form](client, lookup.names)
+            counters = {"list": _collections, "celery": _celery, "rq": _rq, "sidekiq": _sidekiq, "bullmq": _bullmq}
+            return counters[lookup.form](client, lookup.names)
         except (redis.RedisError, OSError, ValueError) as error:
             raise failure(self._spec.name, error) from error
 
@@ -112,31 +127,70 @@ def _rq(client: redis.Redis, queues: Sequence[str]) -> int:
     return int(sum(_at_once(client, commands)))
 
 
+def _sidekiq(client: redis.Redis, queues: Sequence[str]) -> int:
+    """Enqueued, in a process's last heartbeat, or scheduled or retried for a time that has come."""
+    [processes], now, timed = _at_once(client, [("SMEMBERS", "processes")]), time.time(), ("schedule", "retry")
+    sizes = [*(("LLEN", f"queue:{name}") for name in queues), *(("ZCOUNT", key, "-inf", now) for key in timed)]
+    due = [("ZRANGEBYSCORE", key, "-inf", now, "LIMIT", 0, ENTRIES_MAX) for key in timed]
+    running = [("HVALS", process + key) for process in processes for key in (b":work", b":workers")]  # by version
+    results = _at_once(client, [*sizes, *due, *running])
+    counts, entries = results[: len(sizes)], results[len(sizes) :]
+    unread = sum(counts) - sum(map(len, entries[: len(due)]))
+    return int(unread + sum(_is_sidekiq_job_of(entry, queues) for found in entries for entry in found))
+
+
+def _is_sidekiq_job_of(entry: bytes, queues: Sequence[str]) -> bool:
+    try:
+        return msgspec.json.decode(entry, type=_SidekiqJob).queue in queues
+    except msgspec.MsgspecError:
+        return True
+
+
+def _bullmq(client: redis.Redis, queues: Sequence[str]) -> int:
+    """Active, and unless the queue is paused: waiting, prioritized, and delayed to a time that has come."""
+    total, now = 0, (int(time.time() * 1000) + 1) * _BULLMQ_TICKS_PER_MS - 1
+    for key in (name if ":" in name else f"bull:{name}" for name in queues):
+        commands: list[Sequence[object]] = [("HEXISTS", f"{key}:meta", "paused"), ("LLEN", f"{key}:active")]
+        commands += [("LLEN", f"{key}:wait"), ("ZCARD", f"{key}:prioritized"), ("ZCOUNT", f"{key}:delayed", 0, now)]
+        paused, active, *due = _at_once(client, commands)
+        total += active + (0 if paused else sum(due))
+    return total
+
+
 def _celery(client: redis.Redis, queues: Sequence[str]) -> int:
-    """Waiting at any priority, or delivered and not acknowledged.
+    """Waiting at any priority, or delivered and not acknowledged, unless its ETA is still to come.
 
     All queues share one hash for the latter. It has the same `global_keyprefix` as they do, if any.
     """
-    lists = [("LLEN", f"{name}{priority}") for name in queues for priority in _CELERY_PRIORITIES]
+    lists = [f"{name}{priority}" for name in queues for priority in _CELERY_PRIORITIES]
     named: dict[str, list[str]] = {}  # by each possible hash, the queues' names without its prefix
     for name in queues:
         for end in (0, *(found.end() for found in _PREFIX_END.finditer(name))):
             named.setdefault(f"{name[:end]}{_CELERY_UNACKED}", []).append(name[end:])
-    sizes = dict(zip(named, _at_once(client, [("HLEN", key) for key in named]), strict=True))
+    keys = [*lists, *named]
+    sizes = dict(zip(keys, _at_once(client, [("HLEN" if key in named else "LLEN", key) for key in keys]), strict=True))
     read = [key for key, size in sizes.items() if size <= ENTRIES_MAX]
-    results = _at_once(client, [*lists, *(("HVALS", key) for key in read)])
-    for key, entries in zip(read, results[len(lists) :], strict=True):
-        sizes[key] = sum(_may_belong(entry, named[key]) for entry in entries)
-    return int(sum(results[: len(lists)]) + sum(sizes.values()))
+    results = _at_once(client, [("HVALS", key) if key in named else ("LRANGE", key, 0, ENTRIES_MAX) for key in read])
+    for key, entries in zip(read, results, strict=True):
+        sizes[key] = sum(_may_belong(entry, named[key]) if key in named else _is_due(entry) for entry in entries)
+    return int(sum(sizes.values()))
 
 
 def _may_belong(entry: bytes, queues: Sequence[str]) -> bool:
     """An entry is [message, exchange, routing key]. Only the default exchange's key is known to be a queue."""
     try:
-        _, exchange, key = msgspec.json.decode(entry, type=tuple[msgspec.Raw, str | None, str | None])
+        message, exchange, key = msgspec.json.decode(entry, type=tuple[msgspec.Raw, str | None, str | None])
     except msgspec.MsgspecError:
         return True
-    return key in queues or (bool(exchange) and exchange != key)
+    return (key in queues or (bool(exchange) and exchange != key)) and _is_due(message)
+
+
+def _is_due(message: bytes | msgspec.Raw) -> bool:
+    try:
+        eta = msgspec.json.decode(message, type=_CeleryMessage).headers.eta
+    except msgspec.MsgspecError:
+        return True
+    return eta is None or eta.tzinfo is None or eta.timestamp() <= time.time()
 
 
 def _stream(client: redis.Redis, stream: str, group: str) -> int:

@@ -138,6 +138,13 @@ CORRECTIONS = (
         affects=lambda subject: judge(subject.service, subject.observed) is Availability.PRESUMED_JOB,
     ),
     Correction(
+        code="celery_eta",
+        release="0.4.0",
+        wrong="a Celery task for later counted as load, which kept idle workers running",
+        right="it counts from its ETA",
+        affects=lambda subject: any(each.lookup and each.lookup.form == "celery" for each in _signals(subject)),
+    ),
+    Correction(
         code="command_bypass",
         release="0.4.0",
         wrong="an override or a command for several services could pass a rule for its caller",

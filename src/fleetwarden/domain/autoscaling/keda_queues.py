@@ -92,7 +92,7 @@ def _redis(metadata: Metadata) -> QueueTrigger:
         trigger.lookup = {"celery" if name == "celery" else "rq": trigger.name}
         trigger.notes.append("it counts running jobs as well as waiting ones")
     elif "listName" in metadata:
-        trigger.notes.append("to count running jobs too, add their key to list, or use celery: or rq: in its place")
+        trigger.notes.append("to count running jobs too, add their key to list, or use celery, rq, sidekiq or bullmq")
     return trigger
 
 

@@ -17,7 +17,7 @@ __all__ = ["LOOKUP_KEYS", "QUERY_BYTES_MAX", "read_lookup"]
 QUERY_BYTES_MAX: Final = 4096
 NAMES_MAX: Final = 16
 _FORMS: Final = {  # by source type: the keys of which exactly one is needed
-    SourceType.REDIS: ("list", "stream", "celery", "rq"),
+    SourceType.REDIS: ("list", "stream", "celery", "rq", "sidekiq", "bullmq"),
     SourceType.RABBITMQ: ("queue",),
     SourceType.SQL: ("query",),
     SourceType.JSON: ("value",),
