@@ -208,9 +208,9 @@ class DeadlineChannel:
         self._bound_s = bound_s
         self._abandoned_max = abandoned_max
         self._lock = Lock()
-        self._abandoned: dict[str, set[_Call[None]]] = {}
+        self._abandoned: dict[str, set[_Call[str | None]]] = {}
 
-    def send(self, target: Target, message: Message) -> None:
+    def send(self, target: Target, message: Message) -> str | None:
         """See Channel. Raises Retryable on timeout."""
         with self._lock:
             hanging = len(self._abandoned.get(target.name, ()))
@@ -226,14 +226,13 @@ class DeadlineChannel:
         except RuntimeError as error:
             raise Retryable(f"no thread is left for a message to {target.name}: {error}") from error
         if self._clock.wait(running.done, self._bound_s):
-            running.answer()
-            return
+            return running.answer()
         with self._lock:
             if not running.ended:
                 self._abandoned.setdefault(target.name, set()).add(running)
         raise Retryable(f"{target.name} did not respond within {self._bound_s:g} s", code="deadline")
 
-    def _end(self, name: str, call: _Call[None]) -> None:
+    def _end(self, name: str, call: _Call[str | None]) -> None:
         with self._lock:
             call.ended = True
             self._abandoned.get(name, set()).discard(call)

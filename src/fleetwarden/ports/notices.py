@@ -53,8 +53,11 @@ class MessageRejected(Refused):
 class Channel(Protocol):
     """Transport for sending notifications to a target."""
 
-    def send(self, target: Target, message: Message) -> None:
-        """Deliver within 10 s. Raises MessageRejected, Retryable or Misconfigured, with no secret in the reason."""
+    def send(self, target: Target, message: Message) -> str | None:
+        """Deliver within 10 s, or return why the target must not get this message.
+
+        Raises MessageRejected, Retryable or Misconfigured, with no secret in the reason.
+        """
 
 
 class NotifySource(Protocol):

@@ -2,18 +2,22 @@
 
 import base64
 import hmac
+import inspect
 import json
 import logging
 import threading
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from urllib.parse import unquote
 
+import apprise
 import pytest
+import requests
 from msgspec.structs import replace
 
 from fleetwarden.adapters.notifications import apprise_channel, pagers
 from fleetwarden.adapters.notifications.channel import TargetChannel, destination
 from fleetwarden.adapters.notifications.webhook import Webhook
+from fleetwarden.app.config.check import check_notify
 from fleetwarden.controllers.notifications.formatting import message_of
 from fleetwarden.domain.errors import FleetError, Misconfigured, Retryable
 from fleetwarden.domain.notifications.fitting import fit
@@ -75,7 +79,7 @@ class Handler(BaseHTTPRequestHandler):
 @pytest.fixture
 def service(monkeypatch):
     with Service() as server:
-        for endpoints in (pagers.PAGERDUTY, pagers.OPSGENIE):
+        for endpoints in (pagers.PAGERDUTY, pagers.OPSGENIE, pagers.JIRA):
             for region in endpoints:
                 monkeypatch.setitem(endpoints, region, f"{server.url}/{region}")
         threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
@@ -144,7 +148,8 @@ def test_pagerduty_opens_one_alert_and_resolves_it(service, send, key):
     assert alerts == {}
 
 
-def test_opsgenie_opens_one_alert_and_closes_it_by_alias(service, send):
+@pytest.mark.parametrize("scheme", ["opsgenie", "jira"])
+def test_opsgenie_opens_one_alert_and_closes_it_by_alias(service, send, scheme):
     alerts = {}
 
     def judge(path, alert):
@@ -154,7 +159,7 @@ def test_opsgenie_opens_one_alert_and_closes_it_by_alias(service, send):
         alerts[alert["alias"]] = alert
         return 202 if len(alert["message"]) <= 130 and len(alert["description"]) <= 15_000 else 422
 
-    service.judge, url = judge, "opsgenie://apikey/%23ops?tags=a,b&priority=p1"
+    service.judge, url = judge, f"{scheme}://apikey/%23ops?tags=a,b&priority=p1"
     send(url, message())
     send(url, LONG)
     [alert] = alerts.values()
@@ -168,6 +173,70 @@ def test_opsgenie_opens_one_alert_and_closes_it_by_alias(service, send):
     send(url, message(severity="info", key=""))
     assert len(alerts) == 1
     assert {headers["Authorization"] for headers, _ in service.requests} == {"GenieKey apikey"}
+
+
+@pytest.mark.parametrize(
+    ("query", "severity", "priority"), [("", "critical", "P1"), ("", "error", "P3"), ("?priority=4", "critical", "P4")]
+)
+def test_a_critical_alert_has_the_highest_priority_unless_the_url_sets_one(service, send, query, severity, priority):
+    send(f"opsgenie://apikey/{query}", message(severity=severity))
+    assert json.loads(service.requests[0][1])["priority"] == priority
+
+
+@pytest.fixture
+def pager(service, monkeypatch):
+    """The mock gets every request of Apprise's plugins."""
+
+    def redirected(adapter, request, real=requests.adapters.HTTPAdapter.send, **options):
+        request.url = service.url
+        return real(adapter, request, **options | {"proxies": {}})
+
+    monkeypatch.setattr(requests.adapters.HTTPAdapter, "send", redirected)
+    return service
+
+
+KEYED = [
+    ("splunk://routing@apikey", "entity_id", ("message_type", "RECOVERY")),
+    ("victorops://routing@apikey/fixed?action=critical", "entity_id", ("message_type", "RECOVERY")),
+    ("incidentio://source/token", "deduplication_key", ("status", "resolved")),
+    ("ilert://apikey?action=trigger", "alertKey", ("eventType", "RESOLVE")),
+    ("squadcast://apikey", "event_id", ("status", "resolve")),
+    ("firehydrant://token", "idempotency_key", ("status", "CLOSED")),
+    ("goalert://localhost/11111111-1111-1111-1111-111111111111", "dedup", ("action", "close")),
+    ("signl4://secret", "X-S4-ExternalID", ("X-S4-Status", "resolved")),
+    ("pagertree://int_abcdefghijk", "id", ("event_type", "resolve")),
+    ("opsimate://apikey@localhost", "id", ("status", "resolved")),
+]
+
+
+@pytest.mark.parametrize(("url", "key", "closing"), KEYED)
+def test_a_resolve_closes_only_its_own_alert(pager, send, url, key, closing):
+    send(url, message("shop is down", key="incident:shop/1"))
+    send(url, message("db is down", key="incident:db/2"))
+    send(url, message("shop is back", key="incident:shop/1", resolved=True))
+    events = [json.loads(raw) for _, raw in pager.requests]
+    assert [(event[key], closing in event.items()) for event in events] == [
+        ("incident:shop/1", False),
+        ("incident:db/2", False),
+        ("incident:shop/1", True),
+    ]
+
+
+def test_every_plugin_that_takes_a_key_is_given_one():
+    options = {"dedup", "alias", "entity_id", "external_id", "thirdparty"}
+    keyed = {
+        each.__name__ for each in apprise.plugins.N_MGR.plugins() if options & {*inspect.signature(each).parameters}
+    }
+    assert keyed == {*pagers.SENDERS, *(type(apprise.Apprise.instantiate(url)).__name__ for url, *_ in KEYED)}
+
+
+@pytest.mark.parametrize("url", ["betterstack://token", f"spike://{'a' * 32}", "xmatters://apikey@localhost/abc"])
+def test_a_pager_without_a_key_gets_no_resolve_and_validate_says_so(pager, send, tmp_path, url):
+    assert send(url, message()) is None
+    assert "would open a new alert" in send(url, message(resolved=True))
+    assert len(pager.requests) == 1
+    (tmp_path / "notify.yml").write_text(json.dumps({"targets": {"a": {"url": url}}, "routes": [{"to": "a"}]}))
+    assert "gets no resolve" in check_notify(tmp_path)["warnings"][0]
 
 
 @pytest.mark.parametrize("sent", [LONG, message(*(f"{number} " + "x" * 200 for number in range(10)))])

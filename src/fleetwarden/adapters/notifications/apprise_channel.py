@@ -14,7 +14,7 @@ import threading
 from collections.abc import Mapping
 from typing import Any, ClassVar, Self
 
-from fleetwarden.adapters.notifications.pagers import send_to_opsgenie, send_to_pagerduty
+from fleetwarden.adapters.notifications import pagers
 from fleetwarden.adapters.notifications.posting import REJECTIONS
 from fleetwarden.domain.errors import Misconfigured, Retryable
 from fleetwarden.domain.notifications.fitting import fit
@@ -27,8 +27,6 @@ __all__ = ["AppriseService", "library_problem"]
 SAID_MAX = 300  # characters of Apprise log output
 _TYPES: Mapping[str, str] = {"critical": "failure", "error": "failure", "warning": "warning", "info": "info"}
 _LIBRARY = "apprise"
-_PAGERS = {"NotifyPagerDuty": send_to_pagerduty, "NotifyOpsgenie": send_to_opsgenie}
-_PAGER_OPTIONS = ("dedup", "alias", "action", "mapping")  # each would keep a resolve from closing its own alert
 _NTFY = "NotifyNtfy"
 _NTFY_BYTES_MAX = 4000  # the server turns a message of 4096 bytes into an attachment
 _TITLE_JOINT = 8  # characters that a service puts between title and body
@@ -88,12 +86,17 @@ class AppriseService:
     @property
     def overridden(self) -> list[str]:
         """The URL's options that have no effect, because each alert is opened and closed under its own key."""
-        return [name for name in _PAGER_OPTIONS if self._options.get(name)] if self._service in _PAGERS else []
+        return [name for name in pagers.overridden_options(self._plugin) if self._options.get(name)]
+
+    @property
+    def cannot_resolve(self) -> bool:
+        return pagers.is_keyless(self._plugin)
 
     def send(self, message: Message) -> None:
-        if self._service in _PAGERS:
-            _PAGERS[self._service](self._name, self._options, self._plugin, message)
+        if self._service in pagers.SENDERS:
+            pagers.SENDERS[self._service](self._name, self._options, self._plugin, message)
             return
+        pagers.set_key(self._plugin, message)
         if self._service == _NTFY:
             self._plugin.click = self._plugin.click or message.link or None
             if message.severity == CRITICAL and not self._options.get("priority"):

@@ -36,10 +36,13 @@ class TargetChannel:
         self._made: dict[str, Notifier] = {}
         self._lock = threading.Lock()
 
-    def send(self, target: Target, message: Message) -> None:
+    def send(self, target: Target, message: Message) -> str | None:
         if not target.plugin:
-            destination(self._folder, target).send(message)
-            return
+            service = destination(self._folder, target)
+            if message.resolved and isinstance(service, AppriseService) and service.cannot_resolve:
+                return f"{target.name} would open a new alert for a resolve"
+            service.send(message)
+            return None
         with self._lock:
             if target.plugin not in self._made:
                 self._made[target.plugin] = self._plugins(target.plugin)
@@ -48,6 +51,7 @@ class TargetChannel:
         notice = Notice(severity=message.severity, subject=target.name, summary=message.title, detail=detail)
         if not notifier.notify(notice):
             raise Retryable(f"the notifier {target.plugin} did not accept the message")
+        return None
 
 
 def destination(folder: Path, target: Target) -> Webhook | AppriseService:

@@ -1,12 +1,14 @@
-"""Opens and resolves alerts in PagerDuty (Events API v2) and Opsgenie (Alert API v2).
+"""Opens and resolves each pager's alerts under the message's key.
 
-Apprise parses their URLs, and the requests are made here: its Opsgenie plugin cannot close an alert by alias, and its
-PagerDuty plugin has no deduplication key in the older supported versions.
+For PagerDuty, Opsgenie and Jira Service Management, Apprise parses the URL and the request is made here: its plugins
+cannot close an alert by alias, or have no key in the older supported versions. The other plugins are given the key.
 """
 
 from __future__ import annotations
 
 import hashlib
+from collections.abc import Callable, Mapping
+from functools import partial
 from typing import Any, Final
 from urllib.parse import quote
 
@@ -14,15 +16,30 @@ import msgspec
 
 from fleetwarden.adapters.notifications.posting import post
 from fleetwarden.domain.notifications.fitting import fit
+from fleetwarden.domain.notifications.grouping import CRITICAL
 from fleetwarden.ports.notices import Message
 
-__all__ = ["OPSGENIE", "PAGERDUTY", "send_to_opsgenie", "send_to_pagerduty"]
+__all__ = ["JIRA", "OPSGENIE", "PAGERDUTY", "SENDERS", "is_keyless", "overridden_options", "set_key"]
 
 PAGERDUTY: Final = {
     "us": "https://events.pagerduty.com/v2/enqueue",
     "eu": "https://events.eu.pagerduty.com/v2/enqueue",
 }
 OPSGENIE: Final = {"us": "https://api.opsgenie.com/v2/alerts", "eu": "https://api.eu.opsgenie.com/v2/alerts"}
+JIRA: Final = dict.fromkeys(("us", "eu"), "https://api.atlassian.com/jsm/ops/integration/v2/alerts")
+# By plugin: its option for the key, and the option and value that close an alert.
+_KEYED: Final = {
+    "NotifyFireHydrant": ("dedup", "action", "resolve"),
+    "NotifyGoAlert": ("dedup", "action", "close"),
+    "NotifyILert": ("dedup", "action", "resolve"),
+    "NotifyIncidentIO": ("dedup", "action", "resolve"),
+    "NotifyOpsiMate": ("dedup", "action", "resolve"),
+    "NotifyPagerTree": ("thirdparty", "action", "resolve"),
+    "NotifySIGNL4": ("external_id", "status", "resolved"),
+    "NotifySplunk": ("entity_id", "action", "recovery"),
+    "NotifySquadcast": ("dedup", "action", "resolve"),
+}
+_KEYLESS: Final = ("NotifyBetterStack", "NotifySpike", "NotifyXMatters")
 _SOURCE: Final = "fleetwarden"
 _KEY_BYTES_MAX: Final = 255  # PagerDuty's limit; Opsgenie's is higher
 _SUMMARY_MAX: Final = 1024
@@ -30,7 +47,29 @@ _TITLE_MAX, _DESCRIPTION_MAX = 130, 15_000
 _RESPONDERS_MAX: Final = 50
 
 
-def send_to_pagerduty(name: str, options: dict[str, Any], service: Any, message: Message) -> None:
+def set_key(service: Any, message: Message) -> None:
+    """Have a pager's plugin open or close the message's alert. Any other plugin stays as it is."""
+    if options := _KEYED.get(type(service).__name__):
+        setattr(service, options[0], _key(message))
+        if message.resolved:
+            setattr(service, *options[1:])
+
+
+def is_keyless(service: Any) -> bool:
+    """Whether the plugin opens an alert for every message, a resolve too."""
+    name = type(service).__name__
+    if name in _KEYED:
+        return not all(hasattr(service, option) for option in _KEYED[name][:2])  # in this version of Apprise
+    return name in _KEYLESS and getattr(service, "mode", "") != "logs"
+
+
+def overridden_options(service: Any) -> tuple[str, ...]:
+    """The URL options that would keep a resolve from closing its own alert."""
+    name = type(service).__name__
+    return ("dedup", "alias", "action", "mapping") if name in SENDERS else _KEYED.get(name, ())[:1]
+
+
+def _send_event(name: str, options: dict[str, Any], service: Any, message: Message) -> None:
     """`options` are those that the URL sets, and `service` is Apprise's plugin for it."""
     event: dict[str, Any] = {
         "routing_key": service.integration_key,
@@ -54,9 +93,11 @@ def send_to_pagerduty(name: str, options: dict[str, Any], service: Any, message:
     post(name, PAGERDUTY[service.region_name], msgspec.json.encode(event), headers, verify=service.verify_certificate)
 
 
-def send_to_opsgenie(name: str, options: dict[str, Any], service: Any, message: Message) -> None:
+def _send_alert(
+    endpoints: Mapping[str, str], name: str, options: dict[str, Any], service: Any, message: Message
+) -> None:
     """`options` are those that the URL sets, and `service` is Apprise's plugin for it."""
-    url, text = OPSGENIE[service.region_name], fit(message.body, _DESCRIPTION_MAX, keep=message.action)
+    url, text = endpoints[service.region_name], fit(message.body, _DESCRIPTION_MAX, keep=message.action)
     alert: dict[str, Any] = {"source": _SOURCE, "user": service.user}
     if message.resolved:
         url += f"/{quote(_key(message), safe='')}/close?identifierType=alias"
@@ -66,7 +107,9 @@ def send_to_opsgenie(name: str, options: dict[str, Any], service: Any, message: 
             "alias": _key(message),
             "message": fit(message.title, _TITLE_MAX),
             "description": text,
-            "priority": f"P{service.priority}",
+            "priority": "P1"
+            if message.severity == CRITICAL and not options.get("priority")
+            else f"P{service.priority}",
             "entity": service.entity or message.fields.get("service"),
             "tags": options.get("tags"),
             "responders": service.targets[:_RESPONDERS_MAX],
@@ -74,6 +117,13 @@ def send_to_opsgenie(name: str, options: dict[str, Any], service: Any, message: 
         }
     body = msgspec.json.encode({field: value for field, value in alert.items() if value})
     post(name, url, body, {"Authorization": f"GenieKey {service.apikey}"}, verify=service.verify_certificate)
+
+
+SENDERS: Final[Mapping[str, Callable[[str, dict[str, Any], Any, Message], None]]] = {
+    "NotifyPagerDuty": _send_event,
+    "NotifyOpsgenie": partial(_send_alert, OPSGENIE),
+    "NotifyJira": partial(_send_alert, JIRA),
+}
 
 
 def _key(message: Message) -> str:

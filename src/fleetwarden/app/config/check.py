@@ -152,6 +152,11 @@ def _check_addresses(document: NotifyDocument, folder: Path) -> tuple[list[str],
         except Misconfigured as error:
             problems.append(f"{NOTIFY}:{target.line}  {error.message}")
             continue
+        if isinstance(parsed, AppriseService) and parsed.cannot_resolve:
+            warnings.append(
+                f"{NOTIFY}:{target.line}  target {name} takes no alert key, so it gets no resolve: "
+                "close its alerts by hand, or send it a webhook and map the fields key and resolved"
+            )
         if isinstance(parsed, AppriseService) and parsed.overridden:
             warnings.append(
                 f"{NOTIFY}:{target.line}  target {name}: remove {', '.join(parsed.overridden)} from its URL: "
