@@ -13,6 +13,8 @@ rbac:
   # With mode act, a ClusterRole to read nodes, so that no pod is evicted from a cordoned one. Recommended.
   # It is off by default, since an administrator of only a namespace could not install it.
   readNodes: false
+  # With mode act, read Secrets, so that their values are masked in the logs of the pods that use them.
+  readSecrets: false
 
 # The contents of fleet.yml, policy.yml and so on, as text (--set-file config.fleet=fleet.yml) or as YAML.
 # A change is loaded without a restart once the kubelet has updated the volume.

@@ -9,23 +9,21 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping, Sequence
 
-__all__ = ["MASK", "names_secret", "redact", "redact_output", "redacted_tail"]
+from fleetwarden.domain.secret_values import SECRET_WORD, secret_values
+
+__all__ = ["LAST_OUTPUT", "MASK", "PROBE_OUTPUT", "redact", "redact_output", "redacted_tail", "without_output"]
 
 MASK = "***"
+LAST_OUTPUT, PROBE_OUTPUT = "last output: ", "health check failed: "  # each introduces output within a sentence
 _IN_TEXT = re.compile(r"[\t\xa0\xad\u1680\u2000-\u200a\u200c\u200d\u202f\u205f\u3000]")  # spaces and joiners
 _SHORTENED_MIN = 256  # bytes
 _LINE_MAX = 4096  # characters scanned and kept per line
-_WORD = (
-    r"(?:password|passwd|passphrase|(?<=_)pass|pwd|secret|token|credentials?"
-    r"|(?:api|access|private|secret|signing|encryption)[_-]?key)"
-)
-_NAMED = rf"(?:[A-Za-z0-9]+[_.-])*{_WORD}"
+_NAMED = rf"(?:[A-Za-z0-9]+[_.-])*{SECRET_WORD}"
 # Suffix of a secret name. In a compound word it matches only before `=` or a quote, which spares `InvalidToken:
 # expired`.
-_ENDS = rf"(?:(?<![A-Za-z0-9]){_WORD}|{_WORD}(?=[\"'=]))"
+_ENDS = rf"(?:(?<![A-Za-z0-9]){SECRET_WORD}|{SECRET_WORD}(?=[\"'=]))"
 _COLOUR = re.compile(r"\x1b\[[0-9;]{0,32}m")
 _KEY_EDGE = re.compile(r"-----(BEGIN|END) [A-Z ]{0,40}PRIVATE KEY-----")
-_VALUE_MIN = 6  # characters; a shorter value would be found in harmless text
 _NAMES = ("pass", "pwd", "secret", "token", "key", "credential")
 # Each rule: lower-case prefilter substrings, pattern, replacement.
 _RULES: tuple[tuple[tuple[str, ...], re.Pattern[str], str], ...] = (
@@ -36,7 +34,8 @@ _RULES: tuple[tuple[tuple[str, ...], re.Pattern[str], str], ...] = (
     (
         _NAMES,
         re.compile(
-            rf"(?i)(?<![A-Za-z0-9])({_WORD}(?:\\?[\"'])?\s{{0,8}}(?:=>|[:=])\s{{0,8}}[b\\]?([\"']))(?:\\.|(?!\2).)++"
+            rf"(?i)(?<![A-Za-z0-9])({SECRET_WORD}(?:\\?[\"'])?\s{{0,8}}(?:=>|[:=])\s{{0,8}}[b\\]?([\"']))"
+            r"(?:\\.|(?!\2).)++"
         ),
         rf"\1{MASK}",
     ),
@@ -73,15 +72,6 @@ _RULES: tuple[tuple[tuple[str, ...], re.Pattern[str], str], ...] = (
 )
 
 
-_SECRET_NAME = re.compile(rf"(?i)(?<![A-Za-z])(?:{_WORD}|authorization|cookie)(?![A-Za-z])")
-
-
-def names_secret(name: str) -> bool:
-    """Whether a field of that name holds a secret: `api_key`, `Token`, `db.password`, `adminPassword`."""
-    spaced = re.sub(r"(?<=[a-z0-9])(?=[A-Z])", "_", name[:256])
-    return _SECRET_NAME.search(spaced) is not None
-
-
 def redact(line: str) -> str:
     """Mask likely secrets, replace control characters and truncate the line to 4,096 characters."""
     if len(line) > _LINE_MAX:
@@ -98,13 +88,10 @@ def redact(line: str) -> str:
 def redact_output(lines: Sequence[str], environment: Mapping[str, str]) -> Iterator[str]:
     """Yield redacted output lines, last line first.
 
-    Also masks private key bodies and the values of secret-like `environment` variables, which per-line patterns miss.
+    Also masks private key bodies and the secrets among the `environment` values, which per-line patterns miss.
     Colour codes are stripped first because they can separate a name from its value.
     """
-    named = {part for name, value in environment.items() if names_secret(name) for part in value.splitlines()}
-    values = sorted(
-        (secret for secret in named if len(secret) >= _VALUE_MIN), key=lambda secret: (-len(secret), secret)
-    )
+    values = secret_values(environment) if lines else []
     hidden = _within_keys(lines)
     for index in reversed(range(len(lines))):
         line = MASK if index in hidden else _COLOUR.sub("", lines[index])
@@ -132,6 +119,14 @@ def redacted_tail(
             break
         kept.append(encoded.decode())
     return tuple(reversed(kept)), len(kept) < len(lines)
+
+
+def without_output(text: str) -> str:
+    """The text up to where it quotes a program. Output can contain anything, so its end cannot be recognised."""
+    for label in (LAST_OUTPUT, PROBE_OUTPUT):
+        before, found, _ = text.partition(label)
+        text = f"{before}{label}{MASK}" if found else text
+    return text
 
 
 def _within_keys(lines: Sequence[str]) -> set[int]:

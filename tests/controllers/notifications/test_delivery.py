@@ -101,6 +101,22 @@ def test_each_notice_reaches_every_target_of_every_route_that_matches(store: Sto
     assert len(world.channel.got) == 5  # nothing is sent twice
 
 
+def test_a_message_that_its_channel_withholds_is_not_counted_as_delivered(sqlite):
+    world = World(sqlite.open(), Route(to=("oncall",)))
+    world.channel.send = lambda *_: "it would page"
+    world.tell("web is down", severity="critical")
+    world.step()
+    assert world.states() == ["withdrawn"]
+
+
+def test_a_target_without_output_gets_none_within_a_summary(sqlite):
+    world = World(sqlite.open(), Route(to=("full", "quiet")))
+    world.source.document.targets["quiet"] = Target(name="quiet", url="json://localhost", output=False)
+    world.tell("web: the deploy failed; last output: no customer 17", severity="critical")
+    world.step()
+    assert {name: "customer" in str(message) for name, message in world.channel.got} == {"full": True, "quiet": False}
+
+
 def test_what_is_not_critical_waits_for_more_of_its_kind(sqlite: Database) -> None:
     world = World(sqlite.open(), Route(to=("chat",)))
     world.tell("web: first", "web: second")

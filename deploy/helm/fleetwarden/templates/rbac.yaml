@@ -33,6 +33,10 @@ rules:
   - {apiGroups: [apps], resources: [replicasets, controllerrevisions], verbs: [list]}
   # Evidence, captured before a restart or rollout.
   - {apiGroups: [""], resources: [pods/log], verbs: [get]}
+  {{- if $rbac.readSecrets }}
+  # The values of a pod's Secrets are masked in that evidence.
+  - {apiGroups: [""], resources: [pods, secrets], verbs: [get]}
+  {{- end }}
   # A failed pod blocks the rollback of a StatefulSet until it is deleted.
   - {apiGroups: [""], resources: [pods], verbs: [delete]}
   # The repair of a pod that stays unready.

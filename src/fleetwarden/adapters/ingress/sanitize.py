@@ -16,7 +16,8 @@ import msgspec
 from fleetwarden.domain.events.classification import CLASS_LABEL
 from fleetwarden.domain.events.matching import DEFAULT_LABELS
 from fleetwarden.domain.identifiers import Micros, instant
-from fleetwarden.domain.redaction import MASK, names_secret, redact
+from fleetwarden.domain.redaction import MASK, redact
+from fleetwarden.domain.secret_values import names_secret
 
 __all__ = [
     "FINGERPRINT_MAX",

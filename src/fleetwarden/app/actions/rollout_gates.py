@@ -15,7 +15,8 @@ from fleetwarden.controllers.external.claims import ClaimService
 from fleetwarden.controllers.external.rollout_gate import RolloutGate
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.identifiers import SECOND, JsonValue
-from fleetwarden.domain.redaction import MASK, names_secret, redact
+from fleetwarden.domain.redaction import MASK, redact
+from fleetwarden.domain.secret_values import names_secret
 
 __all__ = ["KIND", "Hook", "RolloutGates", "token_of"]
 

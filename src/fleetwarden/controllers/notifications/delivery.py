@@ -121,26 +121,30 @@ class NotificationSender:
             gone = f"{claimed.target} is no longer a target in notify.yml"
             self._store.transact("bury_message", partial(_dead_letter, claimed, gone))
             return
-        error, rejected = "", False
+        error, rejected, withheld = "", False, None
         try:
-            self._channel.send(target, message_of(claimed, self._sender, self._link(claimed)))
+            message = message_of(claimed, self._sender, self._link(claimed), with_output=target.output)
+            withheld = self._channel.send(target, message)
         except Exception as raised:  # noqa: BLE001 - may be third-party code
             detail = str(raised) if isinstance(raised, FleetError) else f"{type(raised).__name__}: {raised}"
             error = redact(" ".join(detail.split()))[:ERROR_CHARACTERS_MAX]
             rejected = isinstance(raised, MessageRejected)
             log.warning("message not delivered", target=target.name, message=claimed.id, error=error)
-        now = self._store.transact("settle_message", partial(_settle, claimed, error, rejected=rejected))
+        now = self._store.transact(
+            "settle_message", partial(_settle, claimed, error, rejected=rejected, withheld=withheld or "")
+        )
         if not error:
             self._backoffs[claimed.target].accepted()
         elif not rejected:
             self._backoffs[claimed.target].failed(claimed, now)
 
 
-def _settle(claimed: Delivery, error: str, tx: Tx, *, rejected: bool = False) -> Micros:
+def _settle(claimed: Delivery, error: str, tx: Tx, *, rejected: bool = False, withheld: str = "") -> Micros:
     """Record an attempt's result, and return the time."""
     try:
         if not error:
-            tx.deliveries.finish(claimed, state=DeliveryState.DELIVERED, not_before=claimed.not_before, error="")
+            state = DeliveryState.WITHDRAWN if withheld else DeliveryState.DELIVERED
+            tx.deliveries.finish(claimed, state=state, not_before=claimed.not_before, error=withheld)
         elif claimed.attempts >= (REJECTIONS_MAX if rejected else ATTEMPTS_MAX):
             _dead_letter(claimed, f"failed {claimed.attempts} times, most recently: {error}", tx)
         else:

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import re
 
+from msgspec.structs import replace
+
 from fleetwarden.domain.identifiers import JsonValue, rfc3339
 from fleetwarden.domain.images import abbreviated
 from fleetwarden.domain.notifications.fitting import fit
 from fleetwarden.domain.notifications.grouping import CRITICAL, Delivery, Line
 from fleetwarden.domain.notifications.kinds import NoticeKind
-from fleetwarden.domain.redaction import redact
+from fleetwarden.domain.redaction import redact, without_output
 from fleetwarden.ports.notices import Message
 
 __all__ = ["message_of"]
@@ -19,8 +21,9 @@ TITLE_CHARACTERS_MAX = 200
 _TIMESTAMP = re.compile(r"(\d{4}-\d\d-\d\d)T(\d\d:\d\d:\d\d)(?:\.\d+)?Z", re.ASCII)
 
 
-def message_of(delivery: Delivery, sender: str, link: str = "") -> Message:
+def message_of(delivery: Delivery, sender: str, link: str = "", *, with_output: bool = True) -> Message:
     """Format a delivery. Without a `link`, the command of the next step takes its place."""
+    delivery = delivery if with_output else _without_output(delivery)
     fields, (first, *others) = delivery.fields, delivery.lines
     summary, cause, blocked_by = _readable(first.summary), _readable(fields.cause), _readable(fields.blocked_by)
     output = _readable(fields.output)
@@ -65,6 +68,17 @@ def message_of(delivery: Delivery, sender: str, link: str = "") -> Message:
         link=link,
         action=action,
         fields=payload,
+    )
+
+
+def _without_output(delivery: Delivery) -> Delivery:
+    fields = delivery.fields
+    return replace(
+        delivery,
+        fields=replace(
+            fields, output="", cause=without_output(fields.cause), blocked_by=without_output(fields.blocked_by)
+        ),
+        lines=tuple(replace(line, summary=without_output(line.summary)) for line in delivery.lines),
     )
 
 

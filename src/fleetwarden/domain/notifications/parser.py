@@ -27,7 +27,7 @@ _URL = re.compile(r"[A-Za-z][A-Za-z0-9+.-]{1,31}://\S+")
 class Target(Record):
     """A destination, with exactly one of `url`, `url_file` (relative to the configuration folder) and `plugin`.
 
-    `secret` or `secret_file` signs a webhook's requests.
+    `secret` or `secret_file` signs a webhook's requests. Without `output`, no message quotes what a service printed.
     """
 
     name: str
@@ -36,6 +36,7 @@ class Target(Record):
     plugin: str = ""
     secret: str = ""
     secret_file: str = ""
+    output: bool = True
     line: int = 0
 
     def __repr__(self) -> str:
@@ -120,13 +121,15 @@ def _target(found: Findings, key: Node, value: Node) -> Target | None:
         found.problem(value, f"{location}: {value.shape} was given, expected {{url_file: FILE}} or {{url: …}}")
         return None
     before = len(found.problems)
-    keys = found.keys(value, ("url", "url_file", "plugin", "secret", "secret_file"))
+    keys = found.keys(value, ("url", "url_file", "plugin", "secret", "secret_file", "output"))
+    if (output := keys.get("output")) is not None and not isinstance(output.value, bool):
+        found.problem(output, f"{location}.output: {described(output)}, expected true or false")
     signing = {
         field: text(found, f"{location}.{field}", keys[field], show=False) or ""
         for field in ("secret", "secret_file")
         if field in keys
     }
-    keys = {field: given for field, given in keys.items() if field not in signing}
+    keys = {field: given for field, given in keys.items() if field not in (*signing, "output")}
     if len(signing) > 1:
         found.problem(key, f"{location}: give secret_file or secret, not both")
     if len(found.problems) > before:
@@ -147,7 +150,9 @@ def _target(found: Findings, key: Node, value: Node) -> Target | None:
     if signing and (field == "plugin" or (field == "url" and not is_http(written))):
         found.problem(key, f"{location}: a secret only signs http(s):// webhooks: remove it")
         return None
-    return Target(name=str(key.value), line=key.line, **{field: written}, **signing)
+    return Target(
+        name=str(key.value), line=key.line, output=output is None or output.value is True, **{field: written}, **signing
+    )
 
 
 def _routes(found: Findings, node: Node | None, names: set[str]) -> tuple[Route, ...]:

@@ -172,3 +172,20 @@ def test_usage_tells_a_busy_container_from_an_idle_one(bench):
     eventually(measured)
     [own] = bench.substrate.replica_usage(services[1]).replicas
     assert (own.id, own.cpu_percent) == (bench.see(services[1]).instances[0].id, None)  # its interval is separate
+
+
+@pytest.mark.needs("docker")
+def test_secret_files_are_masked_in_logs_and_in_the_output_of_a_health_check(bench, rig, tmp_path):
+    for name, value in (("first", "orchard"), ("second", "u7Hq2LmX9p")):
+        (tmp_path / name).write_text(f"{value}\n")
+    prints = "echo $STAGE $X $(cat /run/secrets/first /second)"
+    options = ["--env=STAGE=production", "--env=X=Zk3jW8sPq1", "--env=Y_FILE=/second"]
+    options += [f"--volume={tmp_path}/first:/run/secrets/first:ro", f"--volume={tmp_path}/second:/second"]
+    options += [f"--health-cmd={prints}; false", "--health-interval=200ms", "--health-retries=1"]
+    service = container(bench, *options, script=f"{prints}; sleep 600")
+    eventually(lambda: "health check failed" in bench.see(service).detail)
+    assert "production *** *** ***" in bench.see(service).detail
+    rig.docker("restart", "-t", "0", "app")
+    rig.docker("kill", "app")
+    [replica] = bench.substrate.evidence.capture(service, None, lines_max=5, bytes_max=1000)
+    assert set(replica.lines) == {"production *** *** ***"}

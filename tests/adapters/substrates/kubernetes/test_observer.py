@@ -154,6 +154,25 @@ def test_a_broken_rollout_is_never_up_and_its_surge_pod_is_not_counted(bench, ku
     assert (bench.see(service).status, bench.see(service).version) == (ServiceStatus.UP, V1)
 
 
+def test_the_values_of_a_pods_secrets_are_masked_where_the_role_may_read_them(bench, kube):
+    kube.grant("rbac.mode=act,rbac.readSecrets=true")
+    kube.apply("Secret", "whole", stringData={"A": "u7Hq2LmX9p", "STAGE": "production"})
+    kube.apply("Secret", "single", stringData={"b": "Zk3j W8sPq1"})
+    container = {
+        "command": ["sh", "-c", "echo $STAGE $A $B; exit 3"],
+        "envFrom": [{"secretRef": {"name": "whole"}}],
+        "env": [{"name": "B", "valueFrom": {"secretKeyRef": {"name": "single", "key": "b"}}}],
+    }
+    kube.create(replicas=1, container=container, wait=False)
+    service = bench.declare()
+
+    def logged():
+        pods = bench.substrate.evidence.capture(service, None, lines_max=10, bytes_max=1000)
+        return [line for pod in pods for line in pod.lines if line.startswith("production")]
+
+    assert until(logged) == ["production *** ***"]
+
+
 def test_a_crash_loop_is_down_with_its_reason_and_redacted_logs_and_can_be_stopped(bench, kube):
     container = {
         "command": ["sh", "-c", "echo starting; echo denied $DB_PASSWORD; exit 3"],

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import re
 import signal
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from datetime import datetime
 from enum import StrEnum, auto
 from itertools import pairwise
@@ -18,7 +18,7 @@ from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.fleet import Inactive, InstanceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.redaction import redact_output
+from fleetwarden.domain.redaction import PROBE_OUTPUT, redact_output
 
 __all__ = [
     "UNFINISHED",
@@ -196,7 +196,9 @@ class Container(Record):
     def exit_description(self) -> str:
         return f"exited with code {self.exit_code}" + (" (out of memory)" if self.oom_killed else "")
 
-    def status(self, cause: ExitCause, *, job: bool) -> tuple[InstanceStatus, str]:
+    def status(
+        self, cause: ExitCause, *, job: bool, secrets: Callable[[], Mapping[str, str]] = dict
+    ) -> tuple[InstanceStatus, str]:
         """The replica status with its explanation.  UNKNOWN marks containers that must be left alone.
 
         Health counts only while running: the engine reports stopped and paused containers as unhealthy.
@@ -205,8 +207,9 @@ class Container(Record):
             if self.health == "unhealthy" and cause is ExitCause.STOPPED:
                 return InstanceStatus.UNKNOWN, "stopping"
             if self.health == "unhealthy":
-                last_line = next(redact_output(self.probe_output.strip().splitlines(), self.env), "")
-                return InstanceStatus.DOWN, f"health check failed: {last_line[:PROBE_OUTPUT_MAX]}".removesuffix(": ")
+                lines = self.probe_output.strip().splitlines()
+                last_line = next(redact_output(lines, {**self.env, **secrets()})) if lines else ""
+                return InstanceStatus.DOWN, f"{PROBE_OUTPUT}{last_line[:PROBE_OUTPUT_MAX]}".removesuffix(": ")
             detail = self.probe_output[:PROBE_OUTPUT_MAX] if self.probed_by_plane else ""
             return _UNDECIDED.get(self.health, InstanceStatus.UP), detail
         if self.state == "restarting":

@@ -10,7 +10,7 @@ from pathlib import PurePosixPath
 from fleetwarden.adapters.substrates.docker.engine import Engine, EngineError, Json
 from fleetwarden.domain.errors import Refused
 
-__all__ = ["read_files"]
+__all__ = ["SECRETS", "read_files"]
 
 SECRETS = "/run/secrets"  # their usual place, which is known without the Compose files
 

@@ -58,6 +58,19 @@ class Engine:
         with self._client() as client:
             return _request(client, "GET", path, params=query, timeout=READ_TIMEOUT_S).content
 
+    def read_start(self, path: str, bytes_max: int, /, **query: object) -> bytes:
+        """The beginning of a body of any size."""
+        body = bytearray()
+        with (
+            self._client() as client,
+            _request(client, "GET", path, params=query, timeout=READ_TIMEOUT_S, stream=True) as response,
+        ):
+            for chunk in response.iter_content(65_536):
+                body += chunk
+                if len(body) >= bytes_max:
+                    break
+        return bytes(body[:bytes_max])
+
     def get(self, path: str, **query: object) -> Any:
         return msgspec.json.decode(self.read(path, **query))
 

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-from fleetwarden.adapters.substrates.docker.container import environment_of
+from fleetwarden.adapters.substrates.docker.container import Container, environment_of
 from fleetwarden.adapters.substrates.docker.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.engine import EngineError
+from fleetwarden.adapters.substrates.docker.secret_files import secret_files
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec
 from fleetwarden.adapters.substrates.docker.swarm import container_of, read_services
 from fleetwarden.domain.fleet import InstanceStatus
@@ -27,7 +28,7 @@ class Capture:
         for replica in self._endpoint.replicas_of(spec, observed=self._only is not None):
             if self._only is None or replica.name in self._only:
                 container = replica.container
-                lines, cut = self.tail(f"/containers/{container.id}", container.env)
+                lines, cut = self.tail(f"/containers/{container.id}", container.env, container)
                 yield InstanceEvidence(
                     id=replica.name,
                     status=replica.status.value,
@@ -57,7 +58,9 @@ class Capture:
                         cut=cut,
                     )
 
-    def tail(self, path: str, env: Mapping[str, str]) -> tuple[tuple[str, ...], bool]:
+    def tail(
+        self, path: str, env: Mapping[str, str], container: Container | None = None
+    ) -> tuple[tuple[str, ...], bool]:
         """The last lines with secrets masked, and whether there are more."""
         try:
             output = _unframe(self._endpoint.engine.read(f"{path}/logs", stdout=1, stderr=1, tail=self._lines_max + 1))
@@ -66,6 +69,8 @@ class Capture:
         truncated = len(output) > READ_BYTES_MAX
         # A partial first line is dropped: a secret that is cut in two would not be recognised.
         lines = output[-READ_BYTES_MAX:].decode(errors="replace").splitlines()[1 if truncated else 0 :]
+        if lines and container is not None:
+            env = {**env, **secret_files(self._endpoint.engine, container)}
         kept, cut = redacted_tail(lines, env, self._lines_max, self._bytes_max)
         return kept, truncated or cut
 

@@ -26,6 +26,7 @@ from fleetwarden.adapters.substrates.docker.self_target import check_not_self
 from fleetwarden.adapters.substrates.docker.spec import spec_of
 from fleetwarden.domain.actions import Kind, Outcome
 from fleetwarden.domain.errors import NotCalled, Refused
+from fleetwarden.domain.redaction import LAST_OUTPUT
 from fleetwarden.domain.rollout_state import Halt, Rollout, Verb
 from fleetwarden.domain.rollouts.revisions import DEFINITION
 from fleetwarden.domain.rollouts.steps import Copy, Life, Replica, View
@@ -382,10 +383,10 @@ class _Steps:
             recreate.resolve(self.operation, replica)
         elif old is not None and new is not None:
             capture = Capture(self._endpoint, None, 3, 300)
-            lines = capture.tail(f"/containers/{new.id}", new.env)[0] if halt and halt.code == NOT_UP else ()
+            lines = capture.tail(f"/containers/{new.id}", new.env, new)[0] if halt and halt.code == NOT_UP else ()
             restart = (halt is None or halt.code != "target_changed") and not self._endpoint.replica(old, new).job
             recreate.revert(self.operation, old.id, new.id, restart=restart)
-            self.operation.note(f"last output: {' | '.join(lines)}" if lines else "")
+            self.operation.note(f"{LAST_OUTPUT}{' | '.join(lines)}" if lines else "")
             self.operation.note(
                 "" if halt is None else f"the old container of {replica.name} was {'kept' if old.alive else 'restored'}"
             )

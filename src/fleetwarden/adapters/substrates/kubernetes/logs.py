@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 from fleetwarden.adapters.substrates.kubernetes.objects import PODS, Pod, Workload
 from fleetwarden.adapters.substrates.kubernetes.readers import Clusters
+from fleetwarden.adapters.substrates.kubernetes.secrets import PodSecrets
 from fleetwarden.adapters.substrates.kubernetes.spec import KubernetesSpec, spec_of
 from fleetwarden.adapters.substrates.kubernetes.status import last_exit, replica
 from fleetwarden.domain.errors import FleetError
@@ -34,10 +35,11 @@ class PodLogs:
         workload = reader.workload(spec)
         pods = [pod for pod in reader.pods(spec, workload) if only is None or pod.metadata.name in only]
         pods.sort(key=lambda pod: pod.ready)
-        return [self._evidence(spec, workload, pod, lines_max, bytes_max) for pod in pods[:PODS_MAX]]
+        secrets = PodSecrets(lambda path: reader.api.request("GET", path, timeout=2).content, spec.namespace)
+        return [self._evidence(spec, workload, pod, secrets, lines_max, bytes_max) for pod in pods[:PODS_MAX]]
 
     def _evidence(
-        self, spec: KubernetesSpec, workload: Workload, pod: Pod, lines_max: int, bytes_max: int
+        self, spec: KubernetesSpec, workload: Workload, pod: Pod, secrets: PodSecrets, lines_max: int, bytes_max: int
     ) -> InstanceEvidence:
         main = workload.container(spec.container)
         statuses = (*pod.status.init_container_statuses, *pod.status.container_statuses)
@@ -56,6 +58,7 @@ class PodLogs:
         lines = output.decode(errors="replace").splitlines()[: -1 if truncated else None]
         containers = (*pod.spec.init_containers, *pod.spec.containers)
         env = {variable.name: variable.value for found in containers if found.name == name for variable in found.env}
+        env |= secrets.of(pod.metadata.name) if lines else {}
         kept, cut = redacted_tail(lines, env, lines_max, bytes_max)
         observed = replica(pod, workload, main)
         return InstanceEvidence(

@@ -7,11 +7,12 @@ depend on its size.
 from __future__ import annotations
 
 import os
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from fleetwarden.adapters.substrates.process.inventory import SlotView
 from fleetwarden.adapters.substrates.process.logs import Logs
+from fleetwarden.adapters.substrates.process.secrets import known_variables
 from fleetwarden.adapters.substrates.process.supervisor import Supervisor
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.redaction import redacted_tail
@@ -34,14 +35,17 @@ class ProcessEvidence:
     ) -> Sequence[InstanceEvidence]:
         """See EvidenceSource. A recently rotated log is supplemented from its latest backup."""
         inventory = self._supervisor.inventory(service.name)
+        variables = known_variables(service, inventory)
         return [
-            self._one(service, slot, lines_max, bytes_max)
+            self._one(service, slot, variables, lines_max, bytes_max)
             for slot in inventory.slots
             if only is None or str(slot.index) in only
         ]
 
-    def _one(self, service: Service, slot: SlotView, lines_max: int, bytes_max: int) -> InstanceEvidence:
-        lines, cut = self._lines(service, slot.index, lines_max, bytes_max)
+    def _one(
+        self, service: Service, slot: SlotView, variables: Mapping[str, str], lines_max: int, bytes_max: int
+    ) -> InstanceEvidence:
+        lines, cut = self._lines(service, slot.index, variables, lines_max, bytes_max)
         record, leader = slot.record, slot.leader
         recorded = record if record is not None and (slot.is_recorded or leader is None) else None
         pid = leader.pid if leader is not None else (record.pid or None if record is not None else None)
@@ -56,14 +60,16 @@ class ProcessEvidence:
             cut=cut,
         )
 
-    def _lines(self, service: Service, index: int, lines_max: int, bytes_max: int) -> tuple[tuple[str, ...], bool]:
+    def _lines(
+        self, service: Service, index: int, variables: Mapping[str, str], lines_max: int, bytes_max: int
+    ) -> tuple[tuple[str, ...], bool]:
         path = self._logs.path(service.name, index)
         lines, cut = tail(path, lines_max, READ_BYTES_MAX)
         if not cut and len(lines) < lines_max:
             used = sum(len(line.encode()) + 1 for line in lines)
             older, cut = tail(path.with_name(f"{path.name}.1"), lines_max - len(lines), READ_BYTES_MAX - used)
             lines = older + lines
-        kept, more = redacted_tail(lines, {} if service.spec is None else service.spec.env, lines_max, bytes_max)
+        kept, more = redacted_tail(lines, variables, lines_max, bytes_max)
         return kept, cut or more
 
 
