@@ -60,6 +60,8 @@ def fleet() -> Schema:
             drain_s=SECONDS,
             share_volumes=FLAG,
             roll_back_external=FLAG,
+            reversible=FLAG,
+            start_allowance_s=SECONDS,
         ),
         follow={"anyOf": [choice(Track), block("track", track=choice(Track), interval_s=SECONDS, min_age_s=SECONDS)]},
         mode=choice(Mode),

@@ -615,3 +615,12 @@ def test_the_timeline_has_the_warning_of_a_rollback(fleet):
     fleet.approve()
     fleet.run(60)
     assert f"shop: rollback to 1.1 was done ({warning})" in [each["text"] for each in fleet.incidents()[0]["timeline"]]
+
+
+def test_a_page_quotes_a_full_disk_and_not_the_shutdown_after_it(fleet):
+    fleet.policy(restart="approval_required")
+    fleet.start(db={})
+    fleet.substrate.said["db", 0] = ["PANIC: could not write: No space left on device", "database system is shut down"]
+    fleet.substrate.crash("db", 0)
+    fleet.run(10)
+    assert fleet.notices()[0].detail["output"].endswith("No space left on device")

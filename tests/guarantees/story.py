@@ -123,7 +123,7 @@ def generate(seed, platform=None, *, span_s=600, kinds=KINDS):
     platform = platform or random.choice((PROCESS, COMPOSE, COMPOSE, SWARM))
     story = Story(
         platform,
-        _shapes(random, platform),
+        _with_order(_shapes(random, platform), platform, Random(f"order {seed}")),
         events=(),
         restarts_per_hour=random.choice((3, 20)),
         needs_approval=tuple(kind for kind in ("restart", "deploy", "rollback") if random.random() < 0.15),
@@ -169,6 +169,14 @@ def _shapes(random, platform):
     if platform == COMPOSE and random.random() < 0.15:
         shapes.append(Shape("setup", probed_by="", restart_policy=False, released_by="hand", job=True))
     return (*shapes, Shape(BYSTANDER))
+
+
+def _with_order(shapes, platform, random):
+    def drawn(shape):
+        first = platform == COMPOSE and shape.name == "web" and random.random() < 0.3
+        return replace(shape, rollout=(("order", "start-first"),)) if first else shape
+
+    return tuple(map(drawn, shapes))
 
 
 def _is_possible(story, shape, what, at):

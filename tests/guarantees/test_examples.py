@@ -43,6 +43,11 @@ def test_a_long_migration_is_paged_and_completes(released_by, kind, actions):
     assert "roll it back" in page
 
 
+def test_a_migration_beside_the_old_container_completes_without_a_page():
+    result = outcome(single(COMPOSE, replace(APP, rollout=(("order", "start-first"),)), (3, "release", 0, "migrates")))
+    assert (result.serving, result.actions, result.pages) == (["migrates"], ["deploy"], [])
+
+
 def test_a_recovery_is_not_restarted():
     result = outcome(single(COMPOSE, DB, (3, "recovery", 0, 400)))
     assert (result.serving, result.actions, len(result.pages)) == (["good"], [], 1)

@@ -55,6 +55,7 @@ def test_every_setting_in_either_spelling():
         ("health.http", "http://{address}@localhost/", "no other host"),
         ("health.http", "http://{address}.localhost/", "no other host"),
         ("health.http", "http://{address}:1@localhost/", "no other host"),
+        ("rollout.reversible", "true", "cannot set reversible"),
         ("watch", "{window_s: 1", "invalid YAML"),
         ("watch", "{window_s: 5, window_s: 6}", "twice"),
         ("watch", "&a [*a]", "aliases"),

@@ -27,6 +27,8 @@ def read(reader, value, **capabilities):
             RolloutBlock(order="start-first", share_volumes=True),
         ),
         ({"roll_back_external": True}, PLATFORM, RolloutBlock(roll_back_external=True)),
+        ({"start_allowance_s": "1h"}, PLATFORM, RolloutBlock(start_allowance_s=3600)),
+        ({"reversible": False, "start_allowance_s": 60}, PROCESS, RolloutBlock(reversible=False, start_allowance_s=60)),
     ],
 )
 def test_a_valid_block_is_read_with_its_defaults(value, substrate, block):
@@ -54,6 +56,10 @@ def test_a_valid_block_is_read_with_its_defaults(value, substrate, block):
         ({"share_volumes": "yes"}, CONTAINER, "neither true nor false"),
         ({"share_volumes": True}, PROCESS, "is for containers"),
         ({"roll_back_external": True}, PROCESS, "no other tool releases this service"),
+        ({"reversible": "no"}, CONTAINER, "neither true nor false"),
+        ({"start_allowance_s": 0}, CONTAINER, "out of range"),
+        ({"start_allowance_s": 60}, PROCESS, "set reversible: false"),
+        ({"start_allowance_s": 60, "reversible": True}, CONTAINER, "set reversible: false"),
         ({"steps": [1]}, PLATFORM, "set its own update strategy"),
         ({"order": "start-first"}, PLATFORM, "set its own update strategy"),
     ],

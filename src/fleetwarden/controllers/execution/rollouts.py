@@ -218,7 +218,10 @@ class RolloutController:
         lands = called is not None and may_still_land(called, tx.now())
         if tx.outbox.open_of(name) is not None or lands or (ended is not None and ended.at > turn.at):
             return None
-        rollout, held = self._under_policy(context, record, turn.judge(rollout))
+        judged = turn.judge(rollout)
+        rollout, held = self._under_policy(context, record, judged)
+        if judged.protected and turn.service.desired is DesiredState.RUNNING:
+            rollout = judged  # a halt would stop its new copy, so it waits for the end of that start
         situation = steps.Situation(now=tx.now(), block=turn.service.rollout, held=held, outage=turn.outage)
         if self._closing and not rollout.replica:
             situation = replace(situation, held=held or "the plane is stopping")
@@ -231,8 +234,6 @@ class RolloutController:
         request, fleet = record.request, context.configuration.fleet
         if (service := fleet.services.get(request.target)) is None:
             return rollout, "the registry cannot be read"
-        if rollout.protected and service.desired is DesiredState.RUNNING:  # a halt would stop its new copy
-            return rollout, "its new replica is starting"
         if service.mode is not Mode.LIVE:
             return steps.halted(rollout, SUPERSEDED, f"its mode is now {service.mode}"), ""
         if service.desired is DesiredState.STOPPED and not request.is_manual:

@@ -6,6 +6,7 @@ loses one.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from functools import partial
 
@@ -25,6 +26,7 @@ CADENCE = "incidents"
 KEPT_FOR: Micros = 90 * 86_400 * SECOND
 KEPT_MAX = 2000
 NAMED_MAX = 50
+_EXHAUSTED = re.compile(r"(?i)no space left|disk (is )?full|quota exceeded|out of memory|too many open files")
 
 
 class IncidentController:
@@ -98,8 +100,9 @@ def _close(tx: Tx, incident: Incident) -> Incident:
 
 
 def _last_line(incident: Incident) -> str:
-    lines = () if incident.output is None else incident.output.lines
-    return next((line for line in reversed(lines) if line.strip()), "")
+    """A server that runs out of a resource says so, and then logs its shutdown."""
+    lines = [] if incident.output is None else [line for line in reversed(incident.output.lines) if line.strip()]
+    return next(filter(_EXHAUSTED.search, lines), lines[0] if lines else "")
 
 
 def _notify(tx: Tx, incident: Incident, severity: str, summary: str) -> None:

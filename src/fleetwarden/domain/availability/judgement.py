@@ -82,6 +82,11 @@ def is_stopped_by_hand(service: Service, seen: ObservedService) -> bool:
     return seen.presence is Presence.STOPPED_BY_OTHER and service.count_as_found
 
 
+def _is_scaled_to_zero(service: Service, seen: ObservedService) -> bool:
+    idle = seen.status is ServiceStatus.UP and seen.presence is Presence.STARTED and service.spec is not None
+    return not seen.total and (service.replicas == 0 or idle)
+
+
 def _all(seen: ObservedService, *reasons: Inactive) -> bool:
     return not seen.ready and bool(seen.instances) and all(each.inactive in reasons for each in seen.instances)
 
@@ -96,7 +101,7 @@ RULES: tuple[tuple[Availability, Callable[[Service, ObservedService], object]], 
     (Availability.STOPPED, lambda service, _: service.desired is DesiredState.STOPPED),
     (Availability.REMOVED, lambda _, seen: seen.missing),
     (Availability.STOPPED_BY_HAND, is_stopped_by_hand),
-    (Availability.SCALED_TO_ZERO, lambda service, seen: service.replicas == 0 and not seen.total),
+    (Availability.SCALED_TO_ZERO, _is_scaled_to_zero),
     (Availability.COMPLETED, lambda _, seen: _all(seen, Inactive.COMPLETED)),
     (Availability.SERVING, lambda _, seen: seen.status is ServiceStatus.UP),
     (Availability.PRESUMED_JOB, lambda _, seen: _all(seen, Inactive.PRESUMED_JOB)),

@@ -43,6 +43,8 @@ def settings_from(labels: Mapping[str, str], parse: ParseYaml) -> tuple[dict[str
             problems["health"] = "a label cannot set a command: use http or tcp, or declare the service in fleet.yml"
         elif "http" in health and not _OWN_ADDRESS.fullmatch(str(health["http"])):
             problems["health"] = "a label can name no other host: write a URL such as http://{address}:8080/health"
+    if isinstance(rollout := values.get("rollout"), dict) and rollout.get("reversible") is True:
+        problems["rollout"] = "a label cannot set reversible: true; declare the service in fleet.yml"
     return {name: value for name, value in values.items() if name not in problems}, problems
 
 

@@ -6,6 +6,7 @@ from contextlib import closing
 
 import pytest
 
+from fleetwarden.adapters.substrates.docker.diagnosis import diagnose
 from fleetwarden.domain.actions import Kind
 from tests.acceptance.cli.world import eventually
 from tests.adapters.substrates.docker.benches import DockerBench, repair
@@ -98,3 +99,17 @@ def test_a_restart_that_did_not_help_is_not_repeated_while_a_dependency_has_no_c
     rig.docker("exec", "web-web-1", "touch", "/tmp/broken")
     eventually(lambda: bench.see(service).status == "down")
     assert repair(bench, service, replica="web-web-1").ok
+
+
+def test_a_container_that_the_plane_can_no_longer_reach_is_unknown_and_its_network_is_named(rig, bench, inside):
+    _, [name] = rig.compose("web", replicas=1, probe=False, network_mode="bridge", stop_grace_period="1s")
+    service = checked(bench, **HTTP)
+    wait_until(inside, bench, service, "up")
+    gateway = "/".join(rig.inspect(".NetworkSettings.Gateway}} {{.NetworkSettings.IPPrefixLen", name))
+    rig.script("run", "ip", "address", "del", gateway, "dev", "docker0")
+    try:
+        assert "the network bridge" in wait_until(inside, bench, service, "unknown").detail
+        assert "the network bridge" in inside(lambda: diagnose([service], bench.environment))[0]
+    finally:
+        rig.script("run", "ip", "address", "add", gateway, "dev", "docker0")
+    wait_until(inside, bench, service, "up")

@@ -157,6 +157,8 @@ class SwarmService:
         status, detail = roll_up(instances, total=total, wanted=service.wanted, presence=presence)
         if presence is Presence.STOPPED_BY_OTHER:
             status, detail = ServiceStatus.UP, "scaled to zero outside fleetwarden"
+        elif self.replicas is None and not (instances or self.is_job):
+            status, detail = ServiceStatus.DEGRADED, "no node is available for this global service"
         elif len(instances) < total:
             status, detail = ServiceStatus.DEGRADED, detail or "waiting for Swarm to create tasks"
         mounts = self.spec["TaskTemplate"].get("ContainerSpec", {}).get("Mounts") or ()
