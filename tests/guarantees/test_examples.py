@@ -2,12 +2,16 @@
 
 from dataclasses import replace
 from types import SimpleNamespace
+from unittest.mock import patch
 
 import pytest
 
+from fleetwarden.adapters.substrates.docker import compose_files, observer
 from tests.guarantees.history import History
+from tests.guarantees.simulated.compose import Compose
 from tests.guarantees.simulated.world import SimulatedWorld
 from tests.guarantees.story import COMPOSE, FOREVER, PROCESS, SWARM, Event, Shape, Story, single
+from tests.guarantees.world import Build
 
 pytestmark = pytest.mark.slow
 WEB, APP, DB = Shape("web"), Shape("web", needs="db"), Shape("db", volume=True)
@@ -122,6 +126,7 @@ def test_services_without_a_node_share_one_page_with_swarms_reason():
     [page] = result.pages
     assert "no suitable node" in page
     assert "no suitable node" in result.service["reason"]
+    assert result.actions == []
 
 
 def test_an_outage_that_begins_in_a_storm_is_paged_by_name():
@@ -165,3 +170,16 @@ def test_a_container_that_exited_unobserved_is_paged_as_down_with_its_restart():
     assert page.startswith("web is down")
     assert "restart it" in page
     assert result.actions == []
+
+
+def test_an_update_asks_for_no_approval_because_compose_answered_just_after_the_observation(monkeypatch):
+    """Each observation sees the files as unresolved, and the check that follows it as resolved."""
+    block = Compose.block
+    monkeypatch.setattr(Compose, "block", lambda *given: {"docker": block(*given)["docker"] | {"trust_clone": False}})
+    monkeypatch.setattr(compose_files.ComposeFiles, "_resolve", lambda *_: compose_files.Declared())
+    with SimulatedWorld(story := single(COMPOSE, replace(WEB, released_by="follow"), (3, "release"))) as world:
+        world.start().begin(story.events[0], Build(2))
+        with patch.object(observer, "_declared", lambda *_, **__: compose_files._PENDING):
+            world.wait(120)
+        world.wait(120)
+        assert (world.get("/approvals")["items"], [run.build for run in world.runs("web")]) == ([], [Build(2)])

@@ -7,7 +7,7 @@ from collections.abc import Callable
 import pytest
 
 from fleetwarden.controllers.notifications.delivery import CLAIM, NotificationSender
-from fleetwarden.controllers.notifications.relay import NotificationRelay
+from fleetwarden.controllers.notifications.relay import CURSOR, NotificationRelay
 from fleetwarden.controllers.notifications.routing import NotificationRouter
 from fleetwarden.domain.errors import Fenced, Retryable
 from fleetwarden.domain.identifiers import SECOND
@@ -239,6 +239,10 @@ def test_what_was_told_before_there_were_messages_is_not_told_again(store: Store
     world = World(store, Route(to=("oncall",)))
     world.tell("old news", severity="critical")
     NotificationRelay(store, Told()).run()
+    as_released = {
+        key: value for key, value in world.store.read(lambda tx: tx.facts.get(CURSOR)).items() if key != "origin"
+    }
+    world.store.transact("as_released", lambda tx: tx.facts.put(CURSOR, as_released))
     world.tell("news", severity="critical")
     world.step()
     assert world.channel.of("oncall") == ["[critical] web: news"]

@@ -55,7 +55,6 @@ def test_every_setting_in_either_spelling():
         ("health.http", "http://{address}@localhost/", "no other host"),
         ("health.http", "http://{address}.localhost/", "no other host"),
         ("health.http", "http://{address}:1@localhost/", "no other host"),
-        ("rollout.reversible", "true", "cannot set reversible"),
         ("watch", "{window_s: 1", "invalid YAML"),
         ("watch", "{window_s: 5, window_s: 6}", "twice"),
         ("watch", "&a [*a]", "aliases"),
@@ -109,3 +108,9 @@ def test_only_our_prefix_is_read():
 def test_an_invalid_follow_block(entry, reason):
     [problem] = read(f"services: [{{name: a, {entry}}}]").problems
     assert reason in problem.reason
+
+
+@pytest.mark.parametrize(("value", "read"), [("false", False), ("true", None)])
+def test_a_label_can_only_make_releases_irreversible(value, read):
+    fleet, warnings = labelled({"rollout.reversible": value})
+    assert (fleet.services["web"].rollout.reversible, "cannot set reversible" in warnings) == (read, read is None)

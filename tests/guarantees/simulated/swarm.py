@@ -159,7 +159,7 @@ class Swarm(Engine):
 
     def begin_no_capacity(self, shape):
         for task in self._tasks(shape.name):
-            task.end()
+            task.end("rejected", "assigned node no longer meets constraints")
 
     def begin_remove(self, shape):
         self.begin_no_capacity(shape)

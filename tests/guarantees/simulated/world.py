@@ -48,7 +48,7 @@ URL = "http://127.0.0.1:8800"
 BUSY_STEP_S, IDLE_STEP_S = 5, 10  # a pass with a shorter interval runs at this one, and whenever it is woken
 ORDER = (
     "supervision", "fleet_autoscaler", "fleet_reconciler", "push", "deploy_watch", "updates",
-    "worker", "action_executor", "service_faults", "incidents", "messages", "store_probe", "store_alert",
+    "worker", "action_executor", "service_faults", "incidents", "notifier", "messages", "store_probe", "store_alert",
 )  # fmt: skip
 HOUSEKEEPING_S = 30  # the least interval of the other passes
 _MEMORY = "/dev/shm" if Path("/dev/shm").is_dir() else None

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from threading import Event
 
+from msgspec.structs import replace
+
 from fleetwarden.domain.actions import Outcome
 from fleetwarden.domain.errors import NotCalled, Retryable
 from fleetwarden.domain.rollouts import steps
@@ -23,7 +25,9 @@ def run_to_end(stepper: Stepper, call: ActuationCall, clock: Clock, *, reserve_s
         if left_s <= reserve_s and rollout.steps:
             rollout = steps.halted(rollout, "timed_out", "the deadline of the action passed")
         try:
-            view = stepper.view(call, rollout)
+            view = replace(
+                stepper.view(call, rollout), has_volume=False, needs_volume=False
+            )  # no allowance fits a call
             situation = steps.Situation(now=clock.now(), block=call.service.rollout)
             rollout, step = steps.next_step(call.request.kind, rollout, view, situation)
             if step is None and not rollout.waiting:

@@ -15,7 +15,7 @@ from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.ports.stores import FeedMark, JournalEntry, Store, Tx
 from fleetwarden.ports.system import Notice, Notifier
 
-__all__ = ["BATCH_MAX", "CADENCE", "CURSOR", "NotificationRelay", "mark_of"]
+__all__ = ["BATCH_MAX", "CADENCE", "CURSOR", "NotificationRelay", "mark_of", "origin"]
 
 log = structlog.get_logger(__name__)
 CADENCE = "notifier"
@@ -64,9 +64,15 @@ class NotificationRelay:
         def run(tx: Tx) -> None:
             if fence is not None:
                 tx.leases.check(fence)
-            tx.facts.put(CURSOR, {"xact": mark.xact, "seq": mark.seq})
+            tx.facts.put(CURSOR, {"xact": mark.xact, "seq": mark.seq, "origin": origin(tx)})
 
         self._store.transact("notified", run)
+
+
+def origin(tx: Tx) -> JsonValue:
+    """The cursor that an earlier release left, or None in a new store. It stays while the relay advances."""
+    known = tx.facts.get(CURSOR)
+    return known.get("origin", known) if isinstance(known, dict) else known
 
 
 def mark_of(known: JsonValue) -> FeedMark:

@@ -13,8 +13,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from msgspec.structs import replace
 
 from fleetwarden.controllers.notifications.needless import why_needless
-from fleetwarden.controllers.notifications.relay import CURSOR as TOLD_TO
-from fleetwarden.controllers.notifications.relay import mark_of
+from fleetwarden.controllers.notifications.relay import mark_of, origin
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.identifiers import JsonValue, Micros
 from fleetwarden.domain.incidents.model import Incident
@@ -102,7 +101,7 @@ class NotificationRouter:
 def _new(tx: Tx, limit: int) -> Sequence[JournalEntry]:
     known = tx.facts.get(SPREAD_TO)
     if known is None:  # upgraded store: do not resend old notices
-        known = tx.facts.get(TOLD_TO)
+        known = origin(tx)
     return tx.journal.after(mark_of(known), topic="notice", limit=limit)
 
 

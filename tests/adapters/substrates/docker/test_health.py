@@ -105,11 +105,11 @@ def test_a_container_that_the_plane_can_no_longer_reach_is_unknown_and_its_netwo
     _, [name] = rig.compose("web", replicas=1, probe=False, network_mode="bridge", stop_grace_period="1s")
     service = checked(bench, **HTTP)
     wait_until(inside, bench, service, "up")
-    gateway = "/".join(rig.inspect(".NetworkSettings.Gateway}} {{.NetworkSettings.IPPrefixLen", name))
-    rig.script("run", "ip", "address", "del", gateway, "dev", "docker0")
+    [address] = rig.inspect(".NetworkSettings.Networks.bridge.IPAddress", name)
+    rig.script("run", "ip", "route", "add", "unreachable", address)
     try:
         assert "the network bridge" in wait_until(inside, bench, service, "unknown").detail
         assert "the network bridge" in inside(lambda: diagnose([service], bench.environment))[0]
     finally:
-        rig.script("run", "ip", "address", "add", gateway, "dev", "docker0")
+        rig.script("run", "ip", "route", "del", "unreachable", address)
     wait_until(inside, bench, service, "up")

@@ -81,7 +81,8 @@ def _check_replaceable(
         raise Refused(f"cannot start a new container of {spec.selector} first: {reason}", code="start_first_unsafe")
     users = (entry.name for entry in endpoint.listed for each in replicas if entry.uses_network_of(each.container))
     sharer = next(users, endpoint.sharers.get(spec.selector, ""))
-    if request.source == Source.FOLLOW and declared is not None and declared.pending:  # it need not ask for approval
+    resolving = endpoint.resolving.get(spec.selector) or (declared is not None and declared.pending)
+    if request.source == Source.FOLLOW and resolving:  # it need not ask for approval
         raise Refused("docker compose config has not answered yet", code="not_ready")
     if sharer and (request.kind in ROLLOUTS or order.starts_first(service, first, declared)):
         reason = f"{sharer} shares a namespace of {replicas[0].name}; {_by_hand(request, first)}"

@@ -138,6 +138,7 @@ class DockerFleetObserver:
             endpoint.served.record(spec.selector, serving, endpoint.state.revisions(spec.selector))
             endpoint.pruned[spec.selector] = pruned(endpoint, spec.selector, replicas) if len(services) == 1 else set()
             declared = _declared(endpoint, service, replicas, alone=len(services) == 1)
+            endpoint.resolving[spec.selector] = declared is not None and declared.pending
             effects = side_effects(service, replicas, followers.get(spec.selector, ()), declared, endpoint)
             observed = observe_containers(
                 service, replicas, endpoint.state, deployable(endpoint, service, replicas), effects, at

@@ -122,7 +122,7 @@ class SwarmService:
         elif state == "complete" and (self.on_request_only or (self._restarts_on == "on-failure" and not halted)):
             status, inactive = InstanceStatus.UNKNOWN, Inactive.PRESUMED_JOB
             detail = f"exited with code 0, and may be a job; if so, label it {labels.JOB}=true"
-        elif ended:
+        elif ended and not (state == "pending" and task["Status"].get("Err")):  # no restart can give it a node
             cause = self.body["UpdateStatus"].get("Message") if halted else "exited with code 0"
             status, detail = InstanceStatus.DOWN, ended[0]["Status"].get("Err") or cause or "failed"
         elif state in _ENDED:

@@ -38,6 +38,7 @@ _STATUS_LINE = re.compile(rb"HTTP/1\.[01] ([1-5][0-9][0-9])(?:[ \r]|$)")
 _INTERIM = re.compile(rb"HTTP/1\.[01] 1[0-9][0-9]")
 _ANSWER_BYTES_MAX = 65536
 _DISCARD_PORT = 9
+_ROUTE_TIMEOUT_S = 1.0
 
 
 class _Deadline:
@@ -85,15 +86,16 @@ def tcp_probe(port: int, timeout_s: float, host: str = "127.0.0.1") -> ProbeResu
 
 
 def has_route(address: str, timeout_s: float) -> bool:
-    """Whether this IP address is on a local network, or else accepts or refuses a connection.
+    """Whether this IP address accepts or refuses a connection, or else is silent on a local network.
 
     Its service's own port cannot show that: a hung server with a full backlog drops packets too.
     """
-    local = (each for found in psutil.net_if_addrs().values() for each in found if each.family == socket.AF_INET)
-    if any(ip_address(address) in ip_network(f"{each.address}/{each.netmask or 32}", strict=False) for each in local):
-        return True
     try:
-        socket.create_connection((address, _DISCARD_PORT), timeout_s).close()
+        socket.create_connection((address, _DISCARD_PORT), min(timeout_s, _ROUTE_TIMEOUT_S)).close()
+    except TimeoutError:  # its own firewall may drop it
+        local = (each for found in psutil.net_if_addrs().values() for each in found if each.family == socket.AF_INET)
+        networks = (ip_network(f"{each.address}/{each.netmask or 32}", strict=False) for each in local)
+        return any(ip_address(address) in network for network in networks)
     except OSError as error:
         return isinstance(error, ConnectionRefusedError)
     return True
