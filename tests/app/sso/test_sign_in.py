@@ -172,11 +172,20 @@ def test_a_token_under_a_linked_address_is_the_linked_person(fleet, link):
         vote()
 
 
-def test_another_account_can_be_chosen(fleet):
-    fleet.configure({"parameters": {"prompt": "consent"}})
+@pytest.mark.parametrize(
+    ("prompt", "sent"),
+    [
+        ("consent", {"prompt=consent", "max_age=0"}),
+        ("select_account", {"prompt=select_account"}),
+        ("login", {"prompt=login"}),
+    ],
+)
+def test_another_account_can_be_chosen_with_a_single_prompt(fleet, prompt, sent):
+    fleet.configure({"parameters": {"prompt": prompt}})
     user = fleet.visitor()
     assert "Use another account" in user.open("/")
-    assert "prompt=login%20consent" in user.http.get("/sso/start?other=1", follow_redirects=False).headers["location"]
+    location = user.http.get("/sso/start?other=1", follow_redirects=False).headers["location"]
+    assert sent <= set(location.partition("?")[2].split("&"))
 
 
 def diagnosed(fleet):

@@ -60,8 +60,10 @@ class Client:
             "code_challenge": urlsafe_b64encode(hashlib.sha256(verifier.encode()).digest()).decode().rstrip("="),
             "code_challenge_method": "S256",
         }
-        if other_account:
-            query["prompt"] = " ".join(dict.fromkeys(("login", *query.get("prompt", "").split())))
+        if other_account and "consent" in query.get("prompt", "").split():
+            query["max_age"] = "0"  # as prompt=login: Entra ID takes one prompt, and a refresh token may need consent
+        elif other_account and query.get("prompt") != "select_account":
+            query["prompt"] = "login"
         return f"{endpoint}{'&' if '?' in endpoint else '?'}{urlencode(query, quote_via=quote)}"
 
     def redeem(self, response: Mapping[str, str], redirect_uri: str, *, nonce: str, verifier: str) -> Grant:
