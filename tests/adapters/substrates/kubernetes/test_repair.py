@@ -220,3 +220,11 @@ def test_an_eviction_that_the_api_server_would_refuse_for_its_budgets_is_not_tri
     refused(bench, bench.call(Kind.RESTART, service, replica=pod), "not_drained", "requires 1 ready pods and has 0")
     kube.apply("PodDisruptionBudget", "other", spec={"selector": {}, "minAvailable": 0})
     refused(bench, bench.call(Kind.RESTART, service, replica=pod), "not_drained", "both select it")
+
+
+def test_no_budget_protects_a_pending_pod(bench, kube):
+    kube.create(replicas=1, container={"resources": {"requests": {"cpu": "1000"}}}, wait=False)
+    service, [pod] = bench.declare(), until(lambda: uids(kube))
+    budget(kube, 0, minAvailable=1)
+    assert bench.act(Kind.RESTART, service, replica=pod).ok
+    until(lambda: pod not in uids(kube))

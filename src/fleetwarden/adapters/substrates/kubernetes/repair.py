@@ -95,6 +95,8 @@ def check_eviction(reader: Reader, spec: KubernetesSpec, workload: Workload, nam
 
 def check_budgets(reader: Reader, pod: Pod) -> None:
     """Refuse as the API server would. Raises Refused."""
+    if pod.status.phase == "Pending":
+        return
     name, found = pod.metadata.name, reader.find(BUDGETS, pod.metadata.namespace)
     budgets = [
         each for each in found if each.spec.selector is not None and each.spec.selector.matches(pod.metadata.labels)
