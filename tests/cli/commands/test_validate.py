@@ -98,6 +98,15 @@ def test_a_prohibition_that_a_rule_for_one_service_lifts_is_named(shell, folder,
     assert "does not hold for stop_service on keepdb" in " ".join((ran.out + ran.err).split())
 
 
+@pytest.mark.parametrize("mode", ["hold", "failover", "shed"])
+def test_an_offline_mode_that_only_holds_is_named(shell, folder, mode):
+    (folder / "fleet.yml").write_text(
+        f"version: 1\nservices: [{{name: a}}]\npools: {{edge: {{capacity: 4, offline: {mode}}}}}"
+    )
+    ran = shell("validate")
+    assert (ran.code, "does the same as hold" in " ".join(ran.out.split())) == (0, mode != "hold")
+
+
 def test_an_old_sqlite_is_named(shell, folder, monkeypatch):
     monkeypatch.setattr(sqlite3, "sqlite_version_info", (3, 34, 1))
     assert "SQLite 3.37" in shell("--config", str(folder), "doctor").out

@@ -122,6 +122,7 @@ def _named(
         if entry is not None and not own.problems:
             entries[str(key.value)] = entry
         found.problems += own.problems
+        found.warnings += own.warnings
     return entries
 
 
@@ -156,6 +157,11 @@ def _read_pool(own: Findings, name: str, node: Node) -> ResourcePool | None:
     )
     if own.problems or capacity is None or headroom is None or offline is None:
         return None
+    if offline != OfflineRecovery.HOLD:
+        own.warn(
+            keys["offline"],
+            f"{field}.offline: {offline} does the same as hold: no replica is moved or removed; write hold",
+        )
     return ResourcePool(
         name=name,
         capacity=capacity,
