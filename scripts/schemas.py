@@ -18,6 +18,7 @@ from fleetwarden.domain.specs.rollout import START_FIRST, STOP_FIRST
 Schema = dict[str, Any]
 FOLDER = Path(__file__).parents[1] / "schemas"
 TEXT: Schema = {"type": "string"}
+TEXTS: Schema = {"type": ["string", "array"], "items": TEXT}
 FLAG: Schema = {"type": "boolean"}
 OBJECT: Schema = {"type": "object"}
 COUNT: Schema = {"type": "integer", "minimum": 0}
@@ -63,7 +64,20 @@ def fleet() -> Schema:
             reversible=FLAG,
             start_allowance_s=SECONDS,
         ),
-        follow={"anyOf": [choice(Track), block("track", track=choice(Track), interval_s=SECONDS, min_age_s=SECONDS)]},
+        follow={
+            "anyOf": [
+                choice(Track),
+                block(
+                    "track",
+                    track=choice(Track),
+                    interval_s=SECONDS,
+                    min_age_s=SECONDS,
+                    include=TEXTS,
+                    exclude=TEXTS,
+                    at_most=TEXT,
+                ),
+            ]
+        },
         mode=choice(Mode),
         desired=choice(("running", "stopped")),
         replicas=COUNT,

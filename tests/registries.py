@@ -74,6 +74,7 @@ class FakeRegistry(ThreadingHTTPServer):
         super().__init__(("127.0.0.1", 0), _Handler)
         self.auth, self.host = auth, f"127.0.0.1:{self.server_port}"
         self.objects, self.tags, self.requests = {}, defaultdict(dict), []
+        self.pulls_left = None  # of a quota of 100
         self.fault, self.page_max, self.generation = lambda path: None, 1000, 0
 
     def push(self, name, tag, version=None, built="2026-01-01", **versions):
@@ -138,7 +139,11 @@ class _Handler(BaseHTTPRequestHandler):
         if digest not in registry.objects:
             return 404, {}, b""
         media_type, data = registry.objects[digest]
-        return 200, {"Content-Type": media_type, "Docker-Content-Digest": digest}, data
+        headers = {"Content-Type": media_type, "Docker-Content-Digest": digest}
+        if kind == "manifests" and registry.pulls_left is not None:
+            registry.pulls_left -= self.command == "GET"
+            headers |= {"ratelimit-limit": "100;w=21600", "ratelimit-remaining": f"{registry.pulls_left};w=21600"}
+        return 200, headers, data
 
     def log_message(self, *_):
         pass

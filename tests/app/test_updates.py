@@ -1,18 +1,24 @@
 """A whole plane that follows a scriptable registry, over a simulated substrate and clock."""
 
 import json
+import shlex
 from collections import Counter
 from functools import partial
 
 import pytest
+import typer.main
 from msgspec.structs import replace
 
 from fleetwarden.app.auth.identity import local_admin
+from fleetwarden.cli.application import app
+from fleetwarden.controllers.updates.cleanup import ImageCleanup
 from fleetwarden.domain.actions import Outcome
-from fleetwarden.domain.errors import Refused
+from fleetwarden.domain.errors import Refused, Retryable
 from fleetwarden.domain.images import RunningImage, digest_in
+from fleetwarden.domain.parsing.nodes import Findings, located
 from fleetwarden.domain.specs import follow
 from fleetwarden.ports.stores import Page
+from fleetwarden.ports.substrates import ImageChange
 from fleetwarden.testing import FakeSubstrate
 from tests.app.site import PASSES, Site
 from tests.registries import SOURCE, FakeRegistry
@@ -27,12 +33,12 @@ class Containers(FakeSubstrate):
 
     def __init__(self, clock):
         super().__init__(clock, "docker")
-        self.pulled = {}
+        self.pulled, self.built_at = {}, 0
 
     def _seen(self, service, at):
         seen = super()._seen(service, at)
         digests = tuple(filter(None, [digest_in(seen.version) or self.pulled.get(seen.version)]))
-        return replace(seen, image=RunningImage(digests=digests, platforms=("linux/amd64",)))
+        return replace(seen, image=RunningImage(digests=digests, platforms=("linux/amd64",), built_at=self.built_at))
 
 
 class Fleet(Site):
@@ -422,3 +428,117 @@ def test_a_service_that_is_not_live_only_reports_the_image_once(fleet, mode):
     fleet.push("2")
     fleet.run(20)
     assert (fleet.state()[0], fleet.calls(), len(fleet.notices())) == ("available", [], 1)
+
+
+@pytest.mark.parametrize("variant", ["", "-alpine"])
+def test_at_most_waits_for_the_moving_tag(fleet, variant):
+    fleet.start(tag=f"1.100.0{variant}", track="minor", at_most="latest")
+    pushed = {tag: fleet.push(tag, tag) for version in ("1.100.1", "1.101.0") for tag in (version, version + variant)}
+    fleet.run()
+    assert (fleet.deployed(), "latest names no recent version" in fleet.state()[1]) == ([], True)
+    fleet.push("1.100.1")
+    fleet.run(24)
+    assert fleet.running() == pushed[f"1.100.1{variant}"]
+    assert fleet.state() == ("current", f"1.101.0{variant} is above latest, which is 1.100.1")
+    fleet.push("1.101.0")
+    fleet.run(10)
+    assert fleet.running() == pushed[f"1.101.0{variant}"]
+
+
+def test_without_at_most_a_proposal_above_latest_says_so(fleet):
+    fleet.policy(tier="approval_required")
+    fleet.start(tag="1.100.1", track="minor")
+    fleet.push("first")
+    fleet.push("beta", "1.101.0")
+    fleet.run()
+    assert "set follow.at_most: latest" in fleet.pending()[0].request.reason
+
+
+def test_each_service_of_a_repository_has_its_own_tag_filter(fleet):
+    filters = {"a": {"exclude": "1.*[13579].*"}, "b": {"include": ["1.80.*"]}, "c": {}}
+    entries = {name: {"follow": {"track": "minor", "interval_s": 4, **each}} for name, each in filters.items()}
+    fleet.start(*filters, tag="1.80.0", entries=entries)
+    pushed = [fleet.push(tag, tag) for tag in ("1.82.1", "1.80.3", "1.83.0")]
+    fleet.run(24)
+    assert [fleet.running(name) for name in filters] == pushed
+    assert fleet.state("a") == ("current", "1.83.0 is left out by its tag filter")
+
+
+@pytest.mark.parametrize(
+    ("keys", "problem"),
+    [
+        ({"include": r"^1\.\d+$"}, "expected a glob"),
+        ({"exclude": []}, "a list of 1 to"),
+        ({"exclude": "1.[0"}, "expected a glob"),
+        ({"at_most": "shop:latest"}, "expected a tag"),
+        ({"track": "digest", "at_most": "latest"}, "selects versions"),
+    ],
+)
+def test_a_filter_that_cannot_work_is_rejected(keys, problem):
+    assert follow.read_follow(findings := Findings(), located({"track": "minor"} | keys, "fleet.yml")) is None
+    assert problem in findings.problems[0].reason
+
+
+@pytest.mark.parametrize("tag_is_left", [True, False])
+def test_an_old_high_tag_loses_although_the_running_digest_is_deleted(fleet, tag_is_left):
+    fleet.start(tag="4.6.0", track="major")
+    del fleet.registry.objects[fleet.registry.tags["shop"].pop("4.6.0")]
+    if tag_is_left:
+        fleet.push("rebuilt", "4.6.0")
+    fleet.push("old", "20.04.1", built="2021-01-01")
+    patch = fleet.push("patch", "4.6.1")
+    fleet.run(8)
+    assert fleet.running() == patch
+
+
+def test_the_engine_dates_an_image_of_which_the_registry_has_nothing_left(fleet):
+    fleet.substrate.built_at = fleet.clock.now()
+    fleet.start(tag="4.6.0", track="major")
+    del fleet.registry.objects[fleet.registry.tags["shop"].pop("4.6.0")]
+    fleet.push("old", "20.04.1", built="2021-01-01")
+    newer = fleet.push("new", "5.0.0", built="2027-01-01")
+    fleet.run(8)
+    assert fleet.running() == newer
+
+
+def test_polls_leave_a_reserve_of_the_pull_quota_and_pay_for_nothing_twice(fleet):
+    fleet.start()
+    fleet.registry.pulls_left, new = 22, fleet.push("2")
+    fleet.run(20)
+    assert (fleet.registry.pulls_left, "kept for deploys and rollbacks" in fleet.state()[1]) == (20, True)
+    fleet.registry.pulls_left = 22
+    fleet.run(10)
+    assert (fleet.registry.pulls_left, fleet.running()) == (20, new)
+
+
+def test_the_command_for_a_held_update_parses(fleet):
+    fleet.policy(tier="approval_required")
+    fleet.start()
+    new = fleet.push("2")
+    fleet.run()
+    fleet.answer("denied")
+    fleet.run()
+    _, verb, *words = shlex.split(fleet.updates()["web"]["command"])
+    assert new in typer.main.get_command(app).get_command(None, verb).make_context(verb, words).params.values()
+
+
+def test_an_image_change_needs_a_verified_release_is_recorded_first_and_ends_at_a_freeze(fleet):
+    def recorded():
+        entries = fleet.plane.store.read(lambda tx: tx.journal.list(Page(kind="image")))
+        return [each.detail["state"] for each in reversed(entries)]
+
+    def fail():
+        assert recorded()[-1] == "started"
+        raise Retryable("refused")
+
+    fleet.start()
+    changes = [ImageChange("remove", fail)]
+    cleanup = ImageCleanup(fleet.plane.store, fleet.plane.configuration, lambda _: iter(changes))
+    assert cleanup.run() == 0
+    fleet.push("2")
+    fleet.run(24)
+    assert ([cleanup.run() for _ in range(4)], recorded()) == ([1, 1, 1, 0], ["started", "failed"] * 3)
+    changes.insert(0, ImageChange("tag", lambda: fleet.plane.administration.freeze(ADMIN, reason="", for_s=None)))
+    fleet.push("3")
+    fleet.run(24)
+    assert ([cleanup.run() for _ in range(2)], recorded()[6:]) == ([1, 0], ["started", "done"])

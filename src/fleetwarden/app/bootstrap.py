@@ -412,7 +412,7 @@ class Plane:
             push=trigger,
             captures=self._capturing,
             reconciler_lease=self._reconciler_lease,
-            tidy_images=self._substrates.tidy_images,
+            image_changes=self._substrates.image_changes,
         )
 
     def _reconciler_lease(self) -> LeaseFence | None:

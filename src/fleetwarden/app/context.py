@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from fleetwarden.app.settings import Settings
@@ -22,6 +22,7 @@ from fleetwarden.domain.health import FleetHealthEvidence
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.signals import ScalingSignalProvider
 from fleetwarden.ports.stores import Store
+from fleetwarden.ports.substrates import ImageChange
 from fleetwarden.ports.system import Clock, IdSource, Notifier
 
 __all__ = ["Component", "ComponentContext"]
@@ -52,7 +53,7 @@ class ComponentContext:
     by_hand: bool  # the caller runs the passes, on its own thread
     reconciler_lease: Callable[[], LeaseFence | None]  # for use within a pass
     refusal: Callable[[ActionRequest, Service], str | None]  # why no actuator here can execute a request
-    tidy_images: Callable[[Sequence[Service]], bool]  # see `ImageKeeper`
+    image_changes: Callable[[Service], Iterator[ImageChange]]  # see `ImagePlanner`
 
 
 class Component:

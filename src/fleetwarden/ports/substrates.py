@@ -6,7 +6,7 @@ fleet.yml imports every provider, so a provider imports its client library no ea
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Protocol, runtime_checkable
@@ -20,12 +20,15 @@ from fleetwarden.ports.drain import DrainProvider
 from fleetwarden.ports.evidence import EvidenceSource
 from fleetwarden.ports.observation import FleetObserver
 from fleetwarden.ports.system import Clock
+from fleetwarden.ports.updates import ImageChange
 
 __all__ = [
     "Advice",
     "Discoverer",
     "Discovery",
+    "ImageChange",
     "ImageKeeper",
+    "ImagePlanner",
     "ReplicaUsage",
     "ReplicaUsageSource",
     "Substrate",
@@ -135,8 +138,19 @@ class ReplicaUsageSource(Protocol):
 
 
 @runtime_checkable
-class ImageKeeper(Protocol):
+class ImagePlanner(Protocol):
     """Optional part of a `Substrate` that pulls the updates of services which follow a registry."""
+
+    def image_changes(self, verified: Service, /) -> Iterator[ImageChange]:
+        """Yield the move of its tag and the removals of its old updates. Each is applied before the next is read.
+
+        Raises FleetError to be retried.
+        """
+
+
+@runtime_checkable
+class ImageKeeper(Protocol):
+    """A simpler `ImagePlanner`, whose changes for one service are recorded as one."""
 
     def tidy_images(self, verified: Sequence[Service], /) -> bool:
         """Move the tags of these services to the images that they run, and remove old updates. False to be retried."""

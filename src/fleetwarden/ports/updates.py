@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass
 from typing import Protocol
 
 from fleetwarden.domain.errors import Retryable
 from fleetwarden.domain.images import Reference
 from fleetwarden.domain.updates.model import Image, Repository, Update
 
-__all__ = ["ImageRegistry", "RegistryError", "UpdateRecords"]
+__all__ = ["ImageChange", "ImageRegistry", "RegistryError", "UpdateRecords"]
 
 
 class RegistryError(Retryable):
@@ -28,7 +29,8 @@ class RegistryError(Retryable):
 class ImageRegistry(Protocol):
     """Thread-safe. Every call ends within a bound, downloads no layer, and may raise RegistryError."""
 
-    def tags(self, repository: Reference) -> Sequence[str]: ...
+    def tags(self, repository: Reference) -> Sequence[str]:
+        """Its version tags. If a long listing fails or takes too long, the next call goes on from there."""
 
     def digest(self, repository: Reference, tag: str) -> str:
         """The digest that the tag names now."""
@@ -36,6 +38,14 @@ class ImageRegistry(Protocol):
     def image(self, repository: Reference, digest: str) -> Image: ...
 
     def close(self) -> None: ...
+
+
+@dataclass(frozen=True, slots=True)
+class ImageChange:
+    """One write to an image store. `description` is an imperative, and `apply` raises FleetError if it fails."""
+
+    description: str
+    apply: Callable[[], None]
 
 
 class UpdateRecords(Protocol):

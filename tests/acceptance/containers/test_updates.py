@@ -126,6 +126,13 @@ def test_old_updates_are_removed_except_the_rollback_target(world, rig, registry
         update(world, registry, version, version)
         await_states(world, "current")
     wait_for(lambda: versions_on_engine(rig, registry) == ["1.0.0", "1.2.0", "1.3.0"], lambda: rig.docker("images"))
+
+    def recorded():
+        return [each for each in world.ask("/journal?kind=image")["items"] if each["detail"]["state"] == "done"]
+
+    eventually(lambda: f"remove the image {registry.shop}:1.1.0" in str(recorded()))
+    assert f"move the tag {registry.shop}:1.3.0" in str(recorded())
+    assert {world.ask(f"/decisions/{each['detail']['decision']}")["kind"] for each in recorded()} == {"deploy_service"}
     assert world.run("rollback", "shop-web", "--reason", "test").code == 0
     await_states(world, "held")
     assert rig.version("shop-web-1") == "1.2.0"

@@ -6,6 +6,7 @@ from contextlib import closing
 
 import pytest
 
+from fleetwarden.adapters.registries import client as client_module
 from fleetwarden.adapters.registries.client import RegistryClient
 from fleetwarden.domain.images import parse_reference
 from fleetwarden.ports.updates import RegistryError
@@ -131,3 +132,44 @@ def test_a_registry_that_does_not_answer(registry, tmp_path):
     with closing(client), pytest.raises(RegistryError, match="did not respond within"):
         client.tags(registry.shop)
     released.set()
+
+
+def test_a_link_with_a_trailing_comma_and_another_path_is_followed_by_its_query(registry, client):
+    registry.push("team/shop", "2")
+    first = (200, {"Link": '</shop/tags/list?last=1&n=1>; rel="next", '}, b'{"tags": ["1"]}')
+    registry.fault = lambda path: None if "last" in path else first
+    assert client.tags(registry.shop) == ["1", "2"]
+
+
+def test_a_listing_goes_on_after_its_time_limit_and_after_a_failure(registry, client, monkeypatch):
+    registry.page_max, registry.tags["team/shop"] = (
+        1,
+        dict.fromkeys(("1", "2", "3", "latest", f"commit-{'9f' * 20}-cuda")),
+    )
+    with monkeypatch.context() as patch, pytest.raises(RegistryError, match="the next poll goes on"):  # noqa: PT012
+        patch.setattr(client_module, "LISTING_S", -1)
+        client.tags(registry.shop)
+    registry.fault = lambda path: (503, {}, b"") if "last=2" in path else None
+    with pytest.raises(RegistryError, match="503"):
+        client.tags(registry.shop)
+    registry.fault = lambda _: None
+    assert (client.tags(registry.shop), len(registry.requests)) == (["1", "2", "3"], 6)
+
+
+@pytest.mark.parametrize("auth", ["basic", "bearer"])
+def test_the_host_of_a_redirect_gets_only_its_own_login(registry, client, tmp_path, auth):
+    with FakeRegistry(auth) as other:
+        digest = other.push("mirror/team/shop", "1")
+        registry.fault = lambda path: (307, {"Location": f"http://{other.host}/v2/mirror{path[3:]}"}, b"")
+        login_file(tmp_path, registry.host)
+        with pytest.raises(RegistryError, match=f"docker login {other.host}"):
+            client.digest(registry.shop, "1")
+        login_file(tmp_path, other.host)
+        assert client.digest(registry.shop, "1") == digest
+
+
+def test_the_certificates_of_rootless_docker_are_read(registry, tmp_path):
+    (folder := tmp_path / ".config/docker/certs.d" / registry.host).mkdir(parents=True)
+    (folder / "ca.crt").write_text("damaged")
+    with pytest.raises(RegistryError, match="cannot use the certificates"):
+        RegistryClient(tmp_path / "config.json", {"HOME": str(tmp_path)}).tags(registry.shop)

@@ -103,3 +103,17 @@ def test_a_platform_runs_its_own_variant_or_an_older_one(platform, manifest):
         Image(digest=DIGEST, platforms={"linux/arm64/v8": "64", "linux/arm/v6": "v6"}).manifest_for(platform)
         == manifest
     )
+
+
+@pytest.mark.parametrize(
+    ("current", "others", "successor"),
+    [
+        ("1.29.1-bookworm", "1.29.0-bookworm 1.31.4 1.31.4-trixie", "1.31.4"),
+        ("2.4.65-alpine3.22", "2.4.64-alpine3.22 2.4.66-alpine3.23", "2.4.66-alpine3.23"),
+        ("1.2.3-alpine", "1.2.2-alpine 1.2.3 1.3.0-rc1 20.04.1", ""),
+        ("1.2.3", "1.2.2 1.2.4-testing", ""),
+    ],
+)
+def test_a_variant_that_has_ended_is_named(current, others, successor):
+    note = successor and f"the variant of {current} seems to have ended: {successor} is out without it"
+    assert left_out(current, [current, *others.split()], ()) == note

@@ -13,18 +13,17 @@ from typing import TypeVar
 
 import msgspec
 
+from fleetwarden.adapters.registries.listing import PAGES_MAX, VERSIONS_MAX, TagListing
 from fleetwarden.adapters.registries.logins import Logins
 from fleetwarden.adapters.registries.session import RegistrySession
 from fleetwarden.domain.identifiers import Micros, instant
-from fleetwarden.domain.images import DIGEST, TAG, Reference
+from fleetwarden.domain.images import DIGEST, Reference
 from fleetwarden.domain.updates.model import Image
 from fleetwarden.ports.updates import RegistryError
 
 __all__ = ["RegistryClient"]
 
 TIMEOUT_S = 15.0
-PAGE = 1_000  # the most that some registries accept
-TAGS_MAX = 200_000
 LISTING_S = 120.0
 PLATFORMS_MAX = 32
 LABEL_MAX = 200
@@ -84,23 +83,33 @@ class RegistryClient:
         timeout_s: float = TIMEOUT_S,
     ) -> None:
         self._logins, self._insecure, self._timeout_s = Logins(docker_config, environment), insecure, timeout_s
-        self._certificates = (docker_config.parent / "certs.d", CERTIFICATES)
+        rootless = Path(environment.get("XDG_CONFIG_HOME") or Path(environment.get("HOME") or "/", ".config"))
+        self._certificates = (docker_config.parent / "certs.d", CERTIFICATES, rootless / "docker/certs.d")
+        self._listings: dict[str, TagListing] = {}  # the unfinished ones
         self._lock = Lock()
         self._sessions: dict[tuple[str, Path], RegistrySession] = {}
 
     def tags(self, repository: Reference) -> Sequence[str]:
         session, end = self._session(repository), time.monotonic() + LISTING_S
-        tags: list[str] = []
-        path, visited = f"tags/list?n={PAGE}", set()
-        while path and path not in visited:
-            if len(tags) > TAGS_MAX or time.monotonic() > end:  # part of a list could hide the newest
-                reason = f"more than {TAGS_MAX:,} tags, or takes more than {LISTING_S:g} s to list them"
-                raise RegistryError(f"{repository.repository} has {reason}: use follow: digest", status=400)
-            visited.add(path)
-            reply = session.request("GET", repository.path, path)
-            tags += filter(TAG.fullmatch, _decoded(reply.body, _Tags, repository).tags or ())
-            path = reply.next_page
-        return list(dict.fromkeys(tags))
+        name = repository.repository
+        if (listing := self._listings.pop(name, None)) is None or listing.outdated:
+            listing = TagListing()
+        try:
+            while listing.query:  # part of a list could hide the newest
+                reply = session.request("GET", repository.path, f"tags/list?{listing.query}")
+                listing.add(_decoded(reply.body, _Tags, repository).tags or (), reply.next_query)
+                if listing.too_long:
+                    reason = f"more than {VERSIONS_MAX:,} version tags or {PAGES_MAX:,} pages of tags"
+                    raise RegistryError(f"{name} has {reason}: use follow: digest", status=400)
+                if listing.query and time.monotonic() > end:
+                    raise RegistryError(
+                        f"{listing.read:,} tags of {name} are listed; the next poll goes on", status=504
+                    )
+        except RegistryError as error:
+            if error.transient:
+                self._listings[name] = listing
+            raise
+        return listing.versions
 
     def digest(self, repository: Reference, tag: str) -> str:
         """A HEAD request does not count as a pull. Only a registry that omits the digest is asked for the manifest."""
@@ -113,6 +122,7 @@ class RegistryClient:
         )
 
     def image(self, repository: Reference, digest: str) -> Image:
+        self._session(repository).require_pulls(2)  # an index, and the manifest of one platform
         manifest = self._fetch(repository, "manifests", digest, _Manifest)
         labels = manifest.annotations or {}
         if manifest.manifests is None:

@@ -28,13 +28,16 @@ __all__ = ["RegistrySession", "Reply"]
 BYTES_MAX = 16 * 1024 * 1024
 RETRY_AFTER_MAX_S = 86_400.0
 REDIRECTS_MAX = 5
+RESERVED_SHARE = 0.2  # of a pull quota, for deploys, rollbacks and the user's own pulls
+USUAL_QUOTA = 100
 
 
 class Reply(NamedTuple):
     status: int
     headers: httpx2.Headers
     body: bytes
-    next_page: str
+    next_query: str
+    url: httpx2.URL  # after any redirects
 
 
 class _Token(msgspec.Struct):
@@ -56,6 +59,7 @@ class RegistrySession:
         self._insecure, self._scheme = insecure or local, "https"
         self._challenge: tuple[str, Mapping[str, str]] = ("", {})
         self._tokens: dict[str, tuple[float, str]] = {}  # by repository: when it expires, and the header
+        self._quota: tuple[int, int] | None = None  # pulls left and in all, by the last response for a manifest
         try:
             verify = False if self._insecure and not certificates.is_dir() else _tls(certificates)
             self._client = httpx2.Client(verify=verify, trust_env=not local, headers={"User-Agent": "fleetwarden"})
@@ -63,19 +67,42 @@ class RegistrySession:
             raise RegistryError(f"cannot use the certificates or the proxy for {registry}: {error}") from error
 
     def request(self, method: str, repository: str, path: str, accept: str = "*/*") -> Reply:
-        """`path` is below the repository, or from the root if it begins with a slash. Only a success is returned."""
-        path = path if path.startswith("/") else f"/v2/{repository}/{path}"
+        """`path` is below the repository. Only a success is returned."""
+        path = f"/v2/{repository}/{path}"
         sent = self._authorization(repository)
         reply = self._to_registry(method, path, {"Accept": accept, **sent})
-        if reply.status == 401:
+        if reply.status == 401 and not self._is_elsewhere(reply):
             self._challenge = _challenge(reply.headers.get("www-authenticate", ""))
             self._tokens.pop(repository, None)
             if (renewed := self._authorization(repository)) != sent:
                 reply = self._to_registry(method, path, {"Accept": accept, **renewed})
-        return self._checked(reply, repository)
+        if reply.status == 401 and self._is_elsewhere(reply):
+            return self._authenticated_elsewhere(method, reply, repository, accept)
+        if "/manifests/" in path and reply.status == 200:
+            self._quota = _quota(reply.headers)
+        return self._checked(reply, self._name, repository)
+
+    def require_pulls(self, count: int) -> None:
+        """Refuse to touch the reserve of a pull quota. A poll's HEAD requests are free, and renew the figures."""
+        if (quota := self._quota) is not None and quota[0] - count < quota[1] * RESERVED_SHARE:
+            reason = f"the pull quota of {self._name} is down to {quota[0]}, which is kept for deploys and rollbacks"
+            raise RegistryError(f"{reason}: wait, or run docker login for a higher one", status=503)
 
     def close(self) -> None:
         self._client.close()
+
+    def _is_elsewhere(self, reply: Reply) -> bool:
+        return reply.url.netloc != httpx2.URL(f"{reply.url.scheme}://{self._host}").netloc
+
+    def _authenticated_elsewhere(self, method: str, reply: Reply, repository: str, accept: str) -> Reply:
+        """Answer the challenge of a host that the registry has redirected to, with that host's own login or none."""
+        host, (scheme, parameters) = reply.url.netloc.decode(), _challenge(reply.headers.get("www-authenticate", ""))
+        if there := re.fullmatch(r"/v2/(.+)/(?:tags|manifests|blobs)/[^/]+", reply.url.path):
+            repository = there[1]
+        headers = _basic(self._logins.of(host))
+        if scheme == "bearer" and "realm" in parameters:
+            headers = {"Authorization": self._token(parameters, host, repository)[1]}
+        return self._checked(self._send(method, str(reply.url), {"Accept": accept, **headers}), host, repository)
 
     def _to_registry(self, method: str, path: str, headers: Mapping[str, str]) -> Reply:
         scheme = self._scheme
@@ -102,7 +129,7 @@ class RegistrySession:
                 try:
                     if response.next_request is None or form is not None:
                         body = _read(response, end)
-                        return Reply(response.status_code, response.headers, body, _next_page(response))
+                        return Reply(response.status_code, response.headers, body, _next_query(response), request.url)
                     request = response.next_request
                 finally:
                     response.close()
@@ -121,11 +148,11 @@ class RegistrySession:
             return {}
         expires, header = self._tokens.get(repository, (0.0, ""))
         if time.monotonic() >= expires:
-            expires, header = self._tokens[repository] = self._token(parameters, repository)
+            expires, header = self._tokens[repository] = self._token(parameters, self._name, repository)
         return {"Authorization": header}
 
-    def _token(self, challenge: Mapping[str, str], repository: str) -> tuple[float, str]:
-        login, realm, began = self._logins.of(self._name), challenge["realm"], time.monotonic()
+    def _token(self, challenge: Mapping[str, str], host: str, repository: str) -> tuple[float, str]:
+        login, realm, began = self._logins.of(host), challenge["realm"], time.monotonic()
         query = {"scope": f"repository:{repository}:pull"} | {k: challenge[k] for k in ("service",) if k in challenge}
         try:
             if login is not None and login.identity_token:
@@ -133,24 +160,24 @@ class RegistrySession:
                 reply = self._send("POST", realm, {}, {**query, **grant, "client_id": "fleetwarden"})
             else:
                 reply = self._send("GET", str(httpx2.URL(realm).copy_merge_params(query)), _basic(login))
-            found = msgspec.json.decode(self._checked(reply, repository).body, type=_Token)
+            found = msgspec.json.decode(self._checked(reply, host, repository).body, type=_Token)
         except (msgspec.DecodeError, httpx2.InvalidURL) as error:
-            raise RegistryError(f"the token service of {self._name} gave an invalid answer", status=502) from error
+            raise RegistryError(f"the token service of {host} gave an invalid answer", status=502) from error
         if not re.fullmatch(r"[\x21-\x7e]+", token := found.token or found.access_token or ""):
-            raise RegistryError(f"the token service of {self._name} gave no token", status=502)
+            raise RegistryError(f"the token service of {host} gave no token", status=502)
         return began + 0.9 * (found.expires_in or 60), f"Bearer {token}"
 
-    def _checked(self, reply: Reply, repository: str) -> Reply:
-        status, name = reply.status, f"{self._name}/{repository}"
+    def _checked(self, reply: Reply, host: str, repository: str) -> Reply:
+        status, name = reply.status, f"{host}/{repository}"
         if status == 200:
             return reply
         if status in (401, 403):
-            refused = "its login was refused" if self._logins.of(self._name) else "the plane has no login"
-            self._logins.forget(self._name)
-            remedy = f"check the name, or run docker login {self._name} as the plane's user"
+            refused = "its login was refused" if self._logins.of(host) else "the plane has no login"
+            self._logins.forget(host)
+            remedy = f"check the name, or run docker login {host} as the plane's user"
             raise RegistryError(f"access to {name} is denied (HTTP {status}), and {refused}: {remedy}", status=status)
-        meaning = {404: f"{name} was not found", 429: f"{self._name} limits the rate of requests"}
-        message = f"{meaning.get(status, f'{self._name} failed')} (HTTP {status})"
+        meaning = {404: f"{name} was not found", 429: f"{host} limits the rate of requests"}
+        message = f"{meaning.get(status, f'{host} failed')} (HTTP {status})"
         raise RegistryError(message, status=status, retry_after_s=_retry_after(reply.headers.get("retry-after", "")))
 
 
@@ -165,10 +192,15 @@ def _read(response: httpx2.Response, end: float) -> bytes:
     return bytes(body)
 
 
-def _next_page(response: httpx2.Response) -> str:
-    """Only the path and query of the link are used, so that it cannot lead to another host."""
-    link = response.links.get("next", {}).get("url") if "link" in response.headers else None
-    return response.url.join(link).raw_path.decode() if link else ""
+def _next_query(response: httpx2.Response) -> str:
+    """Only the link's query is used: its host must not be followed, and a virtual repository gives a wrong path."""
+    links = re.findall(r"<([^<>]*)>([^<]*)", response.headers.get("link", ""))
+    return next((url.partition("?")[2] for url, rest in links if re.search(r"""(?i)rel *= *["']?next\b""", rest)), "")
+
+
+def _quota(headers: httpx2.Headers) -> tuple[int, int] | None:
+    left, limit = (re.match(r"[0-9]{1,9}", headers.get(f"ratelimit-{name}", "")) for name in ("remaining", "limit"))
+    return (int(left[0]), int(limit[0]) if limit else USUAL_QUOTA) if left else None
 
 
 def _challenge(header: str) -> tuple[str, Mapping[str, str]]:

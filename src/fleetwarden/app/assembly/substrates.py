@@ -7,7 +7,8 @@ as the plane runs.
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from functools import partial
 
 import structlog
 
@@ -15,11 +16,18 @@ from fleetwarden.adapters.deadlines import DeadlineEvidence
 from fleetwarden.app.plugins.injection import injected
 from fleetwarden.app.plugins.substrates import providers
 from fleetwarden.app.settings import Settings
-from fleetwarden.domain.errors import Misconfigured
+from fleetwarden.domain.errors import Misconfigured, Retryable
 from fleetwarden.domain.fleet import Service
 from fleetwarden.ports.actuation import FleetActuator, Stepper
 from fleetwarden.ports.evidence import EvidenceSource
-from fleetwarden.ports.substrates import ImageKeeper, Substrate, SubstrateContext, UsageSource
+from fleetwarden.ports.substrates import (
+    ImageChange,
+    ImageKeeper,
+    ImagePlanner,
+    Substrate,
+    SubstrateContext,
+    UsageSource,
+)
 from fleetwarden.ports.system import Clock
 
 __all__ = ["Substrates", "evidence_of"]
@@ -72,15 +80,22 @@ class Substrates:
         """Count the live replicas of services that are no longer in the registry."""
         return {name: count for substrate in self._open.values() for name, count in substrate.unmanaged(known).items()}
 
-    def tidy_images(self, verified: Sequence[Service]) -> bool:
-        """See `ImageKeeper`. Only substrates that may act are asked."""
-        keepers = ((name, each) for name in self.actuators if isinstance(each := self._open[name], ImageKeeper))
-        results = [each.tidy_images([one for one in verified if one.substrate == name]) for name, each in keepers]
-        return all(results)
+    def image_changes(self, verified: Service) -> Iterator[ImageChange]:
+        """See `ImagePlanner`. Only substrates that may act are asked."""
+        substrate: object = self._open[verified.substrate] if verified.substrate in self.actuators else None
+        if isinstance(substrate, ImagePlanner):
+            yield from substrate.image_changes(verified)
+        elif isinstance(substrate, ImageKeeper):
+            yield ImageChange("move its tag and remove its old images", partial(_tidy, substrate, verified))
 
     def close(self) -> None:
         for substrate in self._open.values():
             substrate.close()
+
+
+def _tidy(keeper: ImageKeeper, verified: Service) -> None:
+    if not keeper.tidy_images([verified]):
+        raise Retryable("its substrate has not finished")
 
 
 def evidence_of(parts: Iterable[object], clock: Clock | None) -> dict[str, EvidenceSource]:

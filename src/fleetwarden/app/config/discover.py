@@ -15,6 +15,7 @@ from fleetwarden.ports.substrates import Discoverer, Discovery
 
 __all__ = ["Discovered", "discover"]
 
+FOLLOW_HINT = "\n# For image updates, add to a service:  follow: {track: minor, at_most: latest}\n"
 DRY_RUN_GROUP = """\
 groups:
   default: {mode: dry_run}     # actions are only simulated; change to live to execute them
@@ -43,7 +44,7 @@ class Discovered:
         unused = [f"The fleetwarden labels of {labelled} apply only under a discover selector."] if labelled else []
         notes = "".join(f"# {' '.join(note.split())}\n" for note in (*self.found.notes, *unused))
         services = yaml.dump({"services": entries}, Dumper=_Dumper, sort_keys=False, default_flow_style=None, width=120)
-        return f"{notes}version: 1\n\n{DRY_RUN_GROUP if dry_run else ''}{services}"
+        return f"{notes}version: 1\n\n{DRY_RUN_GROUP if dry_run else ''}{services}{FOLLOW_HINT if dry_run else ''}"
 
     def settings(self, starter: str) -> str:
         """The starter .env, set to act on this substrate through the connection that discovery used."""

@@ -42,7 +42,7 @@ class Updates(Component):
             refusal=parts.refusal,
             acting=parts.acting if parts.settings.fleet_reconciler else frozenset(),
         )
-        self._cleanup = cleanup.ImageCleanup(parts.store, parts.configuration, parts.tidy_images)
+        self._cleanup = cleanup.ImageCleanup(parts.store, parts.configuration, parts.image_changes)
 
     def subscriptions(self) -> Sequence[Subscription]:
         every_s = min(EVERY_S, self._parts.settings.fleet_reconciler_interval)

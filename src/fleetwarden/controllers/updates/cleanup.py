@@ -1,11 +1,14 @@
-"""Tell the substrates when they may move the tags of verified updates and remove old images."""
+"""Move the tags of verified updates and remove old images, under the decision of each release and on record."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 
-from fleetwarden.domain.actions import Kind
+from fleetwarden.domain.actions import Kind, Source
+from fleetwarden.domain.errors import Conflict, FleetError, NotFound
 from fleetwarden.domain.fleet import Mode, Service
+from fleetwarden.domain.identifiers import show_id
 from fleetwarden.domain.lifecycles import OPEN_RECORDS
 from fleetwarden.domain.policy.freezes import covers
 from fleetwarden.domain.rollouts.versions import ROLLOUTS
@@ -13,44 +16,95 @@ from fleetwarden.domain.rollouts.watch import WatchStatus
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.pages import Page
 from fleetwarden.ports.stores import Store, Tx
+from fleetwarden.ports.updates import ImageChange
 
 __all__ = ["CADENCE", "ImageCleanup"]
 
 CADENCE = "image_cleanup"
+TOPIC = "image"
+ATTEMPTS_MAX = 3  # of a failing change, until the next watch ends
 
 
 class ImageCleanup:
-    """`tidy` gets the services whose latest change has passed its watch, and says whether it has finished."""
+    """`changes` gets each service whose latest change has passed its watch."""
 
     def __init__(
-        self, store: Store, configuration: ConfigurationSource, tidy: Callable[[Sequence[Service]], bool]
+        self, store: Store, configuration: ConfigurationSource, changes: Callable[[Service], Iterator[ImageChange]]
     ) -> None:
-        self._store, self._configuration, self._tidy = store, configuration, tidy
-        self._done_at: object = None
+        self._store, self._configuration, self._changes = store, configuration, changes
+        self._mark: object = None
+        self._attempts_left: dict[str, int] = {}  # by service, since the mark has changed
 
     def run(self) -> int:
-        """Returns how many services it has handed over. Raises StoreUnavailable."""
+        """Returns how many services it has handled. Raises StoreUnavailable."""
         fleet = self._configuration.current().fleet
         followers = [each for name in fleet.index.followers if (each := fleet.services[name]).mode is Mode.LIVE]
         if not followers or self._configuration.freeze_file():
             return 0
-        mark, verified = self._store.read(lambda tx: self._verified(tx, followers))
-        if verified and self._tidy(verified):
-            self._done_at = mark
-        return len(verified)
+        due = self._store.read(lambda tx: self._due(tx, followers))
+        for service, decision in due:
+            with suppress(FleetError):  # nothing is changed without the engine or the store, and the next pass retries
+                results = [self._apply(service, decision, change) for change in self._changes(service)]
+                self._attempts_left[service.name] = 0 if all(results) else self._attempts_left[service.name] - 1
+        return len(due)
 
-    def _verified(self, tx: Tx, followers: Sequence[Service]) -> tuple[object, list[Service]]:
-        """None while an image may be between its pull and its container, or if no watch has ended since."""
+    def _due(self, tx: Tx, followers: Sequence[Service]) -> list[tuple[Service, str]]:
         freezes, last = tx.freezes.active(), tx.watches.list(Page(limit=1))
-        mark = [each.seq for each in last], tx.watches.count(WatchStatus.RUNNING), len(freezes), len(followers)
-        if mark == self._done_at or any(each.request.kind in ROLLOUTS for each in tx.outbox.in_state(*OPEN_RECORDS)):
-            return mark, []
-        free = (
-            service
-            for service in followers
-            if not any(
-                covers(each.scope, each.value, kind=Kind.DEPLOY, target=service.name, group=service.group)
-                for each in freezes
-            )
+        mark = (
+            [each.seq for each in last],
+            tx.watches.count(WatchStatus.RUNNING),
+            [each.seq for each in freezes],
+            [each.name for each in followers],
         )
-        return mark, [each for each in free if (watch := tx.watches.newest_change(each.name)) and watch.proven]
+        if mark != self._mark:
+            self._attempts_left = {each.name: ATTEMPTS_MAX for each in followers if _decision(tx, each)}
+            self._mark = mark
+        waiting = [each for each in followers if self._attempts_left.get(each.name)]
+        return [] if not waiting or _is_rolling_out(tx) else [(each, _decision(tx, each)) for each in waiting]
+
+    def _apply(self, service: Service, decision: str, change: ImageChange) -> bool:
+        """Record the change first, so that a crash cannot hide it. Raises Conflict if it is no longer covered."""
+        frozen = self._configuration.freeze_file()
+
+        def record(tx: Tx, state: str, detail: str = "") -> None:
+            tx.journal.write(
+                topic=TOPIC,
+                actor=Source.FOLLOW,
+                subject=service.name,
+                severity="warning" if detail else "info",
+                summary=f"{service.name}: {change.description} ({decision}): {state}{detail}",
+                detail={"decision": decision, "state": state},
+            )
+
+        def begin(tx: Tx) -> None:
+            tx.lock_admission(exclusive=False)
+            if frozen or not decision or _decision(tx, service) != decision or _is_rolling_out(tx):
+                raise Conflict(f"{service.name} was frozen or changed")
+            record(tx, "started")
+
+        self._store.transact("image_change", begin)
+        failure = ""
+        try:
+            change.apply()
+        except FleetError as error:
+            failure = f": {error}"
+        self._store.transact("image_change", lambda tx: record(tx, "failed" if failure else "done", failure))
+        return not failure
+
+
+def _decision(tx: Tx, service: Service) -> str:
+    """The decision of the service's last release, if that has passed its watch and no freeze applies. Otherwise ""."""
+    watch = tx.watches.newest_change(service.name)
+    if watch is None or not watch.proven:
+        return ""
+    for freeze in tx.freezes.active():
+        if covers(freeze.scope, freeze.value, kind=Kind.DEPLOY, target=service.name, group=service.group):
+            return ""
+    with suppress(NotFound):  # retention has removed it
+        return "" if watch.action_seq is None else show_id("D", tx.outbox.get(watch.action_seq).decision_seq)
+    return ""
+
+
+def _is_rolling_out(tx: Tx) -> bool:
+    """An image may then be between its pull and its container."""
+    return any(each.request.kind in ROLLOUTS for each in tx.outbox.in_state(*OPEN_RECORDS))

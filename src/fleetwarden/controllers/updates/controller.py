@@ -164,6 +164,7 @@ class UpdateController:
         reason = "its registry has another image" + f", labelled version {update.version_label}" * bool(
             update.version_label
         )
+        reason += f"; {update.reason}" if update.reason and update.state is UpdateState.AVAILABLE else ""
         need = PlannedAction(kind=Kind.DEPLOY, params={"version": update.available}, reason=reason)
         request = request_for(
             need,

@@ -58,7 +58,7 @@ class _Member:
 
     @property
     def by_hand(self) -> str:
-        return f"fleetwarden deploy {self.name} --version {self.update.available} --reason …"
+        return f"fleetwarden deploy {self.name} {self.update.available} --reason …"
 
 
 class UpdatePlanner:
@@ -220,7 +220,9 @@ class UpdatePlanner:
         service, request = member.follower.service, self._request_of(member.follower, member.update)
         if request.dry_run or service.mode != "live":
             reason = f"its mode is {service.mode}" if service.mode != "live" else "FLEET_ACTUATOR leaves it out"
-            member.set(UpdateState.AVAILABLE, f"{reason}, so it is not deployed")
+            member.set(
+                UpdateState.AVAILABLE, f"{reason}, so it is not deployed; {member.update.reason}".removesuffix("; ")
+            )
             return False
         if member.name in self._refused:
             member.set(*self._refused[member.name])

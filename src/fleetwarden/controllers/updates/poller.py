@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import suppress
 from functools import cache, partial
 
 import structlog
@@ -18,7 +19,7 @@ from fleetwarden.domain.images import Reference
 from fleetwarden.domain.specs.follow import Track
 from fleetwarden.domain.updates.candidates import Follower
 from fleetwarden.domain.updates.model import Image, Offer, Repository
-from fleetwarden.domain.updates.tags import is_exact, left_out, newest_tag
+from fleetwarden.domain.updates.tags import highest_releases, is_above, is_exact, left_out, newest_tag
 from fleetwarden.ports.system import Clock
 from fleetwarden.ports.updates import ImageRegistry, RegistryError
 
@@ -28,6 +29,8 @@ log = structlog.get_logger(__name__)
 THREADS = 2  # for each registry
 STRAY_AGE: Micros = 180 * 86_400 * SECOND  # a higher version may predate a patch of a lower one, but not by this much
 STRAYS_MAX = 20
+RELEASES_MAX, RELEASES_FOR_A_NOTE = 60, 10  # compared with a moving tag, each by one HEAD request
+LATEST = "latest"
 BACKOFF_S = 60.0  # after the first transient failure; it doubles up to the interval
 
 
@@ -92,10 +95,11 @@ class RepositoryPoller:
         until, error = self._outages.get(registry, (0.0, None))
         wait_s = until - self._clock.monotonic()
         if error is None or wait_s <= 0:
+            poll = _Poll(self._registry, group[0].reference, before)
             try:
-                return _Poll(self._registry, group[0].reference, before).result(group, failed, now)
+                return poll.result(group, failed, now)
             except RegistryError as failure:
-                error = failure
+                error, before = failure, replace(before, images=poll.images)  # they have cost pulls
             except Exception as failure:
                 log.exception("registry poll failed", repository=before.name)
                 error = RegistryError(f"the poll failed: {type(failure).__name__}; see the log", status=400)
@@ -133,16 +137,16 @@ class _Poll:
         self._registry, self._repository, self._before = registry, repository, before
         self._tags = cache(partial(registry.tags, repository))
         self._digest = cache(partial(registry.digest, repository))
-        self._images = dict(before.images)
+        self.images = dict(before.images)
 
     def result(self, group: Sequence[Follower], failed: Collection[str], now: Micros) -> Repository:
         offers = {key: self._offer(each) for key, each in {each.key: each for each in group}.items()}
         for follower in group:
             if (new := offers[follower.key].digest) and new not in follower.image.digests:
-                self._images[new] = replace(image := self._image(new), seen_at=image.seen_at or now)
+                self.images[new] = replace(image := self._image(new), seen_at=image.seen_at or now)
                 self._running(follower)
         kept = {*failed, *(each.digest for each in offers.values()), *(d for each in group for d in each.image.digests)}
-        images = {digest: image for digest, image in self._images.items() if digest in kept}
+        images = {digest: image for digest, image in self.images.items() if digest in kept}
         return Repository(name=self._before.name, offers=offers, images=images, checked_at=now)
 
     def _offer(self, follower: Follower) -> Offer:
@@ -150,32 +154,77 @@ class _Poll:
         if track is Track.DIGEST:
             return self._resolved(follower, Offer(tag=current))
         strays = self._before.offers.get(follower.key, Offer()).strays
-        while (tag := newest_tag(current, self._tags(), track, strays)) != current:
+        tags, note = self._allowed(follower, strays)
+        while (tag := newest_tag(current, tags, track, strays)) != current:
             offer = self._resolved(follower, Offer(tag=tag, strays=strays))
             if offer.problem or not self._is_stray(offer.digest, follower):
-                return offer
+                return replace(offer, note="" if offer.problem else self._ahead_of_latest(follower, offer))
             if len(strays := (*strays, tag)) > STRAYS_MAX:
                 return Offer(tag=tag, strays=strays[:-1], problem=f"its higher tags, such as {tag}, name older images")
-        offer = Offer(tag=current, note=left_out(current, self._tags(), strays), strays=strays)
+        offer = Offer(tag=current, note=note or left_out(current, self._tags(), strays), strays=strays)
         return offer if is_exact(current) and current in self._tags() else self._resolved(follower, offer)
 
-    def _resolved(self, follower: Follower, offer: Offer) -> Offer:
+    def _allowed(self, follower: Follower, strays: Sequence[str]) -> tuple[Sequence[str], str]:
+        """The tags within the filter and `at_most`, and a note if those keep the track's newest one out."""
+        block, current = follower.block, follower.reference.tag
+        limited = block.include or block.exclude or block.at_most
+        if not limited or (newest := newest_tag(current, self._tags(), block.track, strays)) == current:
+            return self._tags(), ""
+        tags = block.selected(self._tags())
+        if (selected := newest_tag(current, tags, block.track, strays)) == current or not block.at_most:
+            return tags, "" if selected == newest else f"{newest} is left out by its tag filter"
+        if not (ceiling := self._release_of(block.at_most, current, RELEASES_MAX)):
+            return (), f"{selected} is not followed: {block.at_most} names no recent version, so check follow.at_most"
+        note = f"{selected} is above {block.at_most}, which is {ceiling}" if is_above(selected, ceiling) else ""
+        return [tag for tag in tags if not is_above(tag, ceiling)], note
+
+    def _ahead_of_latest(self, follower: Follower, offer: Offer) -> str:
+        """A note for a service without `at_most`. A version that `latest` has reached is not compared again."""
+        known = self._before.offers.get(follower.key, Offer())
+        if follower.block.at_most or (known.tag == offer.tag and not known.note):
+            return ""
+        with suppress(RegistryError):  # it is only advice
+            if is_above(offer.tag, stable := self._release_of(LATEST, offer.tag, RELEASES_FOR_A_NOTE)):
+                return f"{offer.tag} is above {LATEST}, which is {stable}: to wait for it, set follow.at_most: {LATEST}"
+        return ""
+
+    def _release_of(self, moving: str, like: str, count: int) -> str:
+        """The version tag with the same digest, or ""."""
+        digest = self._find(moving)
+        return digest and next(
+            (tag for tag in highest_releases(like, self._tags(), count) if self._find(tag) == digest), ""
+        )
+
+    def _find(self, tag: str) -> str:
         try:
-            return replace(offer, digest=self._digest(offer.tag))
+            return self._digest(tag)
         except RegistryError as error:
             if error.status != 404:
                 raise
+        return ""
+
+    def _resolved(self, follower: Follower, offer: Offer) -> Offer:
+        if digest := self._find(offer.tag):
+            return replace(offer, digest=digest)
         problem = f"{follower.reference.name}:{offer.tag} is not in the registry (HTTP 404): it may be deleted"
         return replace(offer, problem=problem)
 
     def _is_stray(self, digest: str, follower: Follower) -> bool:
-        running = max(each.built_at for each in self._running(follower))
-        return 0 < self._image(digest).built_at < running - STRAY_AGE
+        return 0 < self._image(digest).built_at < self._built_at(follower) - STRAY_AGE
+
+    def _built_at(self, follower: Follower) -> Micros:
+        """The running image's date. If the registry has deleted it: the engine's, its tag's, or its last patch's."""
+        image, current = max(self._running(follower), key=lambda each: each.built_at), follower.reference.tag
+        if image.built_at or image.platforms or follower.image.built_at:
+            return image.built_at or follower.image.built_at
+        nearest = self._find(current) or self._find(newest_tag(current, self._tags(), Track.PATCH))
+        self.images[image.digest] = replace(image, built_at=self._image(nearest).built_at if nearest else 0)
+        return self.images[image.digest].built_at
 
     def _image(self, digest: str) -> Image:
-        if digest not in self._images:
-            self._images[digest] = self._registry.image(self._repository, digest)
-        return self._images[digest]
+        if digest not in self.images:
+            self.images[digest] = self._registry.image(self._repository, digest)
+        return self.images[digest]
 
     def _running(self, follower: Follower) -> list[Image]:
         """The registry may have deleted an image that still runs."""
@@ -185,5 +234,5 @@ class _Poll:
             except RegistryError as error:
                 if error.transient:
                     raise
-                self._images[digest] = Image(digest=digest)
-        return [self._images[digest] for digest in follower.image.digests]
+                self.images[digest] = Image(digest=digest)
+        return [self.images[digest] for digest in follower.image.digests]

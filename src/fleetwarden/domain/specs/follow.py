@@ -2,17 +2,24 @@
 
 from __future__ import annotations
 
+import re
+from collections.abc import Iterable
 from enum import StrEnum, auto
 
 from msgspec.structs import replace
 
+from fleetwarden.domain.globs import Glob
+from fleetwarden.domain.images import TAG
 from fleetwarden.domain.parsing.nodes import Findings, Node
-from fleetwarden.domain.parsing.values import number, word
+from fleetwarden.domain.parsing.values import number, quoted, text, word
 from fleetwarden.domain.records import Record
 
 __all__ = ["RANGES", "FollowBlock", "Track", "read_follow"]
 
 RANGES = {"interval_s": (1, 30 * 86_400), "min_age_s": (0, 365 * 86_400)}
+PATTERNS_MAX = 32
+_FOR_VERSIONS = ("include", "exclude", "at_most")
+_PATTERN = re.compile(r"(?:[\w.*?-]|\[!?[\w.-]+])+", re.ASCII)
 
 
 class Track(StrEnum):
@@ -25,23 +32,55 @@ class Track(StrEnum):
 
 
 class FollowBlock(Record):
-    """`min_age_s` counts from when the plane first saw a digest. `of_selector`: it is set for a whole selector."""
+    """`min_age_s` counts from when the plane first saw a digest. `of_selector`: it is set for a whole selector.
+
+    `include` and `exclude` are globs for version tags, and `at_most` a moving tag whose version is the highest allowed.
+    """
 
     track: Track
     interval_s: float = 3_600.0
     min_age_s: float = 0.0
     of_selector: bool = False
+    include: tuple[str, ...] = ()
+    exclude: tuple[str, ...] = ()
+    at_most: str = ""
+
+    def selected(self, tags: Iterable[str]) -> list[str]:
+        include, exclude = ([Glob(each) for each in patterns] for patterns in (self.include, self.exclude))
+        wanted = (tag for tag in tags if not include or any(glob.matches(tag) for glob in include))
+        return [tag for tag in wanted if not any(glob.matches(tag) for glob in exclude)]
 
 
 def read_follow(findings: Findings, node: Node) -> FollowBlock | None:
     """Parse the block or its short form, or record findings and return None."""
     before = len(findings.problems)
-    keys = findings.keys(node, ("track", *RANGES)) if node.mapping else {"track": node}
+    keys = findings.keys(node, ("track", *RANGES, *_FOR_VERSIONS)) if node.mapping else {"track": node}
     if "track" not in keys:
         findings.problem(node, f"follow: track is missing; expected one of {', '.join(Track)}")
         return None
     track = word(findings, "follow track" if node.mapping else "follow", keys["track"], [each.value for each in Track])
     spans = {name: number(findings, f"follow {name}", keys[name], *RANGES[name]) for name in RANGES if name in keys}
+    include, exclude = (_patterns(findings, f"follow {name}", keys.get(name)) for name in ("include", "exclude"))
+    at_most = text(findings, "follow at_most", keys["at_most"], longest=128) if "at_most" in keys else ""
+    if at_most and not TAG.fullmatch(at_most):
+        findings.problem(keys["at_most"], f"follow at_most: {at_most!r} is invalid; expected a tag such as latest")
+    for name in _FOR_VERSIONS:
+        if name in keys and track == Track.DIGEST:
+            findings.problem(keys[name], f"follow {name} selects versions: remove it, or track patch, minor or major")
     if track is None or len(findings.problems) > before:
         return None
-    return replace(FollowBlock(track=Track(track)), **{name: float(span or 0) for name, span in spans.items()})
+    block = FollowBlock(track=Track(track), include=include, exclude=exclude, at_most=at_most or "")
+    return replace(block, **{name: float(span or 0) for name, span in spans.items()})
+
+
+def _patterns(findings: Findings, name: str, node: Node | None) -> tuple[str, ...]:
+    if node is None:
+        return ()
+    items = node.items() if node.is_list else (node,)
+    if not 1 <= len(items) <= PATTERNS_MAX:
+        findings.problem(node, f"{name}: expected a glob, or a list of 1 to {PATTERNS_MAX}")
+    patterns = tuple(text(findings, name, item, longest=128) or "" for item in items)
+    for item, pattern in zip(items, patterns, strict=True):
+        if pattern and not _PATTERN.fullmatch(pattern):
+            findings.problem(item, f'{name}: {quoted(item)} can match no tag; expected a glob such as "1.*[02468].*"')
+    return patterns

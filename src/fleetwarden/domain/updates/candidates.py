@@ -30,7 +30,7 @@ class Follower(Record):
 
     @property
     def key(self) -> str:
-        return offer_key(self.reference.tag, self.block.track)
+        return offer_key(self.reference.tag, self.block)
 
 
 def follower_of(service: Service, observed: ObservedService | None) -> Follower | Update:
@@ -96,6 +96,7 @@ def compared(follower: Follower, repository: Repository | None, now: Micros) -> 
     update = replace(
         update,
         state=UpdateState.AVAILABLE,
+        reason=offer.note,
         available=reference.pinned(offer.tag, offer.digest),
         version_label=image.version,
         source_label=image.source,

@@ -7,7 +7,7 @@ from enum import StrEnum, auto
 
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.specs.follow import Track
+from fleetwarden.domain.specs.follow import FollowBlock, Track
 
 __all__ = ["Image", "Offer", "Repository", "Update", "UpdateState", "offer_key"]
 
@@ -46,8 +46,9 @@ def _split(platform: str) -> tuple[list[str], str]:
     return parts[:2], "".join(parts[2:3])
 
 
-def offer_key(tag: str, track: Track) -> str:
-    return f"{track} {tag}"
+def offer_key(tag: str, block: FollowBlock) -> str:
+    limits = {"include": ",".join(block.include), "exclude": ",".join(block.exclude), "at_most": block.at_most}
+    return " ".join([block.track, tag, *(f"{name}={value}" for name, value in limits.items() if value)])
 
 
 class Offer(Record):

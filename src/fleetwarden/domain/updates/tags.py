@@ -6,14 +6,16 @@ such as `-alpine`, and leaves out pre-releases, whose suffix differs.
 
 from __future__ import annotations
 
+import heapq
 import re
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Iterator
 from typing import NamedTuple
 
 from fleetwarden.domain.specs.follow import Track
 
-__all__ = ["is_exact", "is_version", "left_out", "newest_tag"]
+__all__ = ["highest_releases", "is_above", "is_exact", "is_version", "left_out", "newest_tag"]
 
+_PREFIX = re.compile(r"\D*")
 _VERSION = re.compile(r"(?P<numbers>\d+(?:\.\d+)*)(?P<suffix>(?:[-_.]?[A-Za-z]|[-_]).*)?")
 _PRERELEASE = re.compile(
     r"[-_.]?(?:(?:alpha|beta|rc|pre|preview|dev|snapshot|nightly)[-_.]?\d*|[ab]\d+)(?=$|-)", re.IGNORECASE
@@ -32,16 +34,22 @@ class _Version(NamedTuple):
     rebuilds: tuple[int, ...]
 
 
+def _prefix(tag: str) -> str:
+    """The text before the first digit. Tags with different prefixes are never compared."""
+    found = _PREFIX.match(tag)
+    assert found is not None
+    return found[0]
+
+
 def _parse(tag: str) -> _Version | None:
-    prefix = re.match(r"\D*", tag)
-    assert prefix is not None
-    found = _VERSION.fullmatch(tag[prefix.end() :])
+    prefix = _prefix(tag)
+    found = _VERSION.fullmatch(tag[len(prefix) :])
     if found is None or ("." not in found["numbers"] and _COMMIT.search(tag)):
         return None
     numbers, suffix = tuple(map(int, found["numbers"].split("."))), found["suffix"] or ""
     early = _PRERELEASE.match(suffix)
     variant = _HASH.sub("-#", suffix[early.end() :] if early else suffix)
-    shape = prefix[0], len(numbers), _REBUILD.sub("#", variant)
+    shape = prefix, len(numbers), _REBUILD.sub("#", variant)
     return _Version(shape, numbers, early is None, tuple(map(int, _REBUILD.findall(variant))))
 
 
@@ -84,10 +92,35 @@ def left_out(current: str, tags: Collection[str], strays: Iterable[str]) -> str:
     """For a service that its track offers nothing: a note on a higher version, or ""."""
     if (highest := newest_tag(current, tags, Track.MAJOR, strays)) != current:
         return f"{highest} is outside its track"
-    base, others = _parse(current), {tag: each for tag in tags if tag != current and (each := _parse(tag))}
+    base = _parse(current)
     assert base is not None
-    if any(each.shape == base.shape for each in others.values()):
-        return ""
-    alike = (tag for tag, each in others.items() if each.shape[:2] == base.shape[:2] and each.numbers >= base.numbers)
-    higher = max((tag for tag in alike if tag > current), default="")
-    return higher and f"no other tag has the form of {current}, so {higher} is not followed"
+    has_peers, higher, successor = False, "", (False, base.numbers, "")
+    for tag, each in _alike(base, tags):
+        has_peers |= each.shape == base.shape and tag != current
+        if each.numbers >= base.numbers and tag > current:
+            higher = max(higher, tag)
+        if each.released and each.shape != base.shape and base.numbers < each.numbers < (base.numbers[0] + 2,):
+            successor = max(successor, (not each.shape[2], each.numbers, tag))
+    if successor[2] and base.shape[2].strip("-#") and (has_peers or successor[0]):
+        return f"the variant of {current} seems to have ended: {successor[2]} is out without it"
+    return "" if has_peers else higher and f"no other tag has the form of {current}, so {higher} is not followed"
+
+
+def highest_releases(current: str, tags: Iterable[str], count: int) -> list[str]:
+    """The tags that one such as `latest` may stand for, highest first: those of this variant, or of none."""
+    base = _parse(current)
+    assert base is not None
+    found = (
+        (each[1:], tag) for tag, each in _alike(base, tags) if each.released and each.shape[2] in ("", base.shape[2])
+    )
+    return [tag for _, tag in heapq.nlargest(count, found)]
+
+
+def is_above(tag: str, ceiling: str) -> bool:
+    version, limit = _parse(tag), _parse(ceiling)
+    return version is not None and limit is not None and version.numbers > limit.numbers
+
+
+def _alike(base: _Version, tags: Iterable[str]) -> Iterator[tuple[str, _Version]]:
+    """The versions with the same prefix and number of parts. There can be too many to keep them parsed."""
+    return ((tag, each) for tag in tags if (each := _parse(tag)) and each.shape[:2] == base.shape[:2])

@@ -6,23 +6,22 @@ An update is pulled by its digest. Its tag moves on the engine only once it has 
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from functools import lru_cache
-
-import structlog
+from functools import lru_cache, partial
 
 from fleetwarden.adapters.substrates.docker.configuration import definition, image_in
+from fleetwarden.adapters.substrates.docker.container import micros
 from fleetwarden.adapters.substrates.docker.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.engine import READ_TIMEOUT_S, Engine, EngineError
 from fleetwarden.adapters.substrates.docker.images import local_id, platform_of, registry_digests
 from fleetwarden.adapters.substrates.docker.replicas import Replica
 from fleetwarden.adapters.substrates.docker.swarm import SwarmService, container_of
 from fleetwarden.domain.images import RunningImage, architecture, digest_in, parse_reference, unpinned
+from fleetwarden.ports.substrates import ImageChange
 
-__all__ = ["image_of_containers", "image_of_swarm", "move_tag", "remove_old_images"]
+__all__ = ["image_of_containers", "image_of_swarm", "old_image_removals", "tag_move"]
 
-log = structlog.get_logger(__name__)
 REMOVE_S = 60.0
 
 
@@ -31,7 +30,9 @@ def _inspected(engine: Engine, image_id: str, version: str, platform: str, _minu
     """It is read again each minute, since a pull can give an image another digest."""
     body = engine.find(f"/images/{image_id}/json") or {}
     return RunningImage(
-        digests=registry_digests(body, version), platforms=tuple(filter(None, [platform or platform_of(body)]))
+        digests=registry_digests(body, version),
+        platforms=tuple(filter(None, [platform or platform_of(body)])),
+        built_at=micros(body["Created"]) if body.get("Created") else 0,
     )
 
 
@@ -65,7 +66,7 @@ def image_of_swarm(endpoint: Endpoint, swarm: SwarmService) -> RunningImage:
     return RunningImage(digests=digests)
 
 
-def move_tag(endpoint: Endpoint, selector: str) -> None:
+def tag_move(endpoint: Endpoint, selector: str) -> Iterator[ImageChange]:
     """Give the workload's image its tag, once, unless that names an image which the workload never ran."""
     containers = [each.container for each in endpoint.last.get(selector, ())]
     if len({(each.version, each.image_id) for each in containers}) != 1:
@@ -75,31 +76,49 @@ def move_tag(endpoint: Endpoint, selector: str) -> None:
         return
     named = local_id(endpoint.engine, unpinned(containers[0].version))
     earlier = {image_in(revision.definition) for revision in endpoint.state.revisions(selector)}
-    if named != image_id and (not named or definition(named) in earlier):
-        query = {"repo": reference.name, "tag": reference.tag}
+    query = {"repo": reference.name, "tag": reference.tag}
+
+    def move() -> None:
         endpoint.engine.write("POST", f"/images/{image_id}/tag", None, query, READ_TIMEOUT_S)
-    endpoint.state.record_tagged(selector, image_id)
+        endpoint.state.record_tagged(selector, image_id)
+        endpoint.state.save()
+
+    if named != image_id and (not named or definition(named) in earlier):
+        yield ImageChange(
+            f"move the tag {reference.name}:{reference.tag} from {named or 'no image'} to {image_id}", move
+        )
+    else:
+        endpoint.state.record_tagged(selector, image_id)
 
 
-def remove_old_images(endpoint: Endpoint) -> None:
-    """Remove the plane's references to the updates that no container runs and no rollback needs.
+def old_image_removals(endpoint: Endpoint, selector: str) -> Iterator[ImageChange]:
+    """Remove the plane's references to updates from the workload's repository that no container or rollback needs.
 
     The engine deletes an image with its last reference, so one that somebody else has tagged stays.
     """
-    if not (pulled := endpoint.state.pulled()):
-        return
-    engine, kept = endpoint.engine, endpoint.state.latest_images()
-    kept |= {definition(entry["ImageID"]) for entry in engine.get("/containers/json", all=1)}
-    for image_id, version in pulled.items():
-        if definition(image_id) in kept:
-            continue
-        try:
-            for reference in (unpinned(version), version):
-                if local_id(engine, reference) == image_id:
-                    engine.write("DELETE", f"/images/{reference}", None, {}, REMOVE_S)
-        except EngineError as error:
-            if error.status is None:
-                raise
-            log.info("an old image was not removed", image=version, reason=str(error))
-        endpoint.state.forget_pulled(image_id)
-    endpoint.state.save()
+    own = {_repository(each.container.version) for each in endpoint.last.get(selector, ())}
+    kept, pulled = endpoint.state.latest_images(), endpoint.state.pulled().items()
+    old = {image: version for image, version in pulled if _repository(version) in own and definition(image) not in kept}
+    used = {entry["ImageID"] for entry in endpoint.engine.get("/containers/json", all=1)} if old else set()
+    for image_id in sorted(old.keys() - used):
+        yield ImageChange(f"remove the image {old[image_id]}", partial(_remove, endpoint, image_id, old[image_id]))
+
+
+def _repository(version: str) -> str:
+    return reference.repository if (reference := parse_reference(version)) else ""
+
+
+def _remove(endpoint: Endpoint, image_id: str, version: str) -> None:
+    """A removal that the engine has refused is not tried again."""
+    answered = True
+    try:
+        for reference in (unpinned(version), version):
+            if local_id(endpoint.engine, reference) == image_id:
+                endpoint.engine.write("DELETE", f"/images/{reference}", None, {}, REMOVE_S)
+    except EngineError as error:
+        answered = error.status is not None
+        raise
+    finally:
+        if answered:
+            endpoint.state.forget_pulled(image_id)
+            endpoint.state.save()

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from fleetwarden.adapters.substrates.docker.actuator import DockerActuator
 from fleetwarden.adapters.substrates.docker.configuration import image_in
 from fleetwarden.adapters.substrates.docker.container import UNFINISHED, restarted_by_request
 from fleetwarden.adapters.substrates.docker.engine import EngineError, require_sdk
-from fleetwarden.adapters.substrates.docker.followed_images import move_tag, remove_old_images
+from fleetwarden.adapters.substrates.docker.followed_images import old_image_removals, tag_move
 from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver
 from fleetwarden.adapters.substrates.docker.spec import CONTAINERS, spec_of
 from fleetwarden.adapters.substrates.docker.stepper import DockerStepper
@@ -17,7 +17,7 @@ from fleetwarden.domain.actions import Kind, OutboxRecord
 from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.domain.reconciliation.recovery import Judgement, after_horizon, judge
 from fleetwarden.domain.rollouts.versions import ROLLOUTS
-from fleetwarden.ports.substrates import SubstrateContext, Usage
+from fleetwarden.ports.substrates import ImageChange, SubstrateContext, Usage
 
 __all__ = ["DockerSubstrate"]
 
@@ -45,17 +45,16 @@ class DockerSubstrate:
     def replica_usage(self, service: Service) -> Usage:
         return self._console_meter.usage([service]).get(service.name, Usage())
 
-    def tidy_images(self, verified: Sequence[Service]) -> bool:
-        finished = True
-        for batch in self.observer.batches([each for each in verified if not spec_of(each).swarm]):
-            endpoint = self.observer.endpoint(spec_of(batch[0]))
-            try:
-                for service in batch:
-                    move_tag(endpoint, spec_of(service).selector)
-                remove_old_images(endpoint)
-            except EngineError as error:
-                finished &= error.status in (401, 403)  # a proxy denies it
-        return finished
+    def image_changes(self, verified: Service) -> Iterator[ImageChange]:
+        spec = spec_of(verified)
+        if spec.swarm:
+            return
+        try:
+            yield from tag_move(self.observer.endpoint(spec), spec.selector)
+            yield from old_image_removals(self.observer.endpoint(spec), spec.selector)
+        except EngineError as error:
+            if error.status not in (401, 403):  # a proxy hides images
+                raise
 
     def judge(self, record: OutboxRecord, observed: ObservedService) -> Judgement:
         request = record.request
