@@ -9,10 +9,19 @@ prints, and applies to the releases before the correction, or with the prefix `R
 DIFFERENCES: dict[str, list[str]] = {
     "last_sender": ["*/two-senders/*", "*/sender-lost/*"],
     "held_release": [
-        "01-quickstart/deploy/clumsy/*",
+        "01-quickstart/deploy/*/calls",
+        "01-quickstart/deploy/*/versions",
         *(f"01-quickstart/{step}/*" for step in ("bad-deploy", "crash-loop", "two-senders", "sender-lost")),
     ],
     "restart_before_rollback": ["*/bad-deploy/*/decisions", "02-a-person-in-the-loop/bad-deploy/*/calls"],
-    "pushed_mean": ["0.3.0:*-average/*-load/*", "0.3.0:*-average/*/replicas", "0.3.0:*-average/override/*"],
+    "pushed_mean": [
+        "0.3.0:*-average/*-load/*",
+        "0.3.0:*-average/*/replicas",
+        "0.3.0:*-average/override/*",
+        # The override now changes the count, so the last decision and action are those of a scale.
+        "0.3.0:*-average/json/busy *decision.numbers.freeze",
+        "0.3.0:*-average/json/busy *.last_action.evidence.captured",
+    ],
+    "spent_restarts": ["*/crash-loop/*/calls", "*/crash-loop/*/decisions"],
     "partial_average": ["*-average/sender-lost/*"],
 }

@@ -35,9 +35,10 @@ def facts_under(source, chosen, folder):
 
 
 def is_intended(fact, release, doctor):
-    configuration, _, service, _ = fact.split("/", 3)
+    configuration, step, service, _ = fact.split("/", 3)
+    reported = {code for code, name in doctor[configuration] if name == service or step == "json"}
     return any(
-        fnmatchcase(fact, pattern.removeprefix(f"{release}:")) and [correction.code, service] in doctor[configuration]
+        fnmatchcase(fact, pattern.removeprefix(f"{release}:")) and correction.code in reported
         for correction in CORRECTIONS
         if [*map(int, release.split("."))] < [*map(int, correction.release.split("."))]
         for pattern in DIFFERENCES.get(correction.code, ())
