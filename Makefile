@@ -9,7 +9,7 @@ BIN := .venv/bin
 UV ?= uv
 
 .DEFAULT_GOAL := help
-.PHONY: help up down test test-integration test-deep trial lint format types contracts docs bench bench-deps lock clean venv venv-dev
+.PHONY: help up down test test-integration test-deep trial soak lint format types contracts docs bench bench-deps lock clean venv venv-dev
 
 help: ## this list
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 18
@@ -32,6 +32,10 @@ test-deep: venv-dev ## every test at full depth: 10,000 histories, mass mutation
 trial: venv-dev ## faults on real Docker and Kubernetes, with and without the plane (ARGS="compose/stack" selects)
 	@$(BIN)/python scripts/components.py ensure
 	@env -u PYTHONDONTWRITEBYTECODE $(BIN)/python -m tests.trial $(ARGS)
+
+soak: venv-dev ## generated histories on a real substrate, in real time (ARGS="compose --seed 1 --minutes 40")
+	@$(BIN)/python scripts/components.py ensure
+	@exec env -u PYTHONDONTWRITEBYTECODE $(BIN)/python -m tests.guarantees.soak $(ARGS)
 
 lint: venv-dev ## ruff: rules and format
 	@$(BIN)/ruff check --quiet .

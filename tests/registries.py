@@ -182,6 +182,20 @@ class RealRegistry:
 
 
 @contextmanager
+def registry_process(folder, host, **settings):
+    """Debian's registry, in the network of the calling thread."""
+    settings |= {"version": "0.1", "storage": {"filesystem": {"rootdirectory": str(folder)}}, "http": {"addr": host}}
+    (folder / "config.yml").write_text(json.dumps(settings))
+    command = ["docker-registry", "serve", folder / "config.yml"]
+    with (folder / "log").open("w") as log, subprocess.Popen(command, stdout=log, stderr=log) as process:
+        try:
+            eventually(lambda: "listening on" in (folder / "log").read_text())
+            yield
+        finally:
+            process.kill()
+
+
+@contextmanager
 def real_registry(folder, rig_folder):
     """It has one address, on the loopback of both this machine and the rig."""
     with socket.create_server(("127.0.0.1", 0)) as free:
@@ -189,14 +203,8 @@ def real_registry(folder, rig_folder):
     host = f"127.0.0.1:{address[1]}"
     folder.mkdir()
     (folder / "htpasswd").write_text(HTPASSWD)
-    settings = {"version": "0.1", "storage": {"filesystem": {"rootdirectory": str(folder)}}, "http": {"addr": host}}
-    settings["auth"] = {"htpasswd": {"realm": "test", "path": str(folder / "htpasswd")}}
-    (folder / "config.yml").write_text(json.dumps(settings))
-    with ExitStack() as stack:
-        log = stack.enter_context((folder / "log").open("w"))
-        command = ["docker-registry", "serve", folder / "config.yml"]
-        stack.callback(stack.enter_context(subprocess.Popen(command, stdout=log, stderr=log)).kill)
-        eventually(lambda: "listening on" in (folder / "log").read_text())
+    auth = {"htpasswd": {"realm": "test", "path": str(folder / "htpasswd")}}
+    with registry_process(folder, host, auth=auth), ExitStack() as stack:
         with ThreadPoolExecutor(1, initializer=enter, initargs=[rig_folder]) as inside:
             listener = stack.enter_context(inside.submit(socket.create_server, address).result())
         stack.callback(listener.shutdown, socket.SHUT_RDWR)

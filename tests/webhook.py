@@ -2,6 +2,7 @@
 
 import json
 import threading
+import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
@@ -11,6 +12,7 @@ class Webhook(ThreadingHTTPServer):
     def __init__(self):
         super().__init__(("127.0.0.1", 0), Handler)
         self.url, self.accepted, self.failing = f"http://127.0.0.1:{self.server_port}", [], set()
+        self.received = []  # the accepted bodies, each after its time
 
     def messages(self, key, path="/"):
         return [body for to, body in self.accepted if to == path and body["key"].startswith(key)]
@@ -24,8 +26,12 @@ class Handler(BaseHTTPRequestHandler):
         body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
         if not (failing := self.path in self.server.failing):
             self.server.accepted.append((self.path, body))
+            self.server.received.append((time.time(), body))
         self.send_response(503 if failing else 204)
         self.end_headers()
+
+    def log_message(self, *_):
+        pass
 
 
 @pytest.fixture

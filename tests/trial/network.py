@@ -5,7 +5,7 @@ import http.client
 import os
 import socket
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
+from contextlib import closing, contextmanager
 from pathlib import Path
 
 CLONE_NEWNET = 0x40000000
@@ -17,8 +17,23 @@ def enter(rig_folder):
     """Move the calling thread into the rig's network namespace."""
     pid = int((Path(rig_folder) / "state/pid").read_text())
     with Path(f"/proc/{pid}/ns/net").open("rb") as namespace:
-        if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), CLONE_NEWNET):
-            raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+        _join(namespace)
+
+
+def _join(namespace):
+    if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), CLONE_NEWNET):
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+
+
+@contextmanager
+def entered(rig_folder):
+    """`enter` for one block. The threads and processes that it starts stay inside."""
+    with Path("/proc/thread-self/ns/net").open("rb") as original:
+        enter(rig_folder)
+        try:
+            yield
+        finally:
+            _join(original)
 
 
 class Network:
