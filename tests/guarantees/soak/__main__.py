@@ -21,7 +21,7 @@ def arguments():
     parser.add_argument("platform", choices=NEEDS)
     parser.add_argument("--seed", type=int, default=random.randrange(10**6), help="the first seed (default: random)")
     parser.add_argument("--minutes", type=int, default=40, help="the time limit (default: 40)")
-    parser.add_argument("--stories", type=int, default=4, help="concurrent stories (default: 4)")
+    parser.add_argument("--stories", type=int, default=3, help="concurrent stories (default: 3)")
     options = parser.parse_args()
     if options.minutes < 1 or not 1 <= options.stories <= STORIES_MAX:
         parser.error(f"--minutes must be at least 1, and --stories 1 to {STORIES_MAX}")

@@ -1,6 +1,5 @@
 """The real world: `fleetwarden up` over one fleet, beside its twin, in real time."""
 
-import math
 import signal
 import sqlite3
 import time
@@ -17,7 +16,7 @@ from tests.guarantees.soak.fleets.processes import Processes
 from tests.guarantees.soak.link import Link, serving
 from tests.guarantees.soak.orders import Orders
 from tests.guarantees.soak.sites import REGISTRY
-from tests.guarantees.story import COMPOSE, KUBERNETES, PROCESS, SWARM
+from tests.guarantees.story import BYSTANDER, COMPOSE, KUBERNETES, PROCESS, SWARM
 from tests.guarantees.world import Build
 from tests.kubernetes_rig.plane import Plane
 from tests.trial.plane import within_cpu_share
@@ -25,7 +24,7 @@ from tests.trial.waiting import check_interrupted, wait_for
 from tests.webhook import Webhook
 
 FLEETS = {PROCESS: Processes, COMPOSE: Compose, SWARM: Swarm, KUBERNETES: Kubernetes}
-POLL_S, PUSH_S = 2, 10
+POLL_S, PUSH_S, PATIENCE_S = 2, 10, 600
 
 
 class RealWorld(ExitStack):
@@ -59,7 +58,7 @@ class RealWorld(ExitStack):
         self._start_plane()
         if self.story.platform == COMPOSE:
             self.orders = self.enter_context(closing(Orders(self.managed)))
-        wait_for(self._is_up, lambda: f"the fleet is not up, or takes no order:\n{self.command('status')[1]}")
+        self.until(self._is_up)
         self.wait(3 * configuration.OBSERVATION_S)
         return self
 
@@ -69,20 +68,21 @@ class RealWorld(ExitStack):
         return fleet
 
     def _bring_up(self, fleets):
-        for shape in self.story.shapes:
-            for fleet in fleets:
-                fleet.publish(shape, Build())
-                fleet.up(shape, Build())
+        services = [(fleet, shape) for shape in self.story.shapes for fleet in fleets]
+        # No event touches the bystander, so its twin would only cost health checks.
+        services = [(fleet, shape) for fleet, shape in services if (fleet, shape.name) != (self.twin, BYSTANDER)]
+        for fleet, shape in services:
+            fleet.publish(shape, Build())
+            fleet.up(shape, Build())
 
         def serve():
             for fleet in fleets:
                 fleet.observe()
-            return all(shape.job or fleet.serves(shape) for fleet in fleets for shape in self.story.shapes)
+            return all(shape.job or fleet.serves(shape) for fleet, shape in services)
 
         wait_for(serve, lambda: f"the fleets did not start: {[fleet.runs for fleet in fleets]}")
 
     def _is_up(self):
-        self.advance(math.inf)
         up = {each["name"] for each in self.get("/services")["items"] if each["status"] == "up"}
         takes_orders = self.orders is None or self.orders.acknowledged
         return takes_orders and all(shape.job or shape.name in up for shape in self.story.shapes)
@@ -110,6 +110,12 @@ class RealWorld(ExitStack):
         until = self.now() + seconds
         while self.now() < until:
             self.advance(until)
+
+    def until(self, condition):
+        deadline = self.now() + PATIENCE_S
+        while not condition():
+            assert self.now() < deadline, self.command("status")[1]
+            self.advance(deadline)
 
     def advance(self, until):
         check_interrupted()

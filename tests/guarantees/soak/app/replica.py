@@ -26,7 +26,7 @@ class Handler(BaseHTTPRequestHandler):
 
     def respond(self, work):
         if self.server.hung.is_set():
-            time.sleep(30)
+            time.sleep(6)
             return
         status = 503
         with suppress(Exception):
@@ -43,6 +43,7 @@ class Handler(BaseHTTPRequestHandler):
 class Replica:
     def __init__(self, tag):
         self.control, self.hung, self.program = socket.socket(socket.AF_UNIX), Event(), None
+        self.ending = False
         self.control.connect(os.environ["CONTROL"])
         signal.signal(signal.SIGTERM, self.terminate)
         hello = {"service": os.environ["SERVICE"], "tag": tag, "host": socket.gethostname()}
@@ -55,11 +56,13 @@ class Replica:
             self.control.sendall(f"{line}\n".encode())
 
     def exit(self, code):
+        self.ending = True
         self.report("exit")
         print(f"exiting with {code}", flush=True)
         os._exit(code)
 
     def terminate(self, *_):
+        self.ending = True
         self.report("terminated")
         if self.program:
             self.program.stop()
@@ -72,7 +75,8 @@ class Replica:
             self.hung.set()
             if self.program:
                 self.program.hang()
-        self.exit(1)  # the soak has ended
+        if not self.ending:  # the soak has died
+            self.exit(1)
 
     def run(self, port):
         Thread(target=self.obey, daemon=True).start()

@@ -8,7 +8,13 @@ from tests.guarantees.soak.images import PORT
 from tests.guarantees.soak.link import Link, serving
 from tests.guarantees.story import BYSTANDER
 
-CHECK = {"test": ["CMD", "wget", "-qO-", f"http://127.0.0.1:{PORT}/"], "interval": "10s", "timeout": "5s", "retries": 3}
+# The timeout includes the exec, which takes seconds on a busy machine.
+CHECK = {
+    "test": ["CMD", "wget", "-qO-", f"http://127.0.0.1:{PORT}/"],
+    "interval": "10s",
+    "timeout": "30s",
+    "retries": 3,
+}
 PROGRAMS = {
     "db": "programs.PostgreSQL",
     "cache": "programs.Redis",
