@@ -13,7 +13,7 @@ from tests.guarantees.soak.runner import soak
 from tests.guarantees.soak.sites import NEEDS, site_for
 from tests.trial.waiting import INTERRUPTED
 
-STORIES_MAX = 12  # each takes two of the engine's 30 networks
+STORIES_MAX = 8  # each takes at least two of the engine's 30 networks
 
 
 def arguments():

@@ -60,8 +60,10 @@ class DockerFleet(Fleet):
 
 class Compose(DockerFleet):
     def create(self):
-        self.file, self._unreachable = self.write(self.story.shapes), set()
-        self.callback(self._block_routes, set())
+        # The plane probes a container on its first network by name, so it can lose that one alone.
+        self._probed = {each.service: f"a-{each.service}" for each in self.story.events if each.kind == "lost_route"}
+        self._networks = {name: {} for name in self._probed.values()}
+        self.file = self.write(self.story.shapes, networks=self._networks)
         self.callback(self.compose, "down", "--timeout=0", "--volumes")
 
     def compose(self, *words):
@@ -80,6 +82,7 @@ class Compose(DockerFleet):
         optional = {
             "restart": shape.restart_policy and "unless-stopped",
             "depends_on": shape.needs and [shape.needs],
+            "networks": shape.name in self._probed and [self._probed[shape.name], "default"],
             "labels": shape.job and {"fleetwarden.job": "true"},
         }
         return service | {key: value for key, value in optional.items() if value}
@@ -91,19 +94,20 @@ class Compose(DockerFleet):
         return {"docker": docker}
 
     def apply(self, shape):
-        self.write(self.story.shapes)
+        self.write(self.story.shapes, networks=self._networks)
         self.compose("up", "--detach", "--no-deps", "--pull=always", shape.name)
 
-    def observe(self):
-        lost = [shape.name for shape in self.story.shapes if "lost_route" in self.control.faults[shape.name]]
-        self._block_routes(set().union(*map(self.addresses, lost)))
-        super().observe()
+    def begin_lost_route(self, shape):
+        self._change_gateway(shape, "del")
 
-    def _block_routes(self, addresses):
-        """The containers still reach each other over their bridge."""
-        for address in addresses ^ self._unreachable:
-            self.site.rig.script("run", "ip", "route", "add" if address in addresses else "del", "unreachable", address)
-        self._unreachable = addresses
+    def end_lost_route(self, shape):
+        self._change_gateway(shape, "add")
+
+    def _change_gateway(self, shape, verb):
+        network = self.site.api.get(f"/networks/{self.name}_{self._probed[shape.name]}").json()
+        [pool] = network["IPAM"]["Config"]
+        address = f"{pool['Gateway']}/{pool['Subnet'].partition('/')[2]}"
+        self.site.rig.script("run", "ip", "address", verb, address, "dev", f"br-{network['Id'][:12]}")
 
     def begin_stop(self, shape):
         self.compose("stop", shape.name)
