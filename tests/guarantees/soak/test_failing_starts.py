@@ -16,6 +16,7 @@ def repair(folder, replicas, per_hour, lasts_s):
     with site_for(PROCESS) as site, RealWorld(story, site, folder) as world:
         world.start().begin(*story.events)
         world.wait(lasts_s)
+        world.until(lambda: world.managed.control.starts["web"] > replicas)  # a busy machine may take longer
         assert not any(run.ready for run in world.runs("web"))
         world.end(*story.events)
         ended = world.now()

@@ -19,7 +19,8 @@ def stack(folder):
     story = on_stack(single(COMPOSE, Shape("web", released_by="follow")))
     with site_for(COMPOSE) as site, RealWorld(story, site, folder) as world:
         yield world.start()
-        assert world.audit() == []
+        world.orders.acknowledged.add("never_placed")  # the audit must report this one, and no other
+        assert [each.text for each in world.audit()] == ["lost 1 acknowledged orders"]
 
 
 def on_database(fleet, verb, *words):
