@@ -230,7 +230,7 @@ def _streak(request: ActionRequest, streaks: Sequence[Streak], watched: Mapping[
         )
         attempts += [msgspec.structs.replace(request, params=params) for params in others]
     found = [streak for each in attempts if (streak := _own_streak(each, streaks, watched))]
-    return max(found, key=lambda streak: streak.last_at, default=None)
+    return max(found, key=lambda streak: next_try_at(streak, PAUSE_FIRST_S), default=None)
 
 
 def _own_streak(request: ActionRequest, streaks: Sequence[Streak], watched: Mapping[str, Micros]) -> Streak | None:
