@@ -183,3 +183,9 @@ def test_an_update_asks_for_no_approval_because_compose_answered_just_after_the_
             world.wait(120)
         world.wait(120)
         assert (world.get("/approvals")["items"], [run.build for run in world.runs("web")]) == ([], [Build(2)])
+
+
+def test_a_root_cause_that_joins_after_its_dependant_does_not_page_again():
+    result = outcome(Story(COMPOSE, (replace(DB, start_period_s=150), APP), (Event(3, "release", "db", 0, "mute"),)))
+    assert len(result.pages) == 1
+    assert any("New in this incident: db" in each["text"] for each in result.messages)

@@ -216,7 +216,9 @@ def severity_due(incident: Incident, group: Group, now: Micros) -> str:
         repairing = wide and not (group.storms or overdue) and now - incident.notified_at < UPDATE_AFTER
         return "" if repairing else severity
     if (joined := unannounced(incident, group)) and now - incident.notified_at >= JOINED_AFTER:
-        explained = all(not set(fault.needs).isdisjoint(incident.announced) for fault in joined)
+        announced = set(incident.announced)
+        causes = {name for fault in group.faults if fault.service in announced for name in fault.needs}
+        explained = all(fault.service in causes or announced.intersection(fault.needs) for fault in joined)
         return ERROR if explained else severity
     if now - incident.notified_at >= REMIND_AFTER and (incident.failing or incident.storms):
         return severity
