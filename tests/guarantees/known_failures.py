@@ -27,6 +27,13 @@ def _releases(least):
 
 KNOWN = (
     KnownFailure(
+        "a deploy that cannot pull its image is retried without an open incident",
+        "restless",
+        r"got \['deploy_service'",
+        lambda events: any(event.kind == "registry_outage" and event.lasts_s == FOREVER for event in events),
+        single(COMPOSE, Shape("web"), (3, "registry_outage", FOREVER), (20, "release", 0, "good")),
+    ),
+    KnownFailure(
         "a failed release that serves again is never kept",
         "stale_incident",
         r" failed, (\d+) of \1 ready",
@@ -59,6 +66,6 @@ KNOWN = (
 
 def cause_of(story, finding):
     """The known failure behind a finding, or ""."""
-    events = [event for event in story.events if event.service == finding.service]
+    events = [event for event in story.events if event.service in (finding.service, "")]
     matching = (each for each in KNOWN if each.rule == finding.rule and re.search(each.pattern, finding.text))
     return next((each.cause for each in matching if each.fits(events)), "")

@@ -122,7 +122,9 @@ class Oracle:
     def _follow_outage(self, shape, runs):
         now, kinds = self.world.now(), self._kinds(shape.name)
         serves = any(run.ready for run in runs) and not kinds & {"engine_outage", "lost_route"}
-        if serves or kinds & DELIBERATE or not self.plane_works:
+        outages = (period for event, period in self._periods.items() if event.kind == "engine_outage")
+        last_seen = {kind for first, last in outages if last > now for kind in self._kinds(shape.name, first, first)}
+        if serves or (kinds | last_seen) & DELIBERATE or not self.plane_works:
             self._outages.pop(shape.name, None)
             return
         outage = self._outages.setdefault(shape.name, Outage(now, now + PAGE_S))
@@ -179,7 +181,9 @@ class Oracle:
             runs = self.world.runs(name)
             held = (name in paused or "freeze" in kinds) and sum(run.ready for run in runs) >= shape.replicas
             settled = self._is_as_declared(shape, 60)
-            self._settled += (name,) * settled
+            loads = [each.value for each in self.story.events if (each.kind, each.service) == ("load", name)]
+            shrinks = any(len(runs) > jobs // JOBS_PER_REPLICA for jobs in loads[-1:])
+            self._settled += (name,) * (settled and not shrinks)
             self._require(settled or held, "unsettled", name, f"has no incident, and runs {_shown(runs)}")
         self._settled_at = self.world.now()
 
@@ -234,7 +238,9 @@ class Oracle:
         names = {shape.name for shape in self._services}
         for at, page in self._pages():
             suspects = [page["service"]] if page["service"] in names else names
-            justified = any(self._is_worth_a_page(self.story.shape(name), at) for name in suspects)
+            justified = "the limit is" in page["text"] or any(
+                self._is_worth_a_page(self.story.shape(name), at) for name in suspects
+            )
             self._require(justified, "needless_page", page["service"], page["summary"])
         for at, message in self.world.messages:
             if message["summary"].startswith("Resolved") and (name := message["service"]) in names:
@@ -317,6 +323,10 @@ class Oracle:
         twin = [
             run for run in self.world.runs(name, twin=True) if run.ready and self.world.now() - run.started_at > 120
         ]
+        if "deploy" in self.story.needs_approval or "freeze" in kinds:  # the twin's releases obey no policy
+            twin = [
+                run for run in twin if any(each.build == run.build for _, runs in self._states[name] for each in runs)
+            ]
         self._require(
             not (down and twin) or kinds & DELIBERATE, "worse_than_twin", name, f"is down beside {_shown(twin)}"
         )

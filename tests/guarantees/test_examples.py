@@ -189,3 +189,36 @@ def test_a_root_cause_that_joins_after_its_dependant_does_not_page_again():
     result = outcome(Story(COMPOSE, (replace(DB, start_period_s=150), APP), (Event(3, "release", "db", 0, "mute"),)))
     assert len(result.pages) == 1
     assert any("New in this incident: db" in each["text"] for each in result.messages)
+
+
+def test_a_release_that_served_and_now_keeps_crashing_in_its_start_is_rolled_back():
+    crashes = ((at, "recovery", 0, 45) for at in range(61, 200, 15))
+    with SimulatedWorld(story := single(COMPOSE, DB, (3, "release", 0, "good"), *crashes)) as world:
+        history, began = History(story, world.start()), world.now()
+        for event in story.events:
+            world.wait(began + event.at - world.now())
+            history._begin(event)
+        assert world.get("/actions?kind=rollback_service")["items"]
+
+
+def test_an_abort_of_an_irreversible_release_asks_for_its_rollback_at_once():
+    events = (3, "release", 0, "mute"), (100, "rollout", 0, "abort"), (140, "vote", 0, "grant")
+    assert outcome(single(COMPOSE, replace(WEB, rollout=(("reversible", False),)), *events)).serving == ["good"]
+
+
+def test_a_version_withdrawn_in_its_start_never_replaces_the_old_container():
+    story = single(
+        COMPOSE, replace(APP, rollout=(("order", "start-first"),)), (3, "release", 0, "migrates"), (40, "revert")
+    )
+    result = outcome(story)
+    assert (result.serving, result.actions) == (["good"], ["deploy"])
+
+
+def test_a_dependant_is_left_alone_when_its_recovering_database_goes_out_of_reach():
+    events = Event(3, "recovery", "db", 0, 400), Event(200, "lost_route", "db", FOREVER)
+    assert outcome(Story(COMPOSE, (replace(DB, probed_by="plane"), APP), events)).actions == []
+
+
+def test_the_restart_offered_for_a_start_breaks_glass_if_the_rate_limit_is_spent():
+    result = outcome(single(COMPOSE, replace(DB, restart_policy=False), (3, "recovery", 0, 400), restarts_per_hour=1))
+    assert "--break-glass" in result.pages[0]

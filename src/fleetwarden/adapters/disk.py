@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shutil
 from pathlib import Path
 from typing import NamedTuple
@@ -16,6 +17,7 @@ class DiskSpace(NamedTuple):
 
     total: int
     free: int
+    privileged: int = 0  # further space that this process may use, being root
 
     @property
     def is_low(self) -> bool:
@@ -24,10 +26,10 @@ class DiskSpace(NamedTuple):
     @property
     def reserve_deficit(self) -> int:
         """The bytes to free in order to restore the reserve."""
-        return max(0, min(RESERVE_BYTES, self.total // 8) - self.free)
+        return max(0, min(RESERVE_BYTES, self.total // 8) - self.free - self.privileged)
 
 
 def disk_space(folder: Path) -> DiskSpace:
     """Raises OSError."""
     usage = shutil.disk_usage(folder)
-    return DiskSpace(usage.total, usage.free)
+    return DiskSpace(usage.total, usage.free, usage.total - usage.used - usage.free if os.geteuid() == 0 else 0)

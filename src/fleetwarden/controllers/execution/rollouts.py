@@ -220,11 +220,13 @@ class RolloutController:
             return None
         judged = turn.judge(rollout)
         rollout, held = self._under_policy(context, record, judged)
-        if judged.protected and turn.service.desired is DesiredState.RUNNING:
-            rollout = judged  # a halt would stop its new copy, so it waits for the end of that start
         situation = steps.Situation(now=tx.now(), block=turn.service.rollout, held=held, outage=turn.outage)
         if self._closing and not rollout.replica:
             situation = replace(situation, held=held or "the plane is stopping")
+        if rollout.halt != judged.halt and turn.service.desired is DesiredState.RUNNING:
+            waiting, step = steps.next_step(record.request.kind, judged, turn.view, situation)
+            if waiting.protected and step is None:  # the halt would stop its new copy, so it follows that start
+                return waiting
         rollout, step = steps.next_step(record.request.kind, rollout, turn.view, situation)
         return rollout if step is None else steps.fenced(rollout, step, tx.now())
 

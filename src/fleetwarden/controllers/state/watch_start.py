@@ -18,7 +18,15 @@ from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
 from fleetwarden.domain.rollout_state import CheckState, Rollout
 from fleetwarden.domain.rollouts.releases import EXTERNAL
 from fleetwarden.domain.rollouts.revisions import DEFINITION, releases_edit, to_watch
-from fleetwarden.domain.rollouts.versions import IMAGE_MISSING, ROLLOUTS, SHARED_OUTAGE, SUPERSEDED, failed_by, not_up
+from fleetwarden.domain.rollouts.versions import (
+    ABORTED,
+    IMAGE_MISSING,
+    ROLLOUTS,
+    SHARED_OUTAGE,
+    SUPERSEDED,
+    failed_by,
+    not_up,
+)
 from fleetwarden.domain.rollouts.watch import (
     CRASHES_MAX,
     DeployWatch,
@@ -177,7 +185,8 @@ def _draft(
 def _carried_over(rollout: Rollout | None) -> Findings:
     """A check that passed beside stable replicas in a pause has shown that the release is not its cause."""
     states = {} if rollout is None or not rollout.paused else rollout.checks
-    return Findings(checks={name: CheckState(compared=True) for name, state in states.items() if state.compared})
+    checks = {name: CheckState(compared=True) for name, state in states.items() if state.compared}
+    return Findings(checks=checks, aborted=bool(rollout and rollout.halt and rollout.halt.code == ABORTED))
 
 
 def _crashed(watch: DeployWatch, request: ActionRequest) -> bool:

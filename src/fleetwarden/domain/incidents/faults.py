@@ -380,16 +380,17 @@ def _left_alone(situation: Situation, observed: ObservedService) -> tuple[str, N
     """Why the plane does not touch a replica that is not ready, and what a person can do."""
     name, running = situation.service.name, situation.running
     for replica in _exited(observed):
-        why = "It exited unobserved, and may have been stopped on purpose"
+        why = "Nothing shows why it exited, so it may have been stopped on purpose"
         return why, remedies.restart(name, _to_restart(observed, [replica]), "If it should run, restart it")
     for replica in (each for each in observed.instances if each.protected):
         why = "It has not been ready since it started, and may be migrating or recovering data, so it is left running"
         back = replace(remedies.roll_back(name, ""), label="If it is stuck, roll it back")
         if running is not None and running.kind == Kind.DEPLOY:
             return why, replace(back, command=f"fleetwarden rollout abort {name}")
-        if situation.watched is not None:
+        failed = situation.release is not None and situation.release.runs
+        if situation.watched is not None or (failed and situation.release and situation.release.undecided):
             return why, back
-        if running is None and not replica.incurable:
+        if running is None and not (replica.incurable or failed):
             return why, remedies.restart(name, _to_restart(observed, [replica]), "If it is stuck, restart it")
     return None
 

@@ -84,6 +84,8 @@ def _with_services(incident: Incident, group: Group, now: Micros) -> Incident:
         )
     affected = max(incident.affected, len(services))
     scopes = {scope.partition(":")[2] for scope in group.storms}
+    if incident.notified_at is not None and incident.announced is None:  # as an earlier release stored it
+        incident = replace(incident, announced=tuple(each.name for each in incident.services))
     return replace(
         incident,
         services=tuple(sorted(services.values(), key=lambda each: not each.failing)[:SERVICES_MAX]),
@@ -216,7 +218,7 @@ def severity_due(incident: Incident, group: Group, now: Micros) -> str:
         repairing = wide and not (group.storms or overdue) and now - incident.notified_at < UPDATE_AFTER
         return "" if repairing else severity
     if (joined := unannounced(incident, group)) and now - incident.notified_at >= JOINED_AFTER:
-        announced = set(incident.announced)
+        announced = set(incident.announced or ())
         causes = {name for fault in group.faults if fault.service in announced for name in fault.needs}
         explained = all(fault.service in causes or announced.intersection(fault.needs) for fault in joined)
         return ERROR if explained else severity
@@ -237,7 +239,7 @@ def unannounced(incident: Incident, group: Group) -> list[Fault]:
     """The overdue outages that have joined the incident since its notifications."""
     if incident.notified_at is None:
         return []
-    missing = {each.name for each in incident.services}.difference(incident.announced)
+    missing = {each.name for each in incident.services}.difference(incident.announced or ())
     return [fault for fault in group.faults if fault.overdue and fault.service in missing]
 
 
@@ -250,7 +252,7 @@ def _is_being_repaired(group: Group) -> bool:
 def notified(incident: Incident, severity: str, now: Micros) -> Incident:
     paged_at = now if severity == CRITICAL else incident.paged_at
     after = replace(incident, notified_at=now, notified_of=_asks(incident.steps), paged_at=paged_at)
-    before = set(incident.announced)
+    before = set(incident.announced or ())
     after = replace(after, announced=tuple(each.name for each in after.services if each.failing or each.name in before))
     return _logged(after, now, f"Notification written ({severity})")
 

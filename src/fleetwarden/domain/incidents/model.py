@@ -175,7 +175,7 @@ class Incident(Record):
     notified_of: str = ""
     paged_at: Micros | None = None
     merged_into: int | None = None
-    announced: tuple[str, ...] = ()
+    announced: tuple[str, ...] | None = None
 
     @property
     def id(self) -> str:

@@ -268,8 +268,12 @@ def _unavailable_reason(
         return f"which is under repair ({record.id}, {record.request.kind})"
     if (availability := judge(service, observed)) is Availability.EXITED:
         return "which has exited"
-    if observed is None or observed.status is ServiceStatus.UNKNOWN:
+    if observed is None:
         return None
+    if observed.status is ServiceStatus.UNKNOWN:
+        since = observed.observed_at - START_MAX
+        starting = any(each.starting_since and each.starting_since > since for each in observed.instances)
+        return "which has not been seen ready since it started" if starting else None
     if service.desired is DesiredState.STOPPED:
         return f"which is declared stopped ({service.source})" if service.source else "which is declared stopped"
     if service.replicas == 0:  # deliberately scaled to zero

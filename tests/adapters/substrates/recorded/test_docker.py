@@ -6,6 +6,7 @@ from contextlib import ExitStack, closing
 
 import pytest
 
+from fleetwarden.adapters.substrates.docker.container import Container
 from fleetwarden.adapters.substrates.docker.engine import Engine
 from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec
@@ -39,6 +40,9 @@ SERVICES = {
     "no-node": (("--constraint=node.labels.absent==1",), WAITS, "starting"),
     "global-no-node": (("--mode=global", "--constraint=node.labels.absent==1"), WAITS, "starting"),
     "exits-with-0": ((), "true", "down"),
+    "periodic": (("--restart-delay=1h",), "true", "presumed_job"),
+    "periodic-job": (("--restart-delay=1h", "--label=fleetwarden.job=true"), "true", "completed"),
+    "ended-server": (("--restart-condition=on-failure", "--label=fleetwarden.job=false"), "true", "exited"),
     "not-replaced": (("--restart-condition=on-failure",), "true", "presumed_job"),
 }
 EXPECTED = {name: case[-1] for name, case in (CONTAINERS | SERVICES).items()} | {"absent": "removed"}
@@ -77,6 +81,14 @@ def test_recorded_replies_are_judged():
 def test_an_exit_whose_events_are_lost_has_an_unknown_cause():
     found = judgements(replies.load("docker") | {"events": []})
     assert found == EXPECTED | {"crashed": "exited", "stopped": "exited"}
+
+
+def test_a_start_may_take_until_the_first_probe():
+    body = next(
+        each for each in replies.load("docker").values() if isinstance(each, dict) and each["Name"] == "/healthy"
+    )
+    body["Config"]["Healthcheck"]["Interval"] = 300 * 10**9
+    assert Container.from_inspection(body).start_period_s == 330
 
 
 def record(engine):

@@ -30,6 +30,7 @@ __all__ = [
     "micros",
     "platform_in",
     "restarted_by_request",
+    "start_period_s",
 ]
 
 STOP_TIMEOUT_S = 10  # the engine's default
@@ -120,7 +121,7 @@ class Container(Record):
             state=state["Status"],
             health=_health(state, check),
             was_healthy=max(passes, default=-1) >= micros(state["StartedAt"]),
-            start_period_s=check.get("StartPeriod", 0) / 1e9,
+            start_period_s=start_period_s(check) if health else 0,
             has_volume=any(each["RW"] and is_data_mount(each) for each in body.get("Mounts") or ()),
             probe_output=(health.get("Log") or [{}])[-1].get("Output", ""),
             probed=_probed(health, check),
@@ -296,6 +297,12 @@ def _signal_number(name: str) -> int:
     if name.startswith(("RTMIN", "RTMAX")):
         return (34 if name.startswith("RTMIN") else 64) + int(name[5:] or 0)
     return int(name) if name.isdecimal() else int(getattr(signal, f"SIG{name}", signal.SIGTERM))
+
+
+def start_period_s(check: Mapping[str, int]) -> float:
+    """No container is ready before its first probe, which may come only after an interval."""
+    first_probe = (check.get("Interval") or 30e9) + (check.get("Timeout") or 30e9)
+    return max(check.get("StartPeriod", 0), first_probe) / 1e9
 
 
 def _startup_s(check: Mapping[str, int]) -> float:

@@ -270,7 +270,7 @@ class _Steps:
             container = self._endpoint.checks.applied_to(container)
         copy = self._copy(container)
         if container.restart_count and container.alive:
-            return replace(copy, crashes=container.restart_count)
+            copy = replace(copy, crashes=container.restart_count)
         hooked = self._endpoint.state.history(container.id).hooked_key == self._key
         if container.state == "running" and not hooked and self._endpoint.compose.declared(container).post_start:
             return replace(copy, life=Life.PENDING, busy=self._background.running(self._key, container.id + HOOK))

@@ -8,7 +8,14 @@ from collections.abc import Collection, Mapping, Sequence
 from msgspec.structs import replace
 
 from fleetwarden.adapters.substrates.docker import labels
-from fleetwarden.adapters.substrates.docker.container import CRASH_LOOP_UPTIME, deployed_as, is_data_mount, micros
+from fleetwarden.adapters.substrates.docker.container import (
+    CRASH_LOOP_UPTIME,
+    JOB_RUN_MAX,
+    deployed_as,
+    is_data_mount,
+    micros,
+    start_period_s,
+)
 from fleetwarden.adapters.substrates.docker.engine import Engine, Json
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec
 from fleetwarden.adapters.substrates.status import roll_up
@@ -28,6 +35,7 @@ from fleetwarden.domain.redaction import redact
 __all__ = ["FAILED", "SwarmService", "container_of", "image_of", "read_services", "template_digest"]
 
 FAILED = ("failed", "rejected")
+PERIOD_MIN_S = 60
 _ENDED = (*FAILED, "complete", "shutdown", "orphaned")
 _REPLACING = (Kind.RESTART, Kind.DEPLOY, Kind.ROLLBACK)
 _EFFECTS: Mapping[str, tuple[str, ...]] = dict.fromkeys((*_REPLACING, Kind.STOP), ("files outside volumes are lost",))
@@ -99,9 +107,29 @@ class SwarmService:
         tagged = image.partition("@")[0]
         return deployed_as(self.labels, image) or (tagged if ":" in tagged.rpartition("/")[2] else image)
 
+    @property
+    def _check(self) -> Json:
+        """Its declared health check. That of its image is not known here."""
+        check = self.spec["TaskTemplate"].get("ContainerSpec", {}).get("Healthcheck") or {}
+        return {} if check.get("Test") == ["NONE"] else dict(check)
+
+    @property
+    def _is_server(self) -> bool:
+        return bool(self._check) or self.labels.get(labels.JOB) == "false"
+
+    @property
+    def _is_periodic(self) -> bool:
+        """Whether a long restart delay makes it run at intervals."""
+        delay_s = int((self.spec["TaskTemplate"].get("RestartPolicy") or {}).get("Delay") or 0) / 1e9
+        return delay_s >= PERIOD_MIN_S and not self._is_server
+
+    def _ended_like_a_job(self, task: Json, *, halted: bool) -> bool:
+        brief = self._restarts_on == "on-failure" and not halted and _lifetime(task) < JOB_RUN_MAX
+        return not self._is_server and bool(self.on_request_only or self._is_periodic or brief)
+
     def exits(self, name: str) -> list[Json]:
         """The replica's tasks of its current template that ended unasked, newest first. A job is meant to complete."""
-        tasks, states = self.slots[name], FAILED if self.runs_once else (*FAILED, "complete")
+        tasks, states = self.slots[name], FAILED if self.runs_once or self._is_periodic else (*FAILED, "complete")
         return [past for past in tasks if past["Status"]["State"] in states and past["Spec"] == tasks[0]["Spec"]]
 
     def instance(self, name: str) -> ObservedInstance:
@@ -114,17 +142,20 @@ class SwarmService:
         # One exit with 0 may be a restart by hand. A task that Swarm stops as unhealthy may also exit with 0.
         failing = halted or (bool(exits[1:]) and _lifetime(exits[0]) < CRASH_LOOP_UPTIME)
         ended = [past for past in tasks[:2] if past in exits and (failing or past["Status"]["State"] in FAILED)]
-        inactive = None
+        waits = task["DesiredState"] == "ready" and (self.is_job or self._is_periodic)  # for its next run
+        inactive, last = None, tasks[:2][-1] if waits else task
         if _serving(task):
             status, detail = InstanceStatus.UP, ""
-        elif state == "complete" and self.is_job:
+        elif last["Status"]["State"] == "complete" and self.is_job:
             status, detail, inactive = InstanceStatus.UNKNOWN, "job completed", Inactive.COMPLETED
-        elif state == "complete" and (self.on_request_only or (self._restarts_on == "on-failure" and not halted)):
+        elif last["Status"]["State"] == "complete" and self._ended_like_a_job(last, halted=halted):
             status, inactive = InstanceStatus.UNKNOWN, Inactive.PRESUMED_JOB
             detail = f"exited with code 0, and may be a job; if so, label it {labels.JOB}=true"
         elif ended and not (state == "pending" and task["Status"].get("Err")):  # no restart can give it a node
             cause = self.body["UpdateStatus"].get("Message") if halted else "exited with code 0"
             status, detail = InstanceStatus.DOWN, ended[0]["Status"].get("Err") or cause or "failed"
+        elif state == "complete":
+            status, detail, inactive = InstanceStatus.UNKNOWN, "exited with code 0", Inactive.UNEXPLAINED_EXIT
         elif state in _ENDED:
             status, detail = InstanceStatus.UNKNOWN, state
         else:
@@ -139,7 +170,7 @@ class SwarmService:
             restarts=len(exits),
             inactive=inactive,
             starting_since=micros(task["Status"]["Timestamp"]) if state == "starting" else None,
-            start_period_s=(task["Spec"].get("ContainerSpec", {}).get("Healthcheck") or {}).get("StartPeriod", 0) / 1e9,
+            start_period_s=start_period_s(self._check) if self._check else 0,
             outdated=self.update_state in ("updating", "paused") and template_digest(task["Spec"]) != self.template,
             incurable=status is InstanceStatus.DOWN and state == "starting",  # its successor is in its start period
         )
