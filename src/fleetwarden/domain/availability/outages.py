@@ -40,6 +40,6 @@ def is_overdue(shortage: Shortage, service: Service, observed: ObservedService |
     ends = [
         min(each.starting_since, due) + int(max(each.start_period_s, service.start_grace_s) * SECOND)
         for each in (() if observed is None else observed.instances)
-        if each.starting_since is not None
+        if each.starting_since is not None and each.status is not InstanceStatus.UNKNOWN
     ]
     return shortage.seen_at >= max([due, *ends])
