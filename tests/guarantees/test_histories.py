@@ -10,12 +10,14 @@ from tests.guarantees.simulated.world import play
 from tests.guarantees.story import KINDS, generate, shrink
 
 IN_CI = 200
+REGRESSIONS = (221, 329, 10017, 10212, 10230, 10278)  # rare overlaps, valid while the generator's draws are unchanged
 
 
 @pytest.mark.parametrize(
     "seeds",
     [
         range(4),
+        pytest.param(REGRESSIONS, marks=pytest.mark.slow),
         *(pytest.param(range(first, first + 14), marks=pytest.mark.slow) for first in range(4, IN_CI, 14)),
         *(pytest.param(range(first, first + 50), marks=pytest.mark.deep) for first in range(IN_CI, 1000, 50)),
     ],

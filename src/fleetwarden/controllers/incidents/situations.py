@@ -18,6 +18,7 @@ from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.incidents.faults import REPAIRS, Escalation, FailedRelease, Situation
 from fleetwarden.domain.incidents.model import Fault
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
+from fleetwarden.domain.reconciliation.planner import with_evidence
 from fleetwarden.domain.rollouts import versions
 from fleetwarden.domain.rollouts.releases import EXTERNAL, running_revisions
 from fleetwarden.domain.rollouts.watch import DeployWatch, OnFail, WatchStatus
@@ -92,7 +93,7 @@ def situations(
             recurs=name in troubled,
             simulated=service.mode is Mode.DRY_RUN or service.substrate not in acting,
             final=observed is not None and observed.source == FROM_ALERTS,
-            denial=_denial(tx, inputs, service) if watched else None,
+            denial=_denial(tx, inputs, service, observed) if watched else None,
             shortage=shortages.get(name),
             first_start=name in shortages and observed is not None and _is_first_start(tx, observed),
         )
@@ -135,8 +136,9 @@ def _request(service: Service, kind: Kind, by: Source) -> ActionRequest:
     )
 
 
-def _denial(tx: Tx, inputs: PolicyInputs, service: Service) -> Block | None:
-    block = inputs.open(tx, [service.name]).evaluate(_request(service, Kind.RESTART, Source.OPERATOR)).block
+def _denial(tx: Tx, inputs: PolicyInputs, service: Service, observed: ObservedService | None) -> Block | None:
+    restart = with_evidence(_request(service, Kind.RESTART, Source.OPERATOR), observed)
+    block = inputs.open(tx, [service.name]).evaluate(restart).block
     return block if block is not None and (block.info.postpones or block.cause is Cause.RATE) else None
 
 

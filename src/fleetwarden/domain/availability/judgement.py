@@ -82,6 +82,12 @@ def is_stopped_by_hand(service: Service, seen: ObservedService) -> bool:
     return seen.presence is Presence.STOPPED_BY_OTHER and service.count_as_found
 
 
+def _is_stopped(service: Service, seen: ObservedService) -> bool:
+    """A stop that is only tolerated as drift is over once a replica runs again."""
+    tolerated = service.held and service.state_wish is not None and not service.state_wish.person
+    return service.desired is DesiredState.STOPPED and not (tolerated and seen.existing)
+
+
 def _is_scaled_to_zero(service: Service, seen: ObservedService) -> bool:
     idle = seen.status is ServiceStatus.UP and seen.presence is Presence.STARTED and service.spec is not None
     return not seen.total and (service.replicas == 0 or idle)
@@ -98,7 +104,7 @@ def _awaits_replica(seen: ObservedService) -> bool:
 
 _AWAITED = (None, Inactive.UNEXPLAINED_EXIT)
 RULES: tuple[tuple[Availability, Callable[[Service, ObservedService], object]], ...] = (
-    (Availability.STOPPED, lambda service, _: service.desired is DesiredState.STOPPED),
+    (Availability.STOPPED, _is_stopped),
     (Availability.REMOVED, lambda _, seen: seen.missing),
     (Availability.STOPPED_BY_HAND, is_stopped_by_hand),
     (Availability.SCALED_TO_ZERO, _is_scaled_to_zero),

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from msgspec.structs import replace
+
 from fleetwarden.domain.availability.judgement import Availability
 from fleetwarden.domain.fleet import InstanceStatus, ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, Micros
@@ -18,6 +20,7 @@ class Shortage(Record):
     since: Micros
     seen_at: Micros
     outage: bool
+    started_at: Micros | None = None  # of the first runs that were seen starting in it
     ready: frozenset[str] = frozenset()  # a replica that becomes ready is progress, and begins another shortage
 
 
@@ -30,15 +33,18 @@ def continued(
         return None
     at, replicas = (now, ()) if observed is None else (observed.observed_at, observed.instances)
     ready = frozenset(each.identity for each in replicas if each.status is InstanceStatus.UP)
-    since = known.since if known is not None and known.outage == outage and ready <= known.ready else at
-    return Shortage(since=since, seen_at=at, outage=outage, ready=ready)
+    if known is None or known.outage != outage or not ready <= known.ready:
+        known = Shortage(since=at, seen_at=at, outage=outage)
+    started_at = known.started_at or max((each.starting_since or 0 for each in replicas), default=0) or None
+    return replace(known, seen_at=at, ready=ready, started_at=started_at)
 
 
 def is_overdue(shortage: Shortage, service: Service, observed: ObservedService | None, delay: Micros) -> bool:
-    """Whether it has outlasted the delay, and the declared start period of any run that began within the delay."""
+    """Whether it has outlasted the delay, and the declared start period of its first start."""
     due = shortage.since + max(delay, OUTAGE_MIN)
     ends = [
-        min(each.starting_since, due) + int(max(each.start_period_s, service.start_grace_s) * SECOND)
+        min(shortage.started_at or each.starting_since, due)
+        + int(max(each.start_period_s, service.start_grace_s) * SECOND)
         for each in (() if observed is None else observed.instances)
         if each.starting_since is not None and each.status is not InstanceStatus.UNKNOWN
     ]
