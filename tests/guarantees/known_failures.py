@@ -27,6 +27,19 @@ def _releases(least):
 
 KNOWN = (
     KnownFailure(
+        "a service that is down does not follow its registry",
+        "worse_than_twin",
+        "which it has not followed",
+        _releases(1),
+        single(
+            COMPOSE,
+            Shape("web", released_by="follow"),
+            (3, "hang"),
+            (99, "release", 0, "good"),
+            needs_approval=("restart",),
+        ),
+    ),
+    KnownFailure(
         "a deploy that cannot pull its image is retried without an open incident",
         "restless",
         r"got \['deploy_service'",

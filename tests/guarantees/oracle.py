@@ -323,13 +323,13 @@ class Oracle:
         twin = [
             run for run in self.world.runs(name, twin=True) if run.ready and self.world.now() - run.started_at > 120
         ]
-        if "deploy" in self.story.needs_approval or "freeze" in kinds:  # the twin's releases obey no policy
-            twin = [
-                run for run in twin if any(each.build == run.build for _, runs in self._states[name] for each in runs)
-            ]
-        self._require(
-            not (down and twin) or kinds & DELIBERATE, "worse_than_twin", name, f"is down beside {_shown(twin)}"
+        ran = {run.build for _, runs in self._states[name] for run in runs}
+        ahead = ran.isdisjoint(run.build for run in twin)
+        held = ahead and ("deploy" in self.story.needs_approval or "freeze" in kinds)  # the twin obeys no policy
+        text = f"is down beside {_shown(twin)}" + ", which it has not followed" * (
+            ahead and shape.released_by == "follow"
         )
+        self._require(not (down and twin) or held or kinds & DELIBERATE, "worse_than_twin", name, text)
         status, steady = self.world.get(f"/services/{name}")["status"], self._is_as_declared(shape, WATCH_S + 60)
         self._require(not (down and status == "up") or kinds & DELIBERATE, "false_status", name, "is shown as up")
         if steady and "lost_route" not in kinds:
