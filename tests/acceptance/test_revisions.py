@@ -404,20 +404,20 @@ def test_an_edited_revision_of_a_quarantined_version_is_deployed(host):
 
 def test_a_failed_revision_does_not_use_up_the_restarts_of_the_good_one(host):
     host.policy(
-        "kind: restart_service, tier: auto, rate_limit: {max: 3, window_s: 3600}",
+        "kind: restart_service, tier: auto, rate_limit: {max: 2, window_s: 3600}",  # a third would wait five minutes
         "kind: rollback_service, tier: forbidden",
     )
     (host.folder / "bad-broken").touch()
     host.declare(word="broken")
     host.step()
     host.propose("restart")
-    host.until(lambda: host.starts()[-3:-2] and {what for _, what in host.starts()[-3:]} == {"1 broken"})
+    host.until(lambda: [what for _, what in host.starts()[-2:]] == ["1 broken"] * 2)
     host.step(8)
     host.declare()
     host.settles_at("1 old")
     host.kill()
     host.settles_at("1 old")
-    assert [what for _, what in host.starts()].count("1 broken") == 3
+    assert [what for _, what in host.starts()].count("1 broken") == 2
 
 
 @pytest.mark.parametrize("stop", [None, "declared", "override"])

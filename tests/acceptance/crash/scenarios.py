@@ -211,6 +211,8 @@ def _not_found(world: World, broken: str = "no-such-command") -> Steps:
         ["link", "shell", broken],
         ["lose", "shop", 1],
         ["settle"],
+        ["advance", 310],  # the last attempt of its budget waits five minutes
+        ["settle"],
         ["link", "shell", "/bin/sh"],
         ["advance", 3700],
         ["settle"],

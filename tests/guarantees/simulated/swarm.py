@@ -158,8 +158,10 @@ class Swarm(Engine):
             self.services[shape.name] = Service(self, self.applications[shape.name], spec)
 
     def begin_no_capacity(self, shape):
+        """In an even second its node is drained, and in an odd one it stops meeting a constraint."""
+        ending = ("rejected", "assigned node no longer meets constraints") if int(self.now()) % 2 else ()
         for task in self._tasks(shape.name):
-            task.end("rejected", "assigned node no longer meets constraints")
+            task.end(*ending)
 
     def begin_remove(self, shape):
         self.begin_no_capacity(shape)

@@ -40,7 +40,7 @@ COMMAND_KINDS = SET_FREEZE, LIFT_FREEZE, CLEAR_STORM, RESOLVE_DRIFT = (
 
 
 class Pin(Enum):
-    """What a command does to a service override, whose actions the reconciler requests."""
+    """The effect of a command on a service override, whose actions the reconciler requests."""
 
     NONE = auto()
     SET = auto()
