@@ -274,3 +274,8 @@ def test_a_short_limit_cuts_the_state_before_the_next_step():
     step = f"Approve the rollback to 1.1: {LINK}"
     text = f"shop 1.2 failed, 0 of 1 ready; 10 services are failing with it. {step}\nLast output: {'x' * 300}"
     assert fit(text, len(step) + 18, keep=LINK) == f"shop 1.2 failed,… {step}"
+
+
+def test_an_alarm_clock_does_not_ring_for_a_resolve(pager, send):
+    assert "would open a new alert" in send(f"lfg://{'a' * 32}", message(resolved=True))
+    assert pager.requests == []

@@ -39,7 +39,7 @@ _KEYED: Final = {
     "NotifySplunk": ("entity_id", "action", "recovery"),
     "NotifySquadcast": ("dedup", "action", "resolve"),
 }
-_KEYLESS: Final = ("NotifyBetterStack", "NotifySpike", "NotifyXMatters")
+_KEYLESS: Final = ("NotifyBetterStack", "NotifyLFGAlarm", "NotifySpike", "NotifyXMatters")
 _SOURCE: Final = "fleetwarden"
 _KEY_BYTES_MAX: Final = 255  # PagerDuty's limit; Opsgenie's is higher
 _SUMMARY_MAX: Final = 1024
