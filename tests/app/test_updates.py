@@ -9,7 +9,7 @@ import pytest
 import typer.main
 from msgspec.structs import replace
 
-from fleetwarden.app.auth.identity import local_admin
+from fleetwarden.app.auth.identity import Forbidden, local_admin
 from fleetwarden.cli.application import app
 from fleetwarden.controllers.updates.cleanup import ImageCleanup
 from fleetwarden.domain.actions import Outcome
@@ -113,6 +113,14 @@ def test_clearing_a_quarantine_is_judged_on_the_followers_that_it_releases(fleet
     fleet.run(20)
     with pytest.raises(Refused, match="deploy_service on b"):
         fleet.plane.remedies.quarantining.clear(replace(ADMIN, roles=("operator",), teams=("ext",)), "a", reason="test")
+
+
+def test_clearing_a_quarantine_needs_the_role_for_each_group_that_it_releases(fleet):
+    fleet.start("a", "b", entries={"a": {"group": "staging"}})
+    fleet.push("2", broken=True)
+    fleet.run(20)
+    with pytest.raises(Forbidden, match="without a group"):
+        fleet.plane.remedies.quarantining.clear(replace(ADMIN, roles=("operator:staging",)), "a", reason="test")
 
 
 def test_a_broken_image_reaches_one_of_twenty_and_the_next_good_one_reaches_all(fleet):

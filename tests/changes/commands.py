@@ -76,21 +76,41 @@ def covered(scope, value):
 class Sequence:
     def __init__(self, world, seed):
         self.world, self.plane, self.rng = world, world.plane, Random(f"commands {seed}")
-        self.findings, self.seen, self.trace, self.freezes = [], Counter(), [f"seed {seed}"], set()
-        self.scaled_to_zero = set()
-        self.authors = {name: [] for name in GROUPS}  # of the commands whose actions may be outstanding
+        self.findings, self.seen, self.trace = [], Counter(), [f"seed {seed}"]
 
     def play(self):
+        rng = self.rng
+        self.reset()
+        self.edit_policy()
+        for step in rng.choices((self.override, self.freeze, self.thaw, self.control), (4, 1, 2, 2), k=STEPS):
+            step(rng.choice(CALLERS))
+        if not self.findings:
+            self.edit_while_overrides_wait()
+
+    def edit_while_overrides_wait(self):
+        self.reset()
+        self.plane.administration.freeze(local_admin(), reason="test", for_s=None)
+        for name in GROUPS:
+            self.override(self.rng.choice(CALLERS), name)
+        accepted = self.trace[2:]
+        self.edit_policy()
+        self.trace += ["accepted during a freeze, before these rules:", *accepted]
+        self.plane.administration.thaw(local_admin(), reason="test")
+        self.audit()
+
+    def reset(self):
+        self.freezes, self.scaled_to_zero = set(), set()
+        self.authors = {name: [] for name in GROUPS}  # of the commands whose actions may be outstanding
         self.set_policy("auto", [])
         self.plane.administration.thaw(local_admin(), reason="test")
         for name in GROUPS:
             with suppress(NotFound):
                 self.plane.wishes.clear_override(local_admin(), name, reason="test")
         self.converge()
+
+    def edit_policy(self):
         rng = self.rng
         self.set_policy(rng.choice(("auto", "auto", *RESTRICTIVE)), [self.rule() for _ in range(rng.randint(1, 6))])
-        for step in rng.choices((self.override, self.freeze, self.thaw, self.control), (4, 1, 2, 2), k=STEPS):
-            step(rng.choice(CALLERS))
 
     def rule(self):
         rng = self.rng
@@ -153,9 +173,9 @@ class Sequence:
             bounds = [each for each in bounds if each[:2] != ("approval_required", "defaults of policy.yml")]
         return any(each.tier in RESTRICTIVE for each in bounds)
 
-    def override(self, caller):
+    def override(self, caller, name=None):
         rng, overrides = self.rng, self.plane.wishes
-        name = rng.choice(("web", "db"))
+        name = name or rng.choice(("web", "db"))
         wanted = rng.choice(({}, {"state": "stopped"}, {"state": "running"}, *({"replicas": n} for n in (0, 1, 3))))
         fields = wanted and {"replicas": None, "state": None, "for_s": None} | wanted
         if self.passes(caller, overrides.put_override if wanted else overrides.clear_override, name, **fields):

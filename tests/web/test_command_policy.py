@@ -7,7 +7,7 @@ import pytest
 from fleetwarden.app.auth.identity import Role, local_admin
 from fleetwarden.domain.actions import Tier
 from fleetwarden.domain.errors import Refused
-from fleetwarden.domain.policy.rules import Rule
+from fleetwarden.domain.policy.rules import RateLimit, Rule
 from fleetwarden.testing import a_policy, a_service
 from fleetwarden.web.console import routes as console
 from tests.acceptance.http.test_roles import ADMINISTER, MATRIX, address
@@ -110,3 +110,42 @@ def test_explain_says_why_each_matching_rule_wins_or_loses(world):
         "outranked",
     )
     assert "names it exactly" in loser["why"]
+
+
+@pytest.mark.parametrize("who", [{"source": "operator"}, {"team": "ext"}])
+def test_a_waiting_override_obeys_a_rule_that_is_added_later(world, who):
+    admin, client = world.client(), world.client_of(world.token("contractor", "operator", teams=("ext",)))
+
+    def replicas_under(*rules):
+        world.configuration.declare(policy=a_policy(Tier.AUTO, *rules))
+        admin.post("/freeze", json={"on": False}).raise_for_status()
+        for _ in range(3):
+            world.clock.advance(60)
+            world.look()
+        return len(world.substrate.instances("db"))
+
+    admin.post("/freeze", json={"on": True}).raise_for_status()
+    client.put("/services/db/override", json={"replicas": 3, "reason": "test"}).raise_for_status()
+    ban = Rule(kind="scale_service", tier=Tier.FORBIDDEN, **who)
+    assert replicas_under(ban) == 1
+    assert "would bypass a rule" in admin.get("/services/db").json()["block"]["reason"]
+    assert (replicas_under(), replicas_under(ban)) == (3, 3)
+
+
+@pytest.mark.parametrize("kind", ["scale_service", "stop_service"])
+def test_the_action_of_an_override_does_not_count_against_itself(world, kind):
+    rule = Rule(source="operator", kind=kind, tier=Tier.AUTO, rate_limit=RateLimit(max=1, window_s=3600))
+    world.configuration.declare(policy=a_policy(Tier.AUTO, rule))
+    world.client().put("/services/db/override", json={"replicas": 0, "reason": "test"}).raise_for_status()
+    for _ in range(3):
+        world.clock.advance(60)
+        world.look()
+    assert not world.substrate.instances("db")
+
+
+def test_a_handover_does_not_start_what_its_caller_may_not(world):
+    world.client().put("/services/db/override", json={"state": "stopped", "reason": "test"}).raise_for_status()
+    world.configuration.declare(
+        policy=a_policy(Tier.AUTO, Rule(source="operator", kind="start_service", tier=Tier.FORBIDDEN))
+    )
+    assert world.client().post("/services/db/handover", json={"to": "native"}).json()["code"] == "caller_rule"

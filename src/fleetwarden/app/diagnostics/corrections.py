@@ -62,9 +62,9 @@ def _may_hold_data(subject: Subject) -> bool:
     return by_default and bool(service.depends_on or (observed is not None and observed.has_volume))
 
 
-def _has_rule_for_commands(subject: Subject) -> bool:
+def _may_refuse_commands(subject: Subject) -> bool:
     service = subject.service
-    return any(
+    return bool(service.follow and service.group) or any(  # the former may share a quarantine with another group
         rule.target_glob.matches(service.name)
         and rule.group in ("", service.group)
         and rule.substrate in ("", service.substrate)
@@ -149,7 +149,7 @@ CORRECTIONS = (
         release="0.4.0",
         wrong="an override or a command for several services could pass a rule for its caller",
         right="each is judged as its caller's on every service that it affects",
-        affects=_has_rule_for_commands,
+        affects=_may_refuse_commands,
     ),
 )
 

@@ -17,9 +17,7 @@ from fleetwarden.domain.autoscaling.parser import NATIVE, controller_mode
 from fleetwarden.domain.errors import Misconfigured, NotFound, Refused, Retryable, TargetBusy
 from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.domain.lifecycles import IntentState
-from fleetwarden.domain.policy.commands import (
-    Command,
-)
+from fleetwarden.domain.policy.commands import Command, Pin, override_commands
 from fleetwarden.domain.reconciliation.handover import check_handover
 from fleetwarden.domain.reconciliation.overrides import Baseline, ForeignField, ForeignState
 from fleetwarden.ports.configuration import ConfigurationSource
@@ -56,8 +54,7 @@ class HandoverOperations:
         require(caller, Role.OPERATOR, None if declared is None else declared.group)
         if declared is None:
             raise NotFound(f"no service {name!r} in the registry", hint="fleetwarden status lists them")
-        for direction in ("up", "down"):  # the new writer may move the count either way
-            command = Command(kind=Kind.SCALE, target=name, direction=direction)
+        for command in self._store.read(lambda tx: _effects(tx, declared)):
             CommandGate(self._store, self._configuration).require(caller, command)
         if (mode := controller_mode(to)) is None:
             raise Misconfigured(f"invalid mode: {to!r}; expected native, external_hpa or external_keda")
@@ -101,6 +98,15 @@ class HandoverOperations:
         if mode == NATIVE and service.scaling is not None and not self._autoscaling:
             hint = "set FLEET_AUTOSCALER=1 and FLEET_RECONCILER=1"
             raise Refused(f"{prefix}: nothing would scale it", code="no_writer", hint=hint)
+
+
+def _effects(tx: Tx, declared: Service) -> list[Command]:
+    """The new writer may move the count either way, and an overridden state returns to the declared one."""
+    name = declared.name
+    effects = [Command(kind=Kind.SCALE, target=name, direction=direction) for direction in ("up", "down")]
+    if any(each.state not in (None, declared.desired) for each in tx.service_overrides.standing([name])):
+        effects += override_commands(name, Pin.CLEAR, declared.replicas, None, declared.desired)
+    return effects
 
 
 def _release(tx: Tx, name: str, person: str) -> None:

@@ -14,6 +14,7 @@ from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.auth.refusals import journaling_refusals
 from fleetwarden.app.plugins.substrates import check_count
 from fleetwarden.app.responses import overrides as responses
+from fleetwarden.controllers.admission.override_authors import Author, record_author
 from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.controllers.state.desired import effective_configuration, end_drift, resolve_drift
 from fleetwarden.controllers.state.handovers import with_handovers
@@ -111,12 +112,22 @@ class OverrideOperations:
 
         def run(tx: Tx) -> responses.ServiceOverride:
             self._refuse_over_quota(tx, service, replicas)
+            judged = tuple(effects(tx))
             until = None if for_s is None else tx.now() + int(for_s * SECOND)
             created = tx.service_overrides.put(
                 OverrideDraft(
                     service=name, replicas=replicas, state=wanted, reason=reason, by=caller.person, until=until
                 )
             )
+            author = Author(
+                override=created.id,
+                person=caller.person,
+                token=caller.token,
+                teams=caller.teams,
+                aliases=caller.aliases,
+                effects=judged,
+            )
+            record_author(tx, name, author)
             ended = resolve_drift(tx, created)
             note_override(tx, service, created)
             expiry = "" if until is None else f" until {rfc3339(until)}"

@@ -131,7 +131,13 @@ class QuarantineOperations:
             tx.after_commit(self._wakes.reconciler(service))
             return [quarantine_view(quarantine) for quarantine in cleared]
 
-        return {"items": self._commands.run("quarantine_clear", caller, lambda tx: _released(tx, service), run)}
+        def effects(tx: Tx) -> list[Command]:
+            released, services = _released(tx, service), self._fleet().services
+            for group in sorted({services[each.target].group for each in released if each.target in services}):
+                require(caller, Role.OPERATOR, group)
+            return released
+
+        return {"items": self._commands.run("quarantine_clear", caller, effects, run)}
 
 
 def _released(tx: Tx, service: str) -> list[Command]:

@@ -16,6 +16,7 @@ import msgspec
 from fleetwarden.controllers.admission.budget_cache import BudgetCache, ExcludingUses
 from fleetwarden.controllers.admission.callers import account_of_approval
 from fleetwarden.controllers.admission.change import Change, change_of, is_first_start, removed_twin
+from fleetwarden.controllers.admission.override_authors import requested_by_author
 from fleetwarden.controllers.admission.read_ahead import ReadAhead
 from fleetwarden.controllers.observation.circuit_breaker import read_storms
 from fleetwarden.controllers.observation.group_health import shortfall
@@ -150,7 +151,7 @@ class PolicyContext:
             overrides = ()
         return account_of(self.configuration.policy, overrides, request)
 
-    def command_objection(self, command: Command, request: ActionRequest) -> str:
+    def command_objection(self, command: Command, request: ActionRequest, exclude: int | None = None) -> str:
         """See `commands.objection`. An unreadable override raises Misconfigured only for a caller with own rules."""
         try:
             overrides = self._rules
@@ -161,7 +162,9 @@ class PolicyContext:
         policy, usual = self.configuration.policy, policies.Situation()
 
         def decide(each: ActionRequest, waives: frozenset[str]) -> Ruling:
-            return policies.decide(policy, overrides, each, self.budgets, usual, self.tx.now(), waives=waives)
+            return policies.decide(
+                policy, overrides, each, self.budgets, usual, self.tx.now(), waives=waives, exclude_decision=exclude
+            )
 
         return objection(policy, overrides, command, request, decide)
 
@@ -200,12 +203,23 @@ class PolicyContext:
             return request, self._refuse(request, Cause.POLICY_ERROR, "error", reason, "internal error")
         if change.effects and ruling.verdict is not Verdict.DENY:
             ruling = self._other_kinds(ruling, change, approval, pending)
+        if ruling.verdict is not Verdict.DENY and service and (reason := self._barred_author(service, change, exclude)):
+            return request, self._refuse(request, Cause.FORBIDDEN, "tier", reason, "rules of the override's author")
         if ruling.verdict is not Verdict.DENY and not stands_for_intent(request):  # an intent can wait for its window
             total = request.evidence.facts.get("total")
             fleet = self.configuration.last_good_fleet
             if refused := unit_refusal(self.tx, fleet, request, current=total if type(total) is int else 0):
                 return request, self._refuse(request, Cause.CONTRACT, refused.code, refused.reason, "scaling contract")
         return request, ruling if ruling.allows else msgspec.structs.replace(ruling, block=self._block(request, ruling))
+
+    def _barred_author(self, service: Service, change: Change, exclude: int | None) -> str:
+        """Why the author of the override behind this change could not make it now, or ""."""
+        implied = [effect.request for effect in change.effects]
+        for command, request in requested_by_author(self.tx, service, change.request, implied):
+            if reason := self.command_objection(command, request, exclude):
+                hint = f"propose the action, or run fleetwarden override clear {service.name}"
+                return f"override {service.override} of {request.requested_by} would bypass a rule: {reason}; {hint}"
+        return ""
 
     def _pending(self, request: ActionRequest, kinds: Sequence[ActionRequest]) -> int:
         """Count the caller's pending approvals where a limit applies.

@@ -7,7 +7,7 @@ not refuse it, because the gate applies that rule to every action that follows.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from enum import Enum, auto
+from enum import StrEnum, auto
 
 from msgspec.structs import replace
 
@@ -39,11 +39,12 @@ COMMAND_KINDS = SET_FREEZE, LIFT_FREEZE, CLEAR_STORM, RESOLVE_DRIFT = (
 )
 
 
-class Pin(Enum):
+class Pin(StrEnum):
     """The effect of a command on a service override, whose actions the reconciler requests."""
 
     NONE = auto()
     SET = auto()
+    APPLY = auto()  # one of its actions is being decided
     CLEAR = auto()
     NO_ACTION = auto()  # it is cleared, and the value stays or returns to the autoscaler
 
@@ -100,7 +101,7 @@ def objection(
         rule = max(refusing, key=lambda each: STRICTNESS[each.tier])
         return f"{command.kind} on {command.target or 'the fleet'} is {rule.tier} for {request.token} ({rule.where})"
     delegated = replace(request, source=Source.RECONCILER)
-    if command.pin not in (Pin.SET, Pin.CLEAR) or rules == _binding(policy, overrides, delegated):
+    if command.pin in (Pin.NONE, Pin.NO_ACTION) or rules == _binding(policy, overrides, delegated):
         return ""
     direct = decide(request, frozenset({"tier"} if command.by_count and deciding is None else ()))
     later = decide(
