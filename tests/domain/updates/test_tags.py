@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 from fleetwarden.domain.images import abbreviated, parse_reference, unpinned
 from fleetwarden.domain.specs.follow import Track
 from fleetwarden.domain.updates.model import Image
-from fleetwarden.domain.updates.tags import is_version, left_out, newest_tag
+from fleetwarden.domain.updates.tags import highest_releases, is_above, is_version, left_out, newest_tag
 
 DIGEST = "sha256:" + "ab" * 32
 WORDS = """
@@ -117,3 +117,22 @@ def test_a_platform_runs_its_own_variant_or_an_older_one(platform, manifest):
 def test_a_variant_that_has_ended_is_named(current, others, successor):
     note = successor and f"the variant of {current} seems to have ended: {successor} is out without it"
     assert left_out(current, [current, *others.split()], ()) == note
+
+
+@pytest.mark.parametrize(
+    ("current", "latest", "within", "above"),
+    [
+        ("1.0.0-alpine", "1.1.0-debian", "1.1.0-alpine", "1.2.0-alpine"),
+        ("alpine-1.0.0", "1.1.0", "alpine-1.1.0", "alpine-1.2.0"),
+        ("16.3-alpine", "17.0.1", "16.4-alpine", "17.0-alpine"),
+        ("1.0.0-ls1", "1.1.0-ls2", "1.1.0-ls2", "1.1.0-ls3"),
+    ],
+)
+def test_latest_may_name_a_tag_of_another_form(current, latest, within, above):
+    assert latest in highest_releases(current, [current, latest, within, above], 5)
+    assert (is_above(within, latest), is_above(above, latest)) == (False, True)
+
+
+@pytest.mark.parametrize("tags", ["16.3-bullseye 17.1-bullseye 16.9 17.5", "bullseye-1.0.0 bullseye-0.9.0 1.4.0"])
+def test_an_ended_variant_is_noticed_in_an_older_line_and_as_a_prefix(tags):
+    assert "seems to have ended" in left_out(tags.split()[0], tags.split(), ())

@@ -70,13 +70,12 @@ def newest_tag(current: str, tags: Iterable[str], track: Track, strays: Iterable
     base = _parse(current)
     assert base is not None
     fixed, best, chosen = _FIXED[track], base, current
-    digits_max = len(str(base.numbers[0])) + 1  # a date or a build number is not the next major version
     lines = [_line(stray.numbers, base.numbers) for stray in filter(None, map(_parse, strays))]
     for tag in tags:
         version = _parse(tag)
         if version is None or version.shape != base.shape or not version.released:
             continue
-        allowed = version.numbers[:fixed] == base.numbers[:fixed] and len(str(version.numbers[0])) <= digits_max
+        allowed = version.numbers[:fixed] == base.numbers[:fixed] and _is_comparable(version, base)
         if allowed and version[1:] > best[1:] and _line(version.numbers, base.numbers) not in lines:
             best, chosen = version, tag
     return chosen
@@ -90,37 +89,54 @@ def _line(numbers: tuple[int, ...], base: tuple[int, ...]) -> tuple[int, ...]:
 
 def left_out(current: str, tags: Collection[str], strays: Iterable[str]) -> str:
     """For a service that its track offers nothing: a note on a higher version, or ""."""
-    if (highest := newest_tag(current, tags, Track.MAJOR, strays)) != current:
-        return f"{highest} is outside its track"
-    base = _parse(current)
+    highest = newest_tag(current, tags, Track.MAJOR, strays)
+    base = _parse(highest)
     assert base is not None
-    has_peers, higher, successor = False, "", (False, base.numbers, "")
+    has_peers, higher, successor = highest != current, "", (False, base.numbers, "")
     for tag, each in _alike(base, tags):
         has_peers |= each.shape == base.shape and tag != current
         if each.numbers >= base.numbers and tag > current:
             higher = max(higher, tag)
         if each.released and each.shape != base.shape and base.numbers < each.numbers < (base.numbers[0] + 2,):
             successor = max(successor, (not each.shape[2], each.numbers, tag))
-    if successor[2] and base.shape[2].strip("-#") and (has_peers or successor[0]):
-        return f"the variant of {current} seems to have ended: {successor[2]} is out without it"
-    return "" if has_peers else higher and f"no other tag has the form of {current}, so {higher} is not followed"
+    notes = [f"{highest} is outside its track"] if highest != current else []
+    if successor[2] and (base.shape[2].strip("-#") or base.shape[0].endswith("-")) and (has_peers or successor[0]):
+        notes.append(f"the variant of {current} seems to have ended: {successor[2]} is out without it")
+    elif higher and not has_peers:
+        notes.append(f"no other tag has the form of {current}, so {higher} is not followed")
+    return "; ".join(notes)
 
 
-def highest_releases(current: str, tags: Iterable[str], count: int) -> list[str]:
-    """The tags that one such as `latest` may stand for, highest first: those of this variant, or of none."""
+def highest_releases(current: str, tags: Collection[str], count: int) -> Iterator[str]:
+    """The tags that `latest` may stand for, highest first: `count` of this variant or of none, then of others."""
     base = _parse(current)
     assert base is not None
-    found = (
+    alike = (
         (each[1:], tag) for tag, each in _alike(base, tags) if each.released and each.shape[2] in ("", base.shape[2])
     )
-    return [tag for _, tag in heapq.nlargest(count, found)]
+    yield from (first := [tag for _, tag in heapq.nlargest(count, alike)])
+    versions = ((tag, each) for tag in tags if (each := _parse(tag)) and each.released and tag not in first)
+    others = ((each[1:], tag) for tag, each in versions if len(each.numbers) > 1 and _is_comparable(each, base))
+    yield from (tag for _, tag in heapq.nlargest(count, others))
 
 
 def is_above(tag: str, ceiling: str) -> bool:
+    """Whether it may be. `1.2` may name a higher patch than `1.2.0`."""
     version, limit = _parse(tag), _parse(ceiling)
-    return version is not None and limit is not None and version.numbers > limit.numbers
+    if version is None or limit is None:
+        return False
+    if len(version.numbers) < len(limit.numbers):
+        return version.numbers >= limit.numbers[: len(version.numbers)]
+    return version[1:] > limit[1:] if version.shape == limit.shape else version.numbers > limit.numbers
+
+
+def _is_comparable(version: _Version, base: _Version) -> bool:
+    """A date or a build number is not the next major version."""
+    return len(str(version.numbers[0])) <= len(str(base.numbers[0])) + 1
 
 
 def _alike(base: _Version, tags: Iterable[str]) -> Iterator[tuple[str, _Version]]:
-    """The versions with the same prefix and number of parts. There can be too many to keep them parsed."""
-    return ((tag, each) for tag in tags if (each := _parse(tag)) and each.shape[:2] == base.shape[:2])
+    """The versions with the same number of parts and prefix, or without a variant's. Too many to keep them parsed."""
+    prefix, parts, _ = base.shape
+    shapes = {(prefix, parts), (prefix.rpartition("-")[2], parts)}
+    return ((tag, each) for tag in tags if (each := _parse(tag)) and each.shape[:2] in shapes)
