@@ -1,7 +1,9 @@
 """Masking by value: what counts as a secret, and what stays readable."""
 
 import base64
+import html
 import json
+import shlex
 import string
 import uuid
 from random import Random
@@ -10,7 +12,7 @@ from urllib.parse import quote
 import pytest
 
 from fleetwarden.domain.redaction import redact_output, without_output
-from fleetwarden.domain.secret_values import file_variables
+from fleetwarden.domain.secret_values import argument_variables, file_variables, files_named_in
 
 ORDINARY = [
     "production",
@@ -25,6 +27,12 @@ ORDINARY = [
     "/usr/local/lib/python3.12/site-packages",
     "https://api.example.org/v2/orders",
     "postgresql",
+    "k8s-postgres01.internal",
+    "kafka-1:9092,kafka-2:9092",
+    "shop@example.org",
+    "/usr/lib/x86_64-linux-gnu",
+    "org.example.ShopApplication",
+    "redis://redis01:6379/0",
 ]
 
 
@@ -90,3 +98,75 @@ def test_only_the_values_of_a_file_with_several_lines_are_secrets():
 @pytest.mark.parametrize("label", ["last output: ", "health check failed: "])
 def test_output_within_a_sentence_can_be_left_out(label):
     assert without_output(f"web is down: {label}a; b) c") == f"web is down: {label}***"
+
+
+@pytest.mark.parametrize(
+    "escape",
+    [
+        html.escape,
+        shlex.quote,
+        str.lower,
+        lambda text: quote(quote(text)),
+        lambda text: quote(text, safe="'!()").replace("%3C", "%3c"),
+        lambda text: json.dumps(json.dumps(text)),
+        lambda text: json.dumps(text, ensure_ascii=False).replace("&", "\\u0026"),
+        lambda text: text.replace("#", "\\#"),
+        lambda text: text.encode().hex().upper(),
+    ],
+)
+def test_a_secret_is_masked_in_any_escaping(escape):
+    secret = "Zq7&x<K9'w!(ü\"4)#$m Vd2"
+    assert masked(escape(secret), {"X": secret}).strip("\"'\\") == "***"
+
+
+def test_a_shortened_secret_is_masked_but_not_its_words():
+    known = {"X": "production-kJ8sQ2mZx7Lp4Vt9Rb3Nc6Yd1Hf5Gw0A"}
+    assert masked("production: kJ8sQ2mZx7...Yd1Hf5Gw0A", known) == "production: ***...***"
+
+
+@pytest.mark.parametrize("user", [b"a:", b"ab:", b"abc:"])
+def test_a_secret_is_masked_within_a_longer_base64_text(user):
+    encoded = base64.b64encode(user + b"kJ8sQ2mZx7Lp4Vt9").decode()
+    assert masked(encoded, {"X": "kJ8sQ2mZx7Lp4Vt9"}).rstrip("=") in (f"{encoded[:4]}***", f"{encoded[:8]}***")
+
+
+@pytest.mark.parametrize(
+    "variables",
+    [
+        {"X": '["Yh3nB8Qs1","Zq7xK9Vd2"]'},
+        {"X": "jdbc:oracle:thin:app/Zq7xK9Vd2@db:1521/x"},
+        {"X": base64.b64encode(b"app:Zq7xK9Vd2").decode()},
+        file_variables("X", b"port 0\nmasterauth Zq7xK9Vd2"),
+        file_variables("X", b"db:5432:shop:app:Zq7xK9Vd2\n*:*:*:ro:Yh3nB8Qs1"),
+        file_variables("X", b"[default]\nlogin   =  Zq7xK9Vd2"),
+        file_variables("X", b'<a>\n<b id="1">Zq7xK9Vd2</b>'),
+        file_variables("X", "Zq7xK9Vd2\r\n".encode("utf-16")),
+        argument_variables(["redis-server", "--requirepass", "Zq7xK9Vd2", "--stage", "production"]),
+        argument_variables(["sh", "-c", "app --token=Zq7xK9Vd2 production"]),
+        argument_variables(["app", "--db=postgres://app:Zq7xK9Vd2@db/production"]),
+    ],
+)
+def test_a_secret_is_found_within_a_value_a_file_or_a_command(variables):
+    assert masked("production Zq7xK9Vd2", variables) == "production ***"
+
+
+def test_a_passphrase_in_a_file_needs_no_quotes():
+    assert masked("plum orchard", file_variables("X", b"user: app\npassword: plum orchard")) == "***"
+
+
+@pytest.mark.parametrize(
+    "assignment",
+    ["DB_PASSWORD_FILE=/run/db", "TOKEN_URL=https://example.org/oauth2", "PWD=/srv/shop", "APP=shop.wsgi:application"],
+)
+def test_a_value_that_its_name_explains_stays_readable(assignment):
+    name, value = assignment.split("=")
+    assert masked(value, {name: value}) == value
+
+
+def test_a_log_is_no_secret_file():
+    assert files_named_in({"LOG_FILE": "app.log", "VAULT_TOKEN_PATH": "token"}) == {"token": "VAULT_TOKEN"}
+
+
+@pytest.mark.parametrize("value", ["ikqoweruvxa", "https://example.org/KuoWabPe"])
+def test_random_letters_do_not_pass_for_words(value):
+    assert masked(value, {"X": value}) == "***"

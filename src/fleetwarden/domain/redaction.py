@@ -9,12 +9,24 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping, Sequence
 
+from fleetwarden.domain.secret_search import SecretSearch
 from fleetwarden.domain.secret_values import SECRET_WORD, secret_values
 
-__all__ = ["LAST_OUTPUT", "MASK", "PROBE_OUTPUT", "redact", "redact_output", "redacted_tail", "without_output"]
+__all__ = [
+    "LAST_OUTPUT",
+    "MASK",
+    "OUTPUT_LABEL",
+    "PROBE_OUTPUT",
+    "redact",
+    "redact_output",
+    "redacted_tail",
+    "withheld",
+    "without_output",
+]
 
 MASK = "***"
 LAST_OUTPUT, PROBE_OUTPUT = "last output: ", "health check failed: "  # each introduces output within a sentence
+OUTPUT_LABEL = "fleetwarden.output"  # "true" shows the output of a workload whose secrets cannot be read
 _IN_TEXT = re.compile(r"[\t\xa0\xad\u1680\u2000-\u200a\u200c\u200d\u202f\u205f\u3000]")  # spaces and joiners
 _SHORTENED_MIN = 256  # bytes
 _LINE_MAX = 4096  # characters scanned and kept per line
@@ -91,13 +103,11 @@ def redact_output(lines: Sequence[str], environment: Mapping[str, str]) -> Itera
     Also masks private key bodies and the secrets among the `environment` values, which per-line patterns miss.
     Colour codes are stripped first because they can separate a name from its value.
     """
-    values = secret_values(environment) if lines else []
+    search = SecretSearch(secret_values(environment) if lines else ())
     hidden = _within_keys(lines)
     for index in reversed(range(len(lines))):
         line = MASK if index in hidden else _COLOUR.sub("", lines[index])
-        for value in values:
-            line = line.replace(value, MASK)
-        yield redact(line)
+        yield redact(search.replace(line, MASK))
 
 
 def redacted_tail(
@@ -119,6 +129,13 @@ def redacted_tail(
             break
         kept.append(encoded.decode())
     return tuple(reversed(kept)), len(kept) < len(lines)
+
+
+def withheld(remedy: str = "") -> str:
+    """The line in place of output that cannot be masked. `remedy` would make the secrets readable."""
+    return (
+        f"output withheld, since its secrets cannot be read; {remedy and f'{remedy}, or '}label it {OUTPUT_LABEL}=true"
+    )
 
 
 def without_output(text: str) -> str:

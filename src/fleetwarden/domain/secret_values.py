@@ -1,4 +1,4 @@
-"""Which values of a service's environment and secret files are secrets, and the forms in which it may print them.
+"""Which values of a service's environment, arguments and secret files are secrets.
 
 A name cannot show that a value is harmless, so every value is a secret unless it is short or looks ordinary.
 """
@@ -6,18 +6,21 @@ A name cannot show that a value is harmless, so every value is a secret unless i
 from __future__ import annotations
 
 import base64
-import json
+import codecs
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from functools import lru_cache
-from urllib.parse import quote, quote_plus, unquote
+from itertools import pairwise
+from urllib.parse import unquote
 
 __all__ = [
     "FILES_MAX",
     "FILE_BYTES_MAX",
     "SECRET_WORD",
+    "argument_variables",
     "file_variables",
     "files_named_in",
+    "is_secret_name",
     "names_secret",
     "secret_values",
 ]
@@ -31,15 +34,37 @@ _NAMED_MIN, _UNNAMED_MIN = 6, 8  # characters; a shorter value would be found in
 _PHRASE_MIN = 16  # from this length, words may be a passphrase
 _SECRET_NAME = re.compile(rf"(?i)(?<![A-Za-z])(?:{SECRET_WORD}|authorization|cookie)(?![A-Za-z])")
 _SECRET_ENDING = re.compile(r"(?i)(?:password|pass|secret|token|key|salt|pepper|_pin|_pw|webhook(?:_url)?)$")
-_PLAIN_ENDING = re.compile(r"(?i)(?:name|host|user|env|environment|queue|bucket|region|version|_db|database|tz|opts)$")
-_FILE_NAME = re.compile(r"(?i)_?FILE$|(?<=KEY)_PATH$|(?<=CREDENTIALS)$|^FILE__")
+_ABOUT_A_SECRET = re.compile(r"(?i)[_.-](?:file|path|dir|url|uri|endpoint|mode|type|ttl|header)$")
+_PATH_NAME = re.compile(r"(?i)(?:file|(?<!hook_)path|dir|home|root|virtual_env)$|^(?:old)?pwd$")
+_PLAIN_ENDING = re.compile(
+    r"(?i)(?:name|hosts?|user|env|environment|queue|bucket|region|version|_db|database|tz|opts|options|charset"
+    r"|collation|app|module|class|image)$"
+)
+_FILE_NAME = re.compile(
+    r"(?i)_?FILE$|(?:(?<=KEY)|(?<=TOKEN)|(?<=SECRET)|(?<=PASSWORD)|(?<=CREDENTIALS))_PATH$|(?<=CREDENTIALS)$|^FILE__"
+)
+_OUTPUT_FILE = re.compile(r"(?i)(?:log|pid|hist)_?file$")
 _LETTERS = r"(?:[A-Z]?[a-z]{1,15}|[A-Z]{1,15})"
 _WORD = re.compile(rf"{_LETTERS}\d?|\d{{1,10}}[A-Za-z]{{0,2}}|")
-_UNPRONOUNCEABLE = re.compile(r"(?i)[b-df-hj-np-tv-xz]{6}")
+# Within an address or under a plain name: also `redis01`, `k8s` and `ShopApplication`.
+_IDENTIFIER = re.compile(
+    rf"{_WORD.pattern}|[a-z]{{1,15}}\d\d|[A-Z]?[a-z0-9]{{1,7}}|(?:(?=[AEIOU]|.[a-z]*[aeiouy])[A-Z][a-z]{{1,15}})+"
+)
+_UNPRONOUNCEABLE = re.compile(  # a run of consonants, or in a long word a pair of letters that words do not have
+    r"(?i:[b-df-hj-np-tv-xz]{6})|(?<![a-z])(?=[a-z]{9})[a-z]*?"
+    r"(?:q[a-kmnp-tv-z]|j[bcfghjklmnpqrtvxyz]|[vz][bfjkqwx]|[bcfghkmpw][xz]|[fghkpw][jqv]|x[gjkqz])"
+)
 _SEPARATOR = re.compile(r"[-_./:,=?& ]")
-_ADDRESS = re.compile(r"\.{0,2}/.*|--.*|[a-z][a-z0-9+:]*://.*|[a-z0-9_-]+(?:\.[a-z0-9_-]+)+(?::\d+)?")
+_IDENTIFIER_SEPARATOR = re.compile(r"[-_./:,=?& @+]")
+_HOST = r"(?:[\w-]++\.)+(?:[A-Za-z]+|\d+)(?::\d+)?|[\w-]++:\d{2,5}"
+_ADDRESS = re.compile(rf"\.{{0,2}}/.*|--.*|[a-z][a-z0-9+:]*://.*|(?:[a-z._-]+@)?(?:{_HOST})(?:,(?:{_HOST}))*")
 _LOGIN = re.compile(r"(?:^|(?<=://))[^\s/:@]*:(?!//)(\S+)@")
-_FIELD = re.compile(r"""(?<![\w.-])([\w.-]{1,128})["']? ?[=:] ?(?:"([^"]*)"|'([^']*)'|(?!//\w+[.:/@])([^\s;&,]+))""")
+_FIELD = re.compile(
+    r"""(?<![\w.-])([\w.-]{1,128})["']?\s{0,64}[=:]\s{0,64}(?:"([^"]*)"|'([^']*)'|(?!//\w+[.:/@])([^\s;&,]+))"""
+)
+_SETTING = re.compile(r"""([\w.-]++)[\s:=]++([^"'].*)|<([\w.-]++)[^>]*+>([^<]+)<.*""")  # a line without quotes
+_ITEM = re.compile(r"""[^\s,;:"'\[\]{}<>()@/|=]{8,}""")
+_LONG_RUN = re.compile(r"[A-Za-z0-9+]{16}")  # a key in base64 may begin like a path
 _PART = re.compile(r"[A-Za-z0-9_+-]{12,}")
 
 
@@ -49,68 +74,95 @@ def names_secret(name: str) -> bool:
     return _SECRET_NAME.search(spaced) is not None
 
 
-def secret_values(environment: Mapping[str, str]) -> list[str]:
-    """The texts to mask, the longest first. A name may begin with `ORIGIN/`, to hold the variables of several."""
-    found = {form for name, value in environment.items() for form in _forms(name.rpartition("/")[2], value)}
-    return sorted(found, key=lambda text: (-len(text), text))
+def is_secret_name(name: str) -> bool:
+    """Whether a variable's name makes any value a secret: `PGPASSWORD` or `APP_KEY`, but not `TOKEN_URL`."""
+    return _SECRET_ENDING.search(name) is not None or (names_secret(name) and not _ABOUT_A_SECRET.search(name))
+
+
+def secret_values(environment: Mapping[str, str]) -> frozenset[str]:
+    """The texts to mask. A name may begin with `ORIGIN/`, to hold the variables of several."""
+    return frozenset(each for name, value in environment.items() for each in _of(name.rpartition("/")[2], value))
 
 
 def files_named_in(environment: Mapping[str, str]) -> dict[str, str]:
     """The paths that variables such as `DB_PASSWORD_FILE` name, each with the name of its content."""
-    named = [(path, _FILE_NAME.sub("", name)) for name, path in environment.items() if path and _FILE_NAME.search(name)]
+    inputs = (name for name, path in environment.items() if path and not _OUTPUT_FILE.search(name))
+    named = [(environment[name], _FILE_NAME.sub("", name)) for name in inputs if _FILE_NAME.search(name)]
     return dict(named[:FILES_MAX])
 
 
+def argument_variables(arguments: Sequence[str]) -> dict[str, str]:
+    """A command's secret options and the passwords in its URLs, as variables. Its other words may be a script."""
+    words = [word.strip("\"';") for argument in arguments for word in argument.split()]
+    options = [*pairwise(arguments), *pairwise(words), *(word.partition("=")[::2] for word in words)]
+    found = [value for name, value in options if name.startswith("-") and "=" not in name and is_secret_name(name)]
+    found += [password for word in words if "://" in word for password in _LOGIN.findall(word)]
+    literal = (value for value in found if not value.startswith(("-", "$")))
+    return {f"argument {number}/secret": value for number, value in enumerate(literal)}
+
+
 def file_variables(name: str, content: bytes) -> dict[str, str]:
-    """A file's content as variables. It may be a log or a configuration, so of several lines only the values count."""
-    lines = [] if len(content) > FILE_BYTES_MAX else content.decode("utf-8-sig", "replace").strip().splitlines()
-    if len(lines) == 1 and (" " not in lines[0] or _is_secret_name(name)):
+    """A file's content as variables. It may be a configuration, so of several lines only the values count."""
+    encoding = "utf-16" if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig"
+    lines = [] if len(content) > FILE_BYTES_MAX else content.decode(encoding, "replace").strip().splitlines()
+    if len(lines) == 1 and (" " not in lines[0] or is_secret_name(name)):
         return {name: lines[0]}
-    variables: dict[str, str] = {}
-    for number, line in enumerate(map(str.strip, lines)):
-        fields = dict(_fields(line))
-        if " " not in line and (line.endswith("=") or not fields):
-            fields[""] = line
-        variables |= {f"{name}/{number}/{key}": value for key, value in fields.items()}
-    return variables
+    values = (each for line in lines for each in _values_in(line.strip()))
+    return {f"{name}/{number}/{key}": value for number, (key, value) in enumerate(values)}
+
+
+def _values_in(line: str) -> Iterator[tuple[str, str]]:
+    yield from (fields := list(_fields(line)))
+    if " " not in line and (line.endswith("=") or not fields):
+        yield "", line
+    if (setting := _SETTING.fullmatch(line)) and is_secret_name(key := setting[1] or setting[3]):
+        yield key, setting[2] or setting[4]
+    yield from (("", item) for item in _ITEM.findall(_FIELD.sub(" ", line)) if not _is_identifiers(item))
 
 
 @lru_cache(maxsize=4_096)
-def _forms(name: str, value: str) -> frozenset[str]:
-    forms = set()
-    for secret in {secret for line in value.splitlines() for secret in _secrets(name, line.strip())}:
-        raw, escaped = secret.encode(errors="replace"), json.dumps(secret)[1:-1]
-        forms |= {secret, escaped, escaped.replace("/", "\\/"), repr(secret)[1:-1]}
-        forms |= {quote(raw), quote(raw, safe=""), quote_plus(raw), base64.b64encode(raw).decode().rstrip("=")}
-    return frozenset(form for form in forms if len(form) >= _NAMED_MIN)
+def _of(name: str, value: str) -> frozenset[str]:
+    found = {secret for line in value.splitlines() for secret in _secrets(name, line.strip())}
+    found |= {inner for secret in found for inner in _secrets("", _decoded(secret))}
+    return frozenset(secret for secret in found if len(secret) >= _NAMED_MIN)
+
+
+def _decoded(value: str) -> str:
+    """The text that a base64 value holds, or ""."""
+    try:
+        return base64.b64decode(value, validate=True).decode("ascii").strip()
+    except ValueError:
+        return ""
 
 
 def _secrets(name: str, value: str) -> Iterator[str]:
     """The value unless it is ordinary, and the parts that a program may take out of it."""
-    passwords = [*_LOGIN.findall(value), *(part for key, part in _fields(value) if _is_secret_name(key))]
-    yield from (form for password in passwords for form in (password, unquote(password)) if len(form) >= _NAMED_MIN)
-    rest = _LOGIN.sub("", value) if "://" in value else value
-    if len(value) >= _NAMED_MIN if _is_secret_name(name) else not _is_ordinary(name, rest):
+    if value.startswith("/") and _PATH_NAME.search(name) and not _LONG_RUN.search(value):
+        return
+    passwords = [*_LOGIN.findall(value), *(part for key, part in _fields(value) if is_secret_name(key))]
+    yield from (form for password in passwords for form in (password, unquote(password)))
+    if is_secret_name(name) or not _is_ordinary(name, _LOGIN.sub("", value) if "://" in value else value):
         yield value
         yield from (part for _, part in _fields(value) if not _is_ordinary("", part))
         yield from (part for part in _PART.findall(value) if not _is_words(part))
+        yield from (item for item in _ITEM.findall(value) if not _is_identifiers(item))
 
 
 def _fields(text: str) -> Iterator[tuple[str, str]]:
     return ((key, "".join(values)) for key, *values in _FIELD.findall(text))
 
 
-def _is_secret_name(name: str) -> bool:
-    return names_secret(name) or _SECRET_ENDING.search(name) is not None
-
-
 def _is_ordinary(name: str, value: str) -> bool:
-    if len(value) < _UNNAMED_MIN:
+    if len(value) < _UNNAMED_MIN or (len(value) < _PHRASE_MIN and _is_words(value)):
         return True
-    return _is_words(value) and bool(
-        len(value) < _PHRASE_MIN or _ADDRESS.fullmatch(value) or _PLAIN_ENDING.search(name)
-    )
+    if "://" in value and any(each != each.lower() and not _is_words(each) for each in _ITEM.findall(value)):
+        return False
+    return bool(_ADDRESS.fullmatch(value) or _PLAIN_ENDING.search(name)) and _is_identifiers(value)
 
 
 def _is_words(text: str) -> bool:
     return not _UNPRONOUNCEABLE.search(text) and all(map(_WORD.fullmatch, _SEPARATOR.split(text)))
+
+
+def _is_identifiers(text: str) -> bool:
+    return not _UNPRONOUNCEABLE.search(text) and all(map(_IDENTIFIER.fullmatch, _IDENTIFIER_SEPARATOR.split(text)))

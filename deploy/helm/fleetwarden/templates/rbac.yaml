@@ -35,7 +35,7 @@ rules:
   - {apiGroups: [""], resources: [pods/log], verbs: [get]}
   {{- if $rbac.readSecrets }}
   # The values of a pod's Secrets are masked in that evidence.
-  - {apiGroups: [""], resources: [pods, secrets], verbs: [get]}
+  - {apiGroups: [""], resources: [secrets], verbs: [get]}
   {{- end }}
   # A failed pod blocks the rollback of a StatefulSet until it is deleted.
   - {apiGroups: [""], resources: [pods], verbs: [delete]}

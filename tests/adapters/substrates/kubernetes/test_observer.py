@@ -8,6 +8,7 @@ from threading import Event
 import pytest
 
 from fleetwarden.adapters.substrates.kubernetes import api, informer, readers
+from fleetwarden.adapters.substrates.kubernetes.secrets import WITHHELD
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import Retryable
 from fleetwarden.domain.fleet import InstanceStatus, Presence, ServiceStatus
@@ -154,8 +155,11 @@ def test_a_broken_rollout_is_never_up_and_its_surge_pod_is_not_counted(bench, ku
     assert (bench.see(service).status, bench.see(service).version) == (ServiceStatus.UP, V1)
 
 
-def test_the_values_of_a_pods_secrets_are_masked_where_the_role_may_read_them(bench, kube):
-    kube.grant("rbac.mode=act,rbac.readSecrets=true")
+@pytest.mark.parametrize(
+    ("may_read", "shown"), [("true", "production *** ***"), ("false", WITHHELD)], ids=["masked", "withheld"]
+)
+def test_the_values_of_a_pods_secrets_are_not_shown(bench, kube, may_read, shown):
+    kube.grant(f"rbac.mode=act,rbac.readSecrets={may_read}")
     kube.apply("Secret", "whole", stringData={"A": "u7Hq2LmX9p", "STAGE": "production"})
     kube.apply("Secret", "single", stringData={"b": "Zk3j W8sPq1"})
     container = {
@@ -168,9 +172,9 @@ def test_the_values_of_a_pods_secrets_are_masked_where_the_role_may_read_them(be
 
     def logged():
         pods = bench.substrate.evidence.capture(service, None, lines_max=10, bytes_max=1000)
-        return [line for pod in pods for line in pod.lines if line.startswith("production")]
+        return [line for pod in pods for line in pod.lines if line.startswith(("production", "output"))]
 
-    assert until(logged) == ["production *** ***"]
+    assert until(logged) == [shown]
 
 
 def test_a_crash_loop_is_down_with_its_reason_and_redacted_logs_and_can_be_stopped(bench, kube):

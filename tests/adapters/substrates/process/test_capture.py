@@ -106,3 +106,15 @@ def test_a_capture_that_hangs_is_given_up(yard: Yard) -> None:
     release.set()
     eventually(lambda: not source._abandoned)
     assert list(source.capture(yard.service(), None, lines_max=1, bytes_max=1)) == []
+
+
+def test_inherited_secrets_and_the_earlier_content_of_a_file_are_masked(yard: Yard) -> None:
+    yard.open(environment={"PATH": os.defpath, "X": "Zk3jW8sPq1"})
+    (yard.folder / "web.key").write_text("u7Hq2LmX9p")
+    command = ("sh", "-c", "echo production $X $(cat $Y_FILE) $1; exec sleep 600", "--password", "orchard")
+    service = yard.service(command=command, env={"Y_FILE": "{name}.key"})
+    yard.start(service)
+    eventually(lambda: "production" in yard.log(service))
+    (yard.folder / "web.key").write_text("Yh3nB8Qs1x")
+    [one] = yard.substrate.evidence.capture(service, None, lines_max=5, bytes_max=1000)
+    assert one.lines == ("production *** *** ***",)

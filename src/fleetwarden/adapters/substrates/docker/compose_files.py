@@ -53,6 +53,7 @@ class Declared(Record):
     health: frozenset[str] = frozenset()  # the fields of its health check, by the engine's names
     macs: frozenset[str] = frozenset()
     copied: tuple[str, ...] = ()  # the secrets and configs that Compose copies in, instead of mounting them
+    secrets: tuple[str, ...] = ()  # the paths of all its secrets
     post_start: tuple[Hook, ...] = ()
     pre_stop: tuple[Hook, ...] = ()
     skips_start_hook: bool = False  # it declares one that does not run
@@ -229,11 +230,10 @@ def _overlay(container: Container, service: Mapping[str, Any]) -> dict[str, Any]
 def _declared(
     project: Mapping[str, Any], service: Mapping[str, Any], overlay: dict[str, Any], problem: str
 ) -> Declared:
-    copied = [
-        str(PurePosixPath(folder, use.get("target") or use["source"]))
+    files = [
+        (kind, str(PurePosixPath(folder, use.get("target") or use["source"])), project[kind][use["source"]])
         for kind, folder in (("secrets", "/run/secrets"), ("configs", "/"))
         for use in service.get(kind) or ()
-        if project[kind][use["source"]].keys() & {"content", "environment"}
     ]
     networks = [service, *filter(None, (service.get("networks") or {}).values())]
     order = ((service.get("deploy") or {}).get("update_config") or {}).get("order")
@@ -244,7 +244,8 @@ def _declared(
         labels=frozenset(service.get("labels") or ()),
         health=frozenset(key.title().replace("_", "") for key in service.get("healthcheck") or ()),
         macs=frozenset(each["mac_address"].lower() for each in networks if each.get("mac_address")),
-        copied=tuple(copied),
+        copied=tuple(path for _, path, source in files if source.keys() & {"content", "environment"}),
+        secrets=tuple(path for kind, path, _ in files if kind == "secrets"),
         post_start=() if problem else tuple(map(_hook, service.get("post_start") or ())),
         pre_stop=() if problem else tuple(map(_hook, service.get("pre_stop") or ())),
         skips_start_hook=bool(problem and (service.get("post_start") or service.get("pre_start"))),

@@ -18,10 +18,11 @@ from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.fleet import Inactive, InstanceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.redaction import PROBE_OUTPUT, redact_output
+from fleetwarden.domain.redaction import PROBE_OUTPUT, redact_output, withheld
 
 __all__ = [
     "UNFINISHED",
+    "WITHHELD",
     "Container",
     "ExitCause",
     "deployed_as",
@@ -39,6 +40,7 @@ CRASH_LOOP_RESTARTS = 3
 CRASH_LOOP_UPTIME: Micros = 200 * SECOND  # shorter runs make three restarts in ten minutes
 JOB_RUN_MAX: Micros = 3600 * SECOND
 PROBE_OUTPUT_MAX = 160
+WITHHELD = withheld("allow GET /containers/ID/archive")
 CLONED = ("Id", "Name", "Config", "HostConfig", "Mounts", "NetworkSettings", "ImageManifestDescriptor")
 _UNDECIDED = {"starting": InstanceStatus.STARTING, "unreachable": InstanceStatus.UNKNOWN}
 
@@ -198,7 +200,7 @@ class Container(Record):
         return f"exited with code {self.exit_code}" + (" (out of memory)" if self.oom_killed else "")
 
     def status(
-        self, cause: ExitCause, *, job: bool, secrets: Callable[[], Mapping[str, str]] = dict
+        self, cause: ExitCause, *, job: bool, secrets: Callable[[], Mapping[str, str] | None] = dict
     ) -> tuple[InstanceStatus, str]:
         """The replica status with its explanation.  UNKNOWN marks containers that must be left alone.
 
@@ -209,7 +211,8 @@ class Container(Record):
                 return InstanceStatus.UNKNOWN, "stopping"
             if self.health == "unhealthy":
                 lines = self.probe_output.strip().splitlines()
-                last_line = next(redact_output(lines, {**self.env, **secrets()})) if lines else ""
+                known = secrets() if lines else {}
+                last_line = WITHHELD if known is None else next(redact_output(lines, {**self.env, **known}), "")
                 return InstanceStatus.DOWN, f"{PROBE_OUTPUT}{last_line[:PROBE_OUTPUT_MAX]}".removesuffix(": ")
             detail = self.probe_output[:PROBE_OUTPUT_MAX] if self.probed_by_plane else ""
             return _UNDECIDED.get(self.health, InstanceStatus.UP), detail

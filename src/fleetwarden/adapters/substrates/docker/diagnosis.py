@@ -8,14 +8,17 @@ from contextlib import closing
 from fleetwarden.adapters.substrates.docker import guards, labels
 from fleetwarden.adapters.substrates.docker.checks import missing_route
 from fleetwarden.adapters.substrates.docker.connection import DEFAULT_CONTEXT
+from fleetwarden.adapters.substrates.docker.container import WITHHELD
 from fleetwarden.adapters.substrates.docker.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver
 from fleetwarden.adapters.substrates.docker.replicas import Replica
+from fleetwarden.adapters.substrates.docker.secrets import container_variables, task_variables
 from fleetwarden.adapters.substrates.docker.side_effects import unconfirmed
 from fleetwarden.adapters.substrates.docker.spec import spec_of
 from fleetwarden.adapters.substrates.docker.swarm import read_services
 from fleetwarden.domain.errors import FleetError, Refused
 from fleetwarden.domain.fleet import Mode, Service
+from fleetwarden.domain.redaction import withheld
 from fleetwarden.ports.substrates import Advice
 
 __all__ = ["diagnose"]
@@ -62,6 +65,8 @@ def _swarm(endpoint: Endpoint, services: Sequence[Service]) -> Iterator[str]:
     found = read_services(endpoint.engine, {spec_of(service).swarm for service in services})
     for service in services:
         spec = spec_of(service)
+        if (swarm := found.get(spec.swarm)) and task_variables(swarm.spec["TaskTemplate"], swarm.labels) is None:
+            yield Advice(f"{service.name}: {withheld()}")
         if spec.swarm not in found:
             yield f"{service.name}: {endpoint.not_found(spec)}"
         elif found[spec.swarm].replicas is None and not service.count_as_found:
@@ -90,4 +95,9 @@ def _containers(endpoint: Endpoint, services: Sequence[Service]) -> Iterator[str
                 guards.check_other_healer(endpoint, replicas)
         except Refused as error:
             yield f"{service.name}: {error}"
+        if (
+            replicas
+            and container_variables(endpoint.engine, endpoint.compose, replicas[0].container, fresh=False) is None
+        ):
+            yield Advice(f"{service.name}: {WITHHELD}")
         yield from _limited_repairs(service.name, endpoint, replicas)

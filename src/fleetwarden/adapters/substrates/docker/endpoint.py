@@ -15,7 +15,7 @@ from fleetwarden.adapters.substrates.docker.engine import Engine
 from fleetwarden.adapters.substrates.docker.events import EventWatcher
 from fleetwarden.adapters.substrates.docker.inventory import Inventory, Listed, jobs_among
 from fleetwarden.adapters.substrates.docker.replicas import Replica
-from fleetwarden.adapters.substrates.docker.secret_files import secret_files
+from fleetwarden.adapters.substrates.docker.secrets import container_variables
 from fleetwarden.adapters.substrates.docker.served import ServedRevisions
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec
 from fleetwarden.adapters.substrates.docker.state import EndpointState
@@ -105,7 +105,9 @@ class Endpoint:
         # A replacement suspends the old container's restart policy and stops it, which does not make that a job.
         by_itself = cause is not ExitCause.INTERRUPTED and not (leftover is not None and leftover.restarts)
         job = declared or (by_itself and container.ended_like_a_job and self._others_restart(container))
-        status, detail = container.status(cause, job=job, secrets=lambda: secret_files(self.engine, container))
+        status, detail = container.status(
+            cause, job=job, secrets=lambda: container_variables(self.engine, self.compose, container, fresh=False)
+        )
         lost, cannot_start = followers.shared_namespaces(container, self._owners(container))
         on_request_only, restart_due = container.on_request_only(cause, job=job), ""
         never_ready = self._is_never_ready(container)

@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from functools import partial
 
-from fleetwarden.adapters.substrates.docker.container import Container, environment_of
+from fleetwarden.adapters.substrates.docker.container import WITHHELD, Container
 from fleetwarden.adapters.substrates.docker.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.engine import EngineError
-from fleetwarden.adapters.substrates.docker.secret_files import secret_files
+from fleetwarden.adapters.substrates.docker.secrets import container_variables, task_variables
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec
 from fleetwarden.adapters.substrates.docker.swarm import container_of, read_services
 from fleetwarden.domain.fleet import InstanceStatus
-from fleetwarden.domain.redaction import redacted_tail
+from fleetwarden.domain.redaction import redacted_tail, withheld
 from fleetwarden.ports.evidence import READ_BYTES_MAX, InstanceEvidence
 
 __all__ = ["Capture"]
@@ -28,7 +29,7 @@ class Capture:
         for replica in self._endpoint.replicas_of(spec, observed=self._only is not None):
             if self._only is None or replica.name in self._only:
                 container = replica.container
-                lines, cut = self.tail(f"/containers/{container.id}", container.env, container)
+                lines, cut = self.tail(container)
                 yield InstanceEvidence(
                     id=replica.name,
                     status=replica.status.value,
@@ -46,8 +47,8 @@ class Capture:
                     instance = service.instance(name)
                     down = instance.status is InstanceStatus.DOWN
                     task = service.exits(name)[0] if down else tasks[0]
-                    env = environment_of(task["Spec"].get("ContainerSpec", {}))
-                    lines, cut = self.tail(f"/tasks/{task['ID']}", env) if container_of(task) else ((), False)
+                    path, variables = f"/tasks/{task['ID']}", partial(task_variables, task["Spec"], service.labels)
+                    lines, cut = self._tail(path, variables, withheld()) if container_of(task) else ((), False)
                     yield InstanceEvidence(
                         id=name,
                         status=instance.status.value,
@@ -58,10 +59,14 @@ class Capture:
                         cut=cut,
                     )
 
-    def tail(
-        self, path: str, env: Mapping[str, str], container: Container | None = None
-    ) -> tuple[tuple[str, ...], bool]:
+    def tail(self, container: Container) -> tuple[tuple[str, ...], bool]:
         """The last lines with secrets masked, and whether there are more."""
+        variables = partial(container_variables, self._endpoint.engine, self._endpoint.compose, container)
+        return self._tail(f"/containers/{container.id}", variables, WITHHELD)
+
+    def _tail(
+        self, path: str, variables: Callable[[], Mapping[str, str] | None], instead: str
+    ) -> tuple[tuple[str, ...], bool]:
         try:
             output = _unframe(self._endpoint.engine.read(f"{path}/logs", stdout=1, stderr=1, tail=self._lines_max + 1))
         except EngineError:  # some logging drivers cannot be read
@@ -69,8 +74,8 @@ class Capture:
         truncated = len(output) > READ_BYTES_MAX
         # A partial first line is dropped: a secret that is cut in two would not be recognised.
         lines = output[-READ_BYTES_MAX:].decode(errors="replace").splitlines()[1 if truncated else 0 :]
-        if lines and container is not None:
-            env = {**env, **secret_files(self._endpoint.engine, container)}
+        if (env := variables() if lines else {}) is None:
+            return (instead,), False
         kept, cut = redacted_tail(lines, env, self._lines_max, self._bytes_max)
         return kept, truncated or cut
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec
+from fleetwarden.domain.redaction import OUTPUT_LABEL
 
 COMPOSE = "com.docker.compose."
 NUMBER = f"{COMPOSE}container-number"
@@ -26,7 +27,20 @@ SOURCE = "fleetwarden.source"  # the id of the container that this one was clone
 STOPPED = "fleetwarden.stopped"  # on a Swarm service that the plane emptied: its count before a stop, 0 after a scale
 
 RESERVED = frozenset(
-    (PROTECTED, JOB, ACTION, VERSIONS, NETWORKS, ALIASES, REPLACES, FORMER_IDS, RESTORED_HASH, SOURCE, STOPPED)
+    (
+        PROTECTED,
+        JOB,
+        OUTPUT_LABEL,
+        ACTION,
+        VERSIONS,
+        NETWORKS,
+        ALIASES,
+        REPLACES,
+        FORMER_IDS,
+        RESTORED_HASH,
+        SOURCE,
+        STOPPED,
+    )
 )  # any other label with their prefix is a setting
 
 NEW, OLD = "_fleetwarden-new", "_fleetwarden-old"  # name suffixes during a replacement

@@ -383,7 +383,7 @@ class _Steps:
             recreate.resolve(self.operation, replica)
         elif old is not None and new is not None:
             capture = Capture(self._endpoint, None, 3, 300)
-            lines = capture.tail(f"/containers/{new.id}", new.env, new)[0] if halt and halt.code == NOT_UP else ()
+            lines = capture.tail(new)[0] if halt and halt.code == NOT_UP else ()
             restart = (halt is None or halt.code != "target_changed") and not self._endpoint.replica(old, new).job
             recreate.revert(self.operation, old.id, new.id, restart=restart)
             self.operation.note(f"{LAST_OUTPUT}{' | '.join(lines)}" if lines else "")

@@ -9,6 +9,7 @@ from contextlib import closing
 from fleetwarden.adapters.substrates.kubernetes.api import Api, decode
 from fleetwarden.adapters.substrates.kubernetes.objects import BUDGETS, WORKLOADS
 from fleetwarden.adapters.substrates.kubernetes.readers import CachedReader, Clusters
+from fleetwarden.adapters.substrates.kubernetes.secrets import WITHHELD, PodSecrets
 from fleetwarden.adapters.substrates.kubernetes.spec import spec_of
 from fleetwarden.domain.errors import FleetError
 from fleetwarden.domain.fleet import Mode, Service
@@ -39,7 +40,9 @@ def _problems(cache: CachedReader, service: Service, *, acting: bool) -> Iterato
     try:
         cache.api.context()
         cache.watch([service], time.monotonic() + WAIT_S)
-        cache.pods(spec, cache.workload(spec))
+        pods = cache.pods(spec, cache.workload(spec))
+        if acting and pods and PodSecrets(cache.api, spec.namespace).of(pods[-1]) is None:
+            yield Advice(WITHHELD)
         cache.find(BUDGETS, spec.namespace)
         if conflict := writer_conflict(service, cache.scalers(spec)):
             yield conflict

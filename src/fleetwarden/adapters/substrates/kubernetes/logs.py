@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from fleetwarden.adapters.substrates.kubernetes.objects import PODS, Pod, Workload
 from fleetwarden.adapters.substrates.kubernetes.readers import Clusters
-from fleetwarden.adapters.substrates.kubernetes.secrets import PodSecrets
+from fleetwarden.adapters.substrates.kubernetes.secrets import WITHHELD, PodSecrets
 from fleetwarden.adapters.substrates.kubernetes.spec import KubernetesSpec, spec_of
 from fleetwarden.adapters.substrates.kubernetes.status import last_exit, replica
 from fleetwarden.domain.errors import FleetError
@@ -35,7 +35,7 @@ class PodLogs:
         workload = reader.workload(spec)
         pods = [pod for pod in reader.pods(spec, workload) if only is None or pod.metadata.name in only]
         pods.sort(key=lambda pod: pod.ready)
-        secrets = PodSecrets(lambda path: reader.api.request("GET", path, timeout=2).content, spec.namespace)
+        secrets = PodSecrets(reader.api, spec.namespace)
         return [self._evidence(spec, workload, pod, secrets, lines_max, bytes_max) for pod in pods[:PODS_MAX]]
 
     def _evidence(
@@ -58,8 +58,8 @@ class PodLogs:
         lines = output.decode(errors="replace").splitlines()[: -1 if truncated else None]
         containers = (*pod.spec.init_containers, *pod.spec.containers)
         env = {variable.name: variable.value for found in containers if found.name == name for variable in found.env}
-        env |= secrets.of(pod.metadata.name) if lines else {}
-        kept, cut = redacted_tail(lines, env, lines_max, bytes_max)
+        known = secrets.of(pod) if lines else {}
+        kept, cut = ((WITHHELD,), False) if known is None else redacted_tail(lines, env | known, lines_max, bytes_max)
         observed = replica(pod, workload, main)
         return InstanceEvidence(
             id=observed.id,

@@ -3,44 +3,63 @@
 from __future__ import annotations
 
 import base64
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
+from contextlib import suppress
 from typing import Any
 
 import msgspec
 
-from fleetwarden.adapters.substrates.kubernetes.objects import PODS
-from fleetwarden.domain.errors import FleetError
-from fleetwarden.domain.secret_values import FILES_MAX, file_variables
+from fleetwarden.adapters.substrates.kubernetes.api import Api
+from fleetwarden.adapters.substrates.kubernetes.objects import PODS, Pod
+from fleetwarden.domain.errors import FleetError, NotFound
+from fleetwarden.domain.redaction import OUTPUT_LABEL, withheld
+from fleetwarden.domain.secret_values import FILES_MAX, argument_variables, file_variables
 
-__all__ = ["PodSecrets"]
+__all__ = ["WITHHELD", "PodSecrets"]
+
+WITHHELD = withheld("set rbac.readSecrets")
 
 
 class PodSecrets:
-    """For one capture in one namespace. `read` gets a path from the API server."""
+    """For one capture in one namespace."""
 
-    def __init__(self, read: Callable[[str], bytes], namespace: str) -> None:
-        self._read, self._namespace = read, namespace
-        self._objects: dict[str, dict[str, Any]] = {}
+    def __init__(self, api: Api, namespace: str) -> None:
+        self._api, self._namespace = api, namespace
+        self._secrets: dict[str, dict[str, str]] = {}
 
-    def of(self, pod: str) -> dict[str, str]:
-        """Their contents as variables. Informers do not keep these references, so the pod is read again."""
-        variables = {}
-        for name in sorted(set(_references(self._get(PODS.path(self._namespace, pod)).get("spec"))))[:FILES_MAX]:
-            data = self._get(f"/api/v1/namespaces/{self._namespace}/secrets/{name}").get("data") or {}
+    def of(self, pod: Pod) -> dict[str, str] | None:
+        """Its Secrets and secret arguments as variables. None if one cannot be read, unless its label allows output.
+
+        Informers do not keep these references, so the pod is read again: by a list, which every role may request.
+        """
+        variables: dict[str, str] = {}
+        with suppress(FleetError):
+            listed = self._get(PODS.path(self._namespace), fieldSelector=f"metadata.name={pod.metadata.name}")
+            if found := next(iter(listed["items"]), None):
+                containers = (*found["spec"].get("initContainers", ()), *found["spec"]["containers"])
+                words = [word for each in containers for key in ("command", "args") for word in each.get(key, ())]
+                variables |= argument_variables(words)
+                for name in sorted(set(_references(found["spec"])))[:FILES_MAX]:
+                    variables |= self._secret(name)
+                return variables
+        return variables if pod.metadata.labels.get(OUTPUT_LABEL) == "true" else None
+
+    def _secret(self, name: str) -> dict[str, str]:
+        if name not in self._secrets:
+            try:
+                data = self._get(f"/api/v1/namespaces/{self._namespace}/secrets/{name}").get("data") or {}
+            except NotFound:  # it is optional
+                data = {}
+            variables = self._secrets[name] = {}
             for key, encoded in data.items():
                 content = base64.b64decode(encoded or "")
                 if b"\n" not in content.strip():
                     variables[f"{name}/{key}"] = content.decode(errors="replace")
                 variables |= {f"{name}/{field}": value for field, value in file_variables(key, content).items()}
-        return variables
+        return self._secrets[name]
 
-    def _get(self, path: str) -> dict[str, Any]:
-        if path not in self._objects:
-            try:
-                self._objects[path] = msgspec.json.decode(self._read(path))
-            except FleetError:  # it is gone, or not granted
-                self._objects[path] = {}
-        return self._objects[path]
+    def _get(self, path: str, **params: str) -> Any:
+        return msgspec.json.decode(self._api.request("GET", path, params=params, timeout=2).content)
 
 
 def _references(node: object) -> Iterator[str]:

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from fleetwarden.adapters.substrates.process.inventory import SlotView
 from fleetwarden.adapters.substrates.process.logs import Logs
-from fleetwarden.adapters.substrates.process.secrets import known_variables
+from fleetwarden.adapters.substrates.process.secrets import ProcessSecrets
 from fleetwarden.adapters.substrates.process.supervisor import Supervisor
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.redaction import redacted_tail
@@ -26,7 +26,8 @@ class ProcessEvidence:
 
     substrate = "process"
 
-    def __init__(self, supervisor: Supervisor, logs: Logs) -> None:
+    def __init__(self, supervisor: Supervisor, logs: Logs, secrets: ProcessSecrets) -> None:
+        self._secrets = secrets
         self._supervisor = supervisor
         self._logs = logs
 
@@ -35,7 +36,7 @@ class ProcessEvidence:
     ) -> Sequence[InstanceEvidence]:
         """See EvidenceSource. A recently rotated log is supplemented from its latest backup."""
         inventory = self._supervisor.inventory(service.name)
-        variables = known_variables(service, inventory)
+        variables = self._secrets.variables(service, inventory)
         return [
             self._one(service, slot, variables, lines_max, bytes_max)
             for slot in inventory.slots

@@ -14,6 +14,7 @@ import psutil
 
 from fleetwarden.adapters.substrates.process.logs import Logs
 from fleetwarden.adapters.substrates.process.proc import Marker, stat_of
+from fleetwarden.adapters.substrates.process.secrets import ProcessSecrets
 from fleetwarden.adapters.substrates.process.slots import LaunchSpec, SlotRecord, SlotState
 from fleetwarden.adapters.substrates.process.spawning import (
     Spawner,
@@ -45,7 +46,15 @@ class Launcher:
     The service passed in must already have the slot's version and that version's command.
     """
 
-    def __init__(self, supervisor: Supervisor, spawner: Spawner, logs: Logs, environment: Mapping[str, str]) -> None:
+    def __init__(
+        self,
+        supervisor: Supervisor,
+        spawner: Spawner,
+        logs: Logs,
+        environment: Mapping[str, str],
+        secrets: ProcessSecrets,
+    ) -> None:
+        self._secrets = secrets
         self._supervisor = supervisor
         self._spawner = spawner
         self._logs = logs
@@ -82,6 +91,7 @@ class Launcher:
             port=port,
             boot=supervisor.boot,
         )
+        self._secrets.read_files(service.name, order.cwd, order.environment)
         with supervisor.spawning(service.name, index):
             if port is not None and (holder := _holder(port)) is not None:
                 refused = Refused(f"{name}: port {port} is in use by {holder}", code="port_in_use")

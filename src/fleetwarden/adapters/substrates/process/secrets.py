@@ -2,27 +2,72 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
+from threading import Lock
 
+from fleetwarden.adapters.substrates.placeholders import expand
 from fleetwarden.adapters.substrates.process.inventory import Inventory
 from fleetwarden.adapters.substrates.process.revisions import stored_in
+from fleetwarden.adapters.substrates.process.slots import LaunchSpec
 from fleetwarden.domain.fleet import Service
-from fleetwarden.domain.secret_values import FILE_BYTES_MAX, file_variables, files_named_in
+from fleetwarden.domain.secret_values import FILE_BYTES_MAX, argument_variables, file_variables, files_named_in
 
-__all__ = ["known_variables"]
+__all__ = ["ProcessSecrets"]
+
+CONTENTS_MAX = 128  # of one service's files
 
 
-def known_variables(service: Service, inventory: Inventory) -> dict[str, str]:
-    """Those of every stored revision too, since a log outlives an edit of the environment."""
-    launches = [(each.launched.cwd, each.launched.env) for each in stored_in(inventory).values()]
-    launches += [(service.process.cwd, service.process.env)] if service.process else []
-    sources = [env for _, env in launches]
-    for file, name in {
-        Path(cwd, path): name for cwd, env in launches for path, name in files_named_in(env).items()
-    }.items():
-        with suppress(OSError, ValueError):
-            if file.is_file():  # reading a pipe would block
-                with file.open("rb") as opened:
-                    sources.append(file_variables(name, opened.read(FILE_BYTES_MAX + 1)))
-    return {f"{number}/{name}": value for number, source in enumerate(sources) for name, value in source.items()}
+class ProcessSecrets:
+    """A log outlives an edit, so earlier values count too. Those of files are kept in memory only."""
+
+    def __init__(self, inherited: Mapping[str, str]) -> None:
+        self._inherited = inherited
+        self._lock = Lock()
+        self._contents: dict[str, list[tuple[str, bytes]]] = {}  # by service, the newest first
+
+    def read_files(self, service: str, cwd: str, environment: Mapping[str, str]) -> None:
+        found = []
+        for path, name in files_named_in(environment).items():
+            with suppress(OSError, ValueError):
+                file = Path(cwd, path)
+                if file.is_file() and file.stat().st_size <= FILE_BYTES_MAX:  # reading a pipe would block
+                    with file.open("rb") as opened:
+                        found.append((name, opened.read(FILE_BYTES_MAX)))
+        with self._lock:
+            self._contents[service] = list(dict.fromkeys([*found, *self._contents.get(service, ())]))[:CONTENTS_MAX]
+
+    def variables(self, service: Service, inventory: Inventory) -> dict[str, str]:
+        """Those that it inherits, and those of its declaration and of each stored revision."""
+        launches = [(revision.version, each.launched) for revision, each in stored_in(inventory).items()]
+        if spec := service.process:
+            launches.append((service.version, LaunchSpec(spec.command, spec.cwd, spec.env, spec.port)))
+        sources = [self._inherited]
+        for version, launch in launches:
+            for cwd, environment in _filled(launch, version, inventory):
+                self.read_files(service.name, cwd, {**self._inherited, **environment})
+                sources.append(environment)
+            sources.append(argument_variables(launch.command))
+        sources += [file_variables(name, content) for name, content in self._contents.get(service.name, ())]
+        return {f"{number}/{name}": value for number, source in enumerate(sources) for name, value in source.items()}
+
+
+def _filled(launch: LaunchSpec, version: str, inventory: Inventory) -> Sequence[tuple[str, dict[str, str]]]:
+    """Each distinct folder and environment of the slots."""
+    found = []
+    for slot in inventory.slots:
+        port = (slot.record and slot.record.port) or 0
+        values: dict[str, str | int] = {
+            "index": slot.index,
+            "port": port,
+            "version": version,
+            "name": inventory.service,
+        }
+        try:
+            filled = expand(launch.cwd, values), {name: expand(text, values) for name, text in launch.env.items()}
+        except KeyError:
+            filled = launch.cwd, dict(launch.env)
+        if filled not in found:
+            found.append(filled)
+    return found

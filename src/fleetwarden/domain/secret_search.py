@@ -1,0 +1,84 @@
+"""Find known secrets in a line, however a program has escaped, encoded or shortened them.
+
+Escaping schemes differ in how they write punctuation, but all keep ASCII letters and digits. So besides the exact text,
+skeletons are compared: those characters in lower case, without escape sequences.
+"""
+
+from __future__ import annotations
+
+import base64
+import json
+import re
+from collections.abc import Iterable, Iterator
+from urllib.parse import quote, quote_plus
+
+__all__ = ["SecretSearch"]
+
+FRAGMENT = 8  # characters of a skeleton; fewer would be found in harmless text
+_MIXED_MIN, _PHRASE_MIN = 6, 12  # the same for a whole secret: with both letters and digits, and otherwise
+_ESCAPE = re.compile(r"%(?:25)?[0-9A-Fa-f]{2}|\\++(?:u[0-9A-Fa-f]{4}|x[0-9A-Fa-f]{2}|[0-3][0-7]{2})?|&#?\w{2,6};")
+_KEPT = re.compile(r"[A-Za-z0-9]")
+_READABLE = re.compile(r"://[^/@]*+(?!@)|@[\w.-]+[:/]|(?<![A-Za-z])(?:[A-Z]?[a-z]{4,15}|[A-Z]{5,15})(?![A-Za-z])")
+
+
+class SecretSearch:
+    def __init__(self, secrets: Iterable[str]) -> None:
+        self._exact: set[str] = set()
+        self._skeletons: set[str] = set()
+        self._fragments: set[str] = set()
+        for secret in secrets:
+            self._add(secret)
+
+    def _add(self, secret: str) -> None:
+        raw = secret.encode(errors="replace")
+        self._exact |= {secret, json.dumps(secret)[1:-1], repr(secret)[1:-1], repr(raw)[2:-1]}
+        self._exact |= {json.dumps(secret)[1:-1].replace("/", "\\/"), base64.b64encode(raw).decode().rstrip("=")}
+        self._exact |= {quote(raw), quote(raw, safe=""), quote_plus(raw)}
+        for whole in map(_skeleton, (secret, _without_escapes(secret), raw.hex())):
+            if len(whole) >= (_PHRASE_MIN if whole.isalpha() or whole.isdigit() else _MIXED_MIN):
+                self._skeletons.add(whole)
+        # Within a longer text, its base64 depends on its offset. Its words and hosts may also occur by themselves.
+        encoded = (base64.b64encode(raw[offset:]).decode() for offset in range(3))
+        for piece in map(_skeleton, (*_READABLE.split(secret), *encoded)):
+            self._fragments.update(each for each in _fragments(piece) if not each.isdigit())
+
+    def replace(self, line: str, mask: str) -> str:
+        """The line with one mask for each run of overlapping matches."""
+        pieces, done = [], 0
+        for start, end in sorted(self._spans(line)) if self._exact else ():
+            if start >= done:
+                pieces += [line[done:start], mask]
+            done = max(done, end)
+        return "".join(pieces) + line[done:]
+
+    def _spans(self, line: str) -> Iterator[tuple[int, int]]:
+        yield from (exact := list(_occurrences(self._exact, line)))
+        unescaped = _without_escapes(line)
+        skeleton = _skeleton(unescaped)
+        found = [(at, at + FRAGMENT) for at, each in enumerate(_fragments(skeleton)) if each in self._fragments]
+        found += _occurrences(self._skeletons, skeleton)
+        places = [each.start() for each in _KEPT.finditer(unescaped)] if found else []
+        covered = {place for span in exact for place in range(*span)}
+        yield from (
+            (places[start], places[end - 1] + 1) for start, end in found if not covered.issuperset(places[start:end])
+        )
+
+
+def _without_escapes(text: str) -> str:
+    return _ESCAPE.sub(lambda found: " " * len(found[0]), text)
+
+
+def _skeleton(text: str) -> str:
+    return "".join(_KEPT.findall(text)).lower()
+
+
+def _fragments(skeleton: str) -> Iterator[str]:
+    return (skeleton[start : start + FRAGMENT] for start in range(len(skeleton) - FRAGMENT + 1))
+
+
+def _occurrences(needles: Iterable[str], text: str) -> Iterator[tuple[int, int]]:
+    for needle in needles:
+        start = text.find(needle)
+        while start >= 0:
+            yield start, start + len(needle)
+            start = text.find(needle, start + len(needle))

@@ -1,0 +1,57 @@
+"""Secrets of real containers and tasks are masked, or else their output is withheld."""
+
+import json
+
+import pytest
+
+from fleetwarden.adapters.substrates.docker.container import WITHHELD
+from fleetwarden.domain.redaction import withheld
+from tests.acceptance.cli.world import eventually
+from tests.docker_rig import IMAGE
+
+pytestmark = pytest.mark.needs("docker")
+
+
+def output(bench, service):
+    def lines():
+        found = bench.substrate.evidence.capture(service, None, lines_max=5, bytes_max=1000)
+        return [line for replica in found for line in replica.lines]
+
+    eventually(lines)
+    return lines()
+
+
+@pytest.mark.parametrize("readable", [True, False])
+def test_the_secrets_of_a_compose_service_are_masked_wherever_they_lie(bench, rig, proxy, tmp_path, readable):
+    (tmp_path / "a").write_text("orchard")
+    (tmp_path / "b").write_text("u7Hq2LmX9p")
+    (tmp_path / "link").symlink_to("b")
+    web = {
+        "image": IMAGE,
+        "command": ["sh", "-c", "echo production $(cat /etc/a) $(cat link) $$1; sleep 600", "--token", "window"],
+        "secrets": [{"source": "a", "target": "/etc/a"}],
+        "volumes": [".:/app"],
+        "working_dir": "/app",
+        "environment": {"X_FILE": "link"},
+    }
+    (file := tmp_path / "compose.yml").write_text(
+        json.dumps({"services": {"web": web}, "secrets": {"a": {"file": "a"}}})
+    )
+    rig.docker("compose", "-p", "web", "-f", str(file), "up", "-d")
+    proxy.fault = lambda _, path: "deny" if "/archive" in path and not readable else None
+    assert output(bench, bench.service()) == ["production *** *** ***" if readable else WITHHELD]
+
+
+def test_the_output_of_a_swarm_service_with_secrets_needs_a_label(bench, rig):
+    rig.docker("secret", "create", "login", "-", stdin="u7Hq2LmX9p")
+    try:
+        rig.swarm(
+            "web", "--secret=login", "--env=X=Zk3jW8sPq1", "--entrypoint=sh -c 'echo up $X; sleep 600'", replicas=1
+        )
+        service = bench.service(docker={"swarm": "web"})
+        assert output(bench, service) == [withheld()]
+        rig.docker("service", "update", "--detach", "--label-add=fleetwarden.output=true", "web")
+        assert output(bench, service) == ["up ***"]
+    finally:
+        rig.docker("service", "rm", "web")
+        rig.docker("secret", "rm", "login")
