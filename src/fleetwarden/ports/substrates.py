@@ -171,6 +171,7 @@ class Discovery:
     origin: str = ""
     variables: Mapping[str, str] = field(default_factory=dict)  # for `.env`, so that a plane reaches the same source
     labels: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
+    images: Mapping[str, str] = field(default_factory=dict)  # by entry name: the reference that it runs
 
 
 @runtime_checkable

@@ -6,11 +6,15 @@ import stat
 from pathlib import Path
 
 import pytest
+import yaml
 
 from fleetwarden.adapters.files.folder import ConfigurationFolder
+from fleetwarden.app.config.discover import Discovered
 from fleetwarden.app.plugins.substrates import BUILT_IN
 from fleetwarden.app.settings import load_settings
 from fleetwarden.domain.policy import engine as policies
+from fleetwarden.domain.specs.follow import Track
+from fleetwarden.ports.substrates import Discovery
 from fleetwarden.testing import FakeClock
 from tests.cli.conftest import Shell
 
@@ -91,3 +95,10 @@ def test_a_folder_that_cannot_be_created_is_reported(shell: Shell) -> None:
     ran = shell("init", "file/below")
     assert ran.code == 2
     assert "cannot be written" in ran.err
+
+
+def test_follow_stays_at_or_below_latest_where_a_service_runs_a_version():
+    images = {"a": "localhost/a:1.2.3", "b": "localhost/b", "c": f"localhost/c:1.0@sha256:{'ab' * 32}"}
+    found = Discovery(services=tuple({"name": name} for name in "abcd"), images=images)
+    written = yaml.safe_load(Discovered("docker", found, {}).registry(dry_run=True, follow=Track.MINOR))["services"]
+    assert [each.get("follow") for each in written] == [{"track": "minor", "at_most": "latest"}, "digest", None, None]

@@ -11,6 +11,9 @@ import yaml
 from fleetwarden.app.plugins.substrates import providers
 from fleetwarden.app.settings import CLIENT_VARIABLES
 from fleetwarden.domain.errors import Misconfigured
+from fleetwarden.domain.images import parse_reference
+from fleetwarden.domain.specs.follow import Track
+from fleetwarden.domain.updates.tags import is_version
 from fleetwarden.ports.substrates import Discoverer, Discovery
 
 __all__ = ["Discovered", "discover"]
@@ -36,15 +39,28 @@ class Discovered:
     found: Discovery
     client_variables: Mapping[str, str]
 
-    def registry(self, *, dry_run: bool = False) -> str:
+    def registry(self, *, dry_run: bool = False, follow: Track | None = None) -> str:
         """fleet.yml, with the notes as comments."""
         group = {"group": "default"} if dry_run else {}
-        entries = [{"name": entry["name"], **group, **entry} for entry in self.found.services]
+        entries = [
+            {"name": entry["name"], **group, **entry, **self._follow(str(entry["name"]), follow)}
+            for entry in self.found.services
+        ]
         labelled = ", ".join(name for name, labels in self.found.labels.items() if labels)
         unused = [f"The fleetwarden labels of {labelled} apply only under a discover selector."] if labelled else []
         notes = "".join(f"# {' '.join(note.split())}\n" for note in (*self.found.notes, *unused))
         services = yaml.dump({"services": entries}, Dumper=_Dumper, sort_keys=False, default_flow_style=None, width=120)
-        return f"{notes}version: 1\n\n{DRY_RUN_GROUP if dry_run else ''}{services}{FOLLOW_HINT if dry_run else ''}"
+        hint = FOLLOW_HINT if dry_run and follow is None else ""
+        return f"{notes}version: 1\n\n{DRY_RUN_GROUP if dry_run else ''}{services}{hint}"
+
+    def _follow(self, name: str, track: Track | None) -> dict[str, object]:
+        """Nothing for an image that is pinned by its digest."""
+        reference = parse_reference(self.found.images.get(name, ""))
+        if track is None or reference is None or reference.digest:
+            return {}
+        if track is Track.DIGEST or not is_version(reference.tag):
+            return {"follow": Track.DIGEST.value}
+        return {"follow": {"track": track.value, "at_most": "latest"}}
 
     def settings(self, starter: str) -> str:
         """The starter .env, set to act on this substrate through the connection that discovery used."""

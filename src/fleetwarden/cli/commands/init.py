@@ -15,6 +15,7 @@ import typer
 from fleetwarden.cli.commands.discover import ContextOption, EndpointOption, NamespaceOption, SelectorOption
 from fleetwarden.cli.context import Call
 from fleetwarden.domain.errors import Misconfigured
+from fleetwarden.domain.specs.follow import Track
 
 __all__ = ["init"]
 
@@ -37,6 +38,9 @@ def init(
     context: ContextOption = None,
     namespace: NamespaceOption = None,
     selector: SelectorOption = None,
+    follow: Annotated[
+        Track | None, typer.Option(help="Follow their registries on this track, up to the version that latest names.")
+    ] = None,
 ) -> None:
     """Write a starter configuration: registry, policy and settings, commented."""
     existing = [name for name, *_ in WRITTEN if os.path.lexists(folder / name)]
@@ -52,10 +56,10 @@ def init(
         from fleetwarden.app.config.discover import discover
 
         result = discover(source, os.environ, **flags)
-        texts |= {"fleet.yml": result.registry(dry_run=True), ".env": result.settings(texts[".env"])}
+        texts |= {"fleet.yml": result.registry(dry_run=True, follow=follow), ".env": result.settings(texts[".env"])}
         count = len(result.found.services)
         summary = [*result.found.notes, f"Services found: {count}. Dry-run mode: set mode: live in fleet.yml to act."]
-    elif given := [flag for flag, value in flags.items() if value is not None]:
+    elif given := [flag for flag, value in {**flags, "follow": follow}.items() if value is not None]:
         raise Misconfigured(f"--{given[0]} needs --from", hint="add --from docker, swarm or kubernetes")
     try:
         folder.mkdir(parents=True, exist_ok=True)

@@ -13,6 +13,7 @@ from fleetwarden.adapters.substrates.docker.followers import owner_among
 from fleetwarden.adapters.substrates.docker.inventory import Inventory, Listed, jobs_among
 from fleetwarden.adapters.substrates.docker.self_target import own_container_id
 from fleetwarden.adapters.substrates.docker.spec import LOCAL, DockerSpec, endpoint_problem
+from fleetwarden.adapters.substrates.docker.swarm import SwarmService
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.identifiers import digest, name_problem
 from fleetwarden.domain.reconciliation.dependencies import DEPENDENCIES_MAX, refuse_cycles
@@ -39,7 +40,8 @@ def discover(source: str, environment: Mapping[str, str], options: Mapping[str, 
     connection = _connection(endpoint, environment)
     with closing(Engine(environment, **connection)) as engine:
         listed = [] if source == "swarm" else Inventory(engine).list()
-        candidates = list(_swarm(engine) if source == "swarm" else _containers(listed, stopped_too=bool(terms)))
+        services = engine.get("/services") if source == "swarm" else []
+        candidates = list(_swarm(services) if source == "swarm" else _containers(listed, stopped_too=bool(terms)))
         settings = _settings(engine, listed, [each for each in candidates if all(_matches(t, each[1]) for t in terms)])
         origin = _origin(engine) if source == "docker" and endpoint.startswith((LOCAL, "unix:")) else ""
     matching = [(spec, reason) for spec, found, reason in candidates if all(_matches(term, found) for term in terms)]
@@ -68,7 +70,16 @@ def discover(source: str, environment: Mapping[str, str], options: Mapping[str, 
         origin=origin,
         variables=pinned,
         labels={name: settings[spec] for spec, name in names.items() if settings.get(spec)},
+        images={names[spec]: image for spec, image in _images(listed, services) if spec in names},
     )
+
+
+def _images(listed: Sequence[Listed], services: Sequence[Json]) -> Iterator[tuple[DockerSpec, str]]:
+    for entry in listed:
+        if entry.state == "running" and entry.image != entry.image_id:  # it is listed by id once its tag has moved
+            yield labels.specs_of(entry.name, entry.labels or {})[-1], entry.image
+    for service in (SwarmService(body, ()) for body in services):
+        yield DockerSpec(swarm=service.spec["Name"]), service.version(service.image)
 
 
 def _settings(
@@ -166,8 +177,8 @@ def _containers(listed: Sequence[Listed], *, stopped_too: bool) -> Iterator[_Can
         yield spec, found, next(filter(reasons.get, reasons), "")
 
 
-def _swarm(engine: Engine) -> Iterator[_Candidate]:
-    for body in engine.get("/services"):
+def _swarm(services: Sequence[Json]) -> Iterator[_Candidate]:
+    for body in services:
         spec = body["Spec"]
         found = spec.get("Labels") or {}
         reasons = {

@@ -24,13 +24,14 @@ from fleetwarden.adapters.substrates.kubernetes.self_target import PROTECTED
 from fleetwarden.adapters.substrates.kubernetes.spec import OBJECT_NAME
 from fleetwarden.domain.errors import Misconfigured, NotFound, Refused
 from fleetwarden.domain.identifiers import digest, name_problem
+from fleetwarden.domain.redaction import OUTPUT_LABEL
 from fleetwarden.domain.registry.labels import settings_among
 from fleetwarden.ports.substrates import Discovery
 
 __all__ = ["autoscaler_manifest", "discover"]
 
 _DAEMON_SETS = Resource("DaemonSet", "/apis/apps/v1", "daemonsets", Object)
-_RESERVED = frozenset((ACTION, ZEROED, USED_VERSION, PROTECTED))
+_RESERVED = frozenset((ACTION, ZEROED, USED_VERSION, PROTECTED, OUTPUT_LABEL))
 
 
 class _AnnotatedMetadata(Metadata):
@@ -78,7 +79,7 @@ def _discover(api: Api, namespace: str, selector: str) -> Discovery:
     listed = [(kind, item) for kind, found in _WORKLOADS.items() for item in api.list(found, namespace, selector)[0]]
     names = Counter(workload.metadata.name for _, workload in listed)
     services: dict[str, Mapping[str, object]] = {}
-    notes, ids, unprobed, labels = [], {}, [], {}
+    notes, ids, unprobed, labels, images = [], {}, [], {}, {}
     for kind, workload in listed:
         found = workload.metadata
         label = f"{kind} {found.namespace}/{found.name}"
@@ -94,7 +95,9 @@ def _discover(api: Api, namespace: str, selector: str) -> Discovery:
         block |= {"workload_kind": kind, "name": found.name}
         if mode := modes.get((found.namespace, kind, found.name)):
             block["controller_mode"] = mode
-        if not workload.container(""):
+        if main := workload.container(""):
+            images[name] = workload.spec.template.images[main]
+        else:
             notes.append(f"{label} has several containers: set kubernetes.container before deploying an image")
         services[name] = {"name": name, "kubernetes": block}
         ids[name], labels[name] = f"{context.cluster_name} {label}", workload.settings
@@ -107,7 +110,11 @@ def _discover(api: Api, namespace: str, selector: str) -> Discovery:
             for item in api.list(_DAEMON_SETS, namespace, selector)[0]
         ]
     return Discovery(
-        services=tuple(services[name] for name in sorted(services)), notes=tuple(notes), ids=ids, labels=labels
+        services=tuple(services[name] for name in sorted(services)),
+        notes=tuple(notes),
+        ids=ids,
+        labels=labels,
+        images=images,
     )
 
 
