@@ -170,3 +170,8 @@ def test_a_log_is_no_secret_file():
 @pytest.mark.parametrize("value", ["ikqoweruvxa", "https://example.org/KuoWabPe"])
 def test_random_letters_do_not_pass_for_words(value):
     assert masked(value, {"X": value}) == "***"
+
+
+def test_a_secret_option_is_masked_in_an_error_that_quotes_the_command():
+    error = 'exec: "redis-server --requirepass {0} --app-key={0} --bypass cache": not found'
+    assert masked(error.format("orchard"), {}) == error.format("***")

@@ -72,6 +72,12 @@ _RULES: tuple[tuple[tuple[str, ...], re.Pattern[str], str], ...] = (
         rf"\1\2{MASK}",
     ),
     (_NAMES, re.compile(rf"(?i)(--{_NAMED})\s{{1,8}}[^\s-][^\s]{{0,4096}}"), rf"\1 {MASK}"),
+    # compound options such as --requirepass, as in an engine's error that quotes a command
+    (
+        _NAMES,
+        re.compile(r"(?i)(--[\w-]{1,64}(?:(?<!by)pass|password|secret|token|-key)[ =])[^\s\"'-][^\s\"']*"),
+        rf"\1{MASK}",
+    ),
     # known formats: our own tokens, JSON web tokens, well-known prefixes, keys
     (("fw_",), re.compile(r"\bfw_[A-Za-z0-9_-]{8,512}"), f"fw_{MASK}"),
     (("eyj",), re.compile(r"\beyJ[A-Za-z0-9_-]{8,4096}\.[A-Za-z0-9_-]{4,4096}\.[A-Za-z0-9_-]{0,4096}"), MASK),

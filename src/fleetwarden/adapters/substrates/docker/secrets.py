@@ -15,7 +15,7 @@ from contextlib import suppress
 from functools import lru_cache
 from pathlib import PurePosixPath
 
-from fleetwarden.adapters.substrates.docker.compose_files import ComposeFiles, may_declare_extras
+from fleetwarden.adapters.substrates.docker.compose_files import ComposeFiles, Declared, may_declare_extras
 from fleetwarden.adapters.substrates.docker.container import Container, environment_of
 from fleetwarden.adapters.substrates.docker.copied_files import SECRETS
 from fleetwarden.adapters.substrates.docker.engine import Engine, EngineError, Json
@@ -45,7 +45,10 @@ def container_variables(
     body = json.loads(container.inspection or b"{}")
     config = body.get("Config") or {}
     variables = {**container.env, **argument_variables([*(config.get("Entrypoint") or ()), *(config.get("Cmd") or ())])}
-    files = _files(compose, container, body)
+    declared = compose.known(container)  # an observation must not wait for files that have been resolved before
+    if declared is None or declared.pending:
+        declared = compose.declared(container) if may_declare_extras(container) else Declared()
+    files = _files(container, body) | dict.fromkeys(declared.secrets, "secret")
     outside = {path: name for path, name in files.items() if not PurePosixPath(path).is_relative_to(SECRETS)}
     unread = {SECRETS: "secret", **outside}
     for path, name in list(unread.items()):
@@ -55,10 +58,11 @@ def container_variables(
                 variables |= {**first, **{f"now/{key}": value for key, value in now.items()}}
                 del unread[path]
     missing = (name for path, name in files.items() if (path if path in outside else SECRETS) in unread)
-    return None if any(map(is_secret_name, missing)) and container.labels.get(OUTPUT_LABEL) != "true" else variables
+    incomplete = declared.pending or any(map(is_secret_name, missing))
+    return None if incomplete and container.labels.get(OUTPUT_LABEL) != "true" else variables
 
 
-def _files(compose: ComposeFiles, container: Container, body: Json) -> dict[str, str]:
+def _files(container: Container, body: Json) -> dict[str, str]:
     """The paths that may hold secrets, each with the name of its content."""
     folder = (body.get("Config") or {}).get("WorkingDir") or "/"
     named = {posixpath.join(folder, path): name for path, name in files_named_in(container.env).items()}
@@ -68,8 +72,7 @@ def _files(compose: ComposeFiles, container: Container, body: Json) -> dict[str,
         for each in binds
         if _SECRET_PATH.search(each["Destination"]) or (not each["RW"] and _SECRET_PATH.search(each.get("Source", "")))
     ]
-    declared = compose.declared(container).secrets if may_declare_extras(container) else ()
-    return named | dict.fromkeys((*mounted, *declared), "secret")
+    return named | dict.fromkeys(mounted, "secret")
 
 
 @lru_cache(maxsize=512)
