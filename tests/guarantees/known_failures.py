@@ -25,7 +25,20 @@ def _releases(least):
     return lambda events: sum(event.kind in RELEASES for event in events) >= least
 
 
+def _crashes_after_migration(events):
+    migrated = min((event.at for event in events if event.value == "migrates"), default=FOREVER)
+    crashes = ("crash", "crash_all", "failing_starts", "recovery", "hang")
+    return any(event.kind in crashes and event.at + event.lasts_s >= migrated for event in events)
+
+
 KNOWN = (
+    KnownFailure(
+        "a release that migrates and then crashes is taken back",
+        "worse_than_twin",
+        "after a return to an older schema",
+        _crashes_after_migration,
+        single(COMPOSE, Shape("db", volume=True), (3, "release", 0, "migrates"), (20, "failing_starts", 60)),
+    ),
     KnownFailure(
         "a service that is down does not follow its registry",
         "worse_than_twin",
@@ -79,6 +92,7 @@ KNOWN = (
 
 def cause_of(story, finding):
     """The known failure behind a finding, or ""."""
-    events = [event for event in story.events if event.service in (finding.service, "")]
+    needed = [each.needs for each in story.shapes if each.name == finding.service and finding.rule == "worse_than_twin"]
+    events = [event for event in story.events if event.service in (finding.service, *needed, "")]
     matching = (each for each in KNOWN if each.rule == finding.rule and re.search(each.pattern, finding.text))
     return next((each.cause for each in matching if each.fits(events)), "")

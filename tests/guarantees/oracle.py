@@ -164,6 +164,10 @@ class Oracle:
         ready = len(states[0]) >= shape.replicas and all(run.ready for run in states[0])
         return len(states) == 1 and ready and len({run.build for run in states[0]}) == 1
 
+    def _needed(self, shape):
+        loads = [each.value for each in self.story.events if (each.kind, each.service) == ("load", shape.name)]
+        return loads[-1] // JOBS_PER_REPLICA if loads else shape.replicas
+
     def is_at_rest(self):
         """Whether waiting longer is not needed to judge guarantee 3."""
         calm = all(self._is_as_declared(each, 160) or self._kinds(each.name) & DELIBERATE for each in self._services)
@@ -181,8 +185,7 @@ class Oracle:
             runs = self.world.runs(name)
             held = (name in paused or "freeze" in kinds) and sum(run.ready for run in runs) >= shape.replicas
             settled = self._is_as_declared(shape, 60)
-            loads = [each.value for each in self.story.events if (each.kind, each.service) == ("load", name)]
-            shrinks = any(len(runs) > jobs // JOBS_PER_REPLICA for jobs in loads[-1:])
+            shrinks = shape.autoscaled and len(runs) > self._needed(shape)
             self._settled += (name,) * (settled and not shrinks)
             self._require(settled or held, "unsettled", name, f"has no incident, and runs {_shown(runs)}")
         self._settled_at = self.world.now()
@@ -293,7 +296,7 @@ class Oracle:
 
     def _check_recovery(self, shape):
         """A short fault, with nothing else in the way of its repair."""
-        events = self.story.events_of(shape.name)
+        events = [each for each in self.story.events_of(shape.name) if not self._is_pausing_release(shape, each)]
         if [each.kind for each in events] != ["failing_starts"] or events[0].service != shape.name:
             return
         taken_for_job = self.story.platform == COMPOSE and not (shape.probed_by or shape.restart_policy)
@@ -306,6 +309,10 @@ class Oracle:
                 shape.name,
                 f"is not back in {within_s} s",
             )
+
+    def _is_pausing_release(self, shape, event):
+        good = (event.kind, event.service, event.value) == ("release", shape.name, "good")
+        return event.kind == "prune" or (good and shape.pause_s and not self.story.needs_approval)
 
     def _check_load(self, shape):
         events = self.story.events_of(shape.name)
@@ -326,16 +333,20 @@ class Oracle:
         ran = {run.build for _, runs in self._states[name] for run in runs}
         ahead = ran.isdisjoint(run.build for run in twin)
         held = ahead and ("deploy" in self.story.needs_approval or "freeze" in kinds)  # the twin obeys no policy
-        text = f"is down beside {_shown(twin)}" + ", which it has not followed" * (
-            ahead and shape.released_by == "follow"
-        )
+        text = f"is down beside {_shown(twin)}"
+        text += ", which it has not followed" * (ahead and shape.released_by == "follow")
+        text += ", after a return to an older schema" * any(map(self._went_back, filter(None, (name, shape.needs))))
         self._require(not (down and twin) or held or kinds & DELIBERATE, "worse_than_twin", name, text)
         status, steady = self.world.get(f"/services/{name}")["status"], self._is_as_declared(shape, WATCH_S + 60)
         self._require(not (down and status == "up") or kinds & DELIBERATE, "false_status", name, "is shown as up")
-        if steady and "lost_route" not in kinds:
+        if steady and "lost_route" not in kinds and len(self.world.runs(name)) >= self._needed(shape):
             self._require(status == "up", "false_status", name, f"serves, and is shown as {status}")
             stale = [each["title"] for each in incidents if name in _failing(each)]
             self._require(not stale, "stale_incident", name, f"serves, and has the incident {stale}")
+
+    def _went_back(self, name):
+        runs = sorted((run for _, runs in self._states[name] for run in runs), key=lambda run: run.started_at)
+        return runs[-1].build.schema < max(run.build.schema for run in runs)
 
     def _check_step(self, incident):
         for step in incident["next_steps"][:1]:

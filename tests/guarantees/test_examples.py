@@ -114,6 +114,14 @@ def test_a_short_fault_is_repaired_within_the_rate_limit(replicas, per_hour, las
     assert (result.serving, result.actions) == (["good"] * replicas, ["restart"] * attempts)
 
 
+@pytest.mark.parametrize("platform", [PROCESS, COMPOSE])
+@pytest.mark.parametrize("lasts_s", [5, 60])
+def test_the_replicas_of_a_paused_rollout_do_not_spend_the_rate_limit_at_once(platform, lasts_s):
+    events = (3, "release", 0, "good"), (71, "failing_starts", lasts_s)
+    shape = Shape("web", 3, restart_policy=False, pause_s=600)
+    assert outcome(single(platform, shape, *events, restarts_per_hour=3)).serving
+
+
 def test_an_outage_in_a_paused_rollout_pages_for_its_approval():
     events = (3, "release", 0, "good"), (40, "rollout", 0, "pause"), (60, "crash_all", 0, 137)
     result = outcome(single(PROCESS, Shape("web", 3, pause_s=600), *events, needs_approval=("restart",)))

@@ -87,6 +87,25 @@ def test_from_an_hpa_through_a_crash_and_a_rollback_and_back(proxy, plane, kube)
     assert plane.run("history", "web", "--limit", "200").out.count("handed over") == 2
 
 
+def test_deleting_healthy_workloads_opens_no_storm_and_no_incident(plane, kube):
+    def availability():
+        return [plane.ask(f"/services/{name}")["availability"] for name in names]
+
+    names = ["web", "a", "b", "c"]
+    for name in names:
+        kube.create(name, replicas=1, wait=False)
+    plane.declare(*({"name": name, "kubernetes": kube.block(name)} for name in names))
+    plane.up()
+    plane.until(lambda: availability() == ["serving"] * 4)
+    for name in names[1:]:
+        kube.delete(name)
+    plane.until(lambda: availability() == ["serving", *["removed"] * 3])
+    others = ({"name": name, "kubernetes": kube.block(name)} for name in names[1:])
+    plane.declare({"name": "web", "replicas": 2, "kubernetes": kube.block()}, *others)
+    plane.until(lambda: plane.web()["ready"] == 2)  # a storm would hold it
+    assert plane.items("/incidents") == []
+
+
 def test_an_imported_hpa_scales_on_pod_metrics_and_says_what_blocks_it(proxy, plane, kube):
     kube.create(replicas=1, container={"resources": {"requests": {"cpu": "10m"}}})
     kube.hpa()

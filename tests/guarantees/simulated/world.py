@@ -131,6 +131,7 @@ class SimulatedWorld(ExitStack):
     def _start_plane(self):
         actuator = PROCESS if self.story.platform == PROCESS else "docker"
         given = configuration.SETTINGS | {"FLEET_DATA_DIR": str(self.folder), "FLEET_ACTUATOR": actuator}
+        given["FLEET_LEASE_TTL_S"] = "600"  # there is one plane, and renewals would take a tenth of the time
         store = open_store(f"sqlite:///{self.folder}/fleet.db", self.clock, synchronous_off=True)
         parts = {"store": store, "clock": self.clock, "ids": self.ids, "signals": self.signals}
         self.plane, transact = bootstrap.Plane(load_settings(self.folder, given), **parts), store.transact
@@ -234,6 +235,7 @@ class SimulatedWorld(ExitStack):
             self._configure()
             self._due["configuration"] = 0
         elif shape.released_by == "hand" and self.plane is not None:
+            self.managed.declared[shape.name] = build
             self.command("deploy", shape.name, reference_of(shape, build), "--reason", "a story")
 
     def runs(self, service, *, twin=False):

@@ -142,17 +142,21 @@ class ProposalFilter:
             streaks.setdefault(row.target, []).append(row)
         refused = tx.approvals.rejected(targets, now - self._rejected_hold) if self._rejected_hold else ()
         watched = _watched_repairs(tx, down)
-        failing = {
-            each.key: found for each in requests if (found := _streak(each, streaks.get(each.target, ()), watched))
-        }
+
+        def streak(request: ActionRequest, budget: RateUse | None = None) -> Streak | None:
+            return _streak(request, streaks.get(request.target, ()), watched, budget)
+
         retries = [
-            each for each in requests if each.kind == Kind.RESTART and each.key in failing and _was_futile(tx, each)
+            each
+            for each in requests
+            if each.kind == Kind.RESTART and (streak(each) or _is_outage_of_several(each)) and _was_futile(tx, each)
         ]
         context = inputs.open(tx, [each.target for each in retries]) if retries else None
+        budgets = {each.key: use for each in retries if context and (use := context.evaluate(each).rate)}
         return _Known(
             now=now,
-            streaks=failing,
-            budgets={each.key: use for each in retries if context and (use := context.evaluate(each).rate)},
+            streaks={each.key: found for each in requests if (found := streak(each, budgets.get(each.key)))},
+            budgets=budgets,
             rollbacks={
                 request.key: rollback
                 for request in requests
@@ -214,23 +218,35 @@ class _Known(Record):
     rollbacks: Mapping[str, NeededRollback]  # by the key of a repair
 
 
-def _streak(request: ActionRequest, streaks: Sequence[Streak], watched: Mapping[str, Micros]) -> Streak | None:
+def _is_outage_of_several(request: ActionRequest) -> bool:
+    facts = request.evidence.facts
+    return request.kind == Kind.RESTART and not facts.get("ready") and facts.get("total", 0) > 1
+
+
+def _streak(
+    request: ActionRequest, streaks: Sequence[Streak], watched: Mapping[str, Micros], budget: RateUse | None
+) -> Streak | None:
     """The failures that delay a request.
 
-    While nothing is ready, the restarts of one failed replica and of all are attempts at the same repair.
+    While nothing is ready, the restarts of one failed replica and of all are attempts at the same repair. So are those
+    of different replicas, if the budget would not last for two rounds: they then take turns.
     """
-    facts, attempts = request.evidence.facts, [request]
+    facts, own = request.evidence.facts, _own_streak(request, streaks, watched)
     if request.kind == Kind.RESTART and facts.get("follows_dependency"):
         return None  # a new cause, which earlier repairs could not have cured
-    if request.kind == Kind.RESTART and not facts.get("ready") and facts.get("total", 0) > 1:
-        of_all = {name: value for name, value in request.params.items() if name != "replica"}
-        down = (each["id"] for each in facts.get("instances", ()) if each["status"] == InstanceStatus.DOWN)
-        others = (
-            [of_all] if "replica" in request.params else [of_all | {"replica": replica_param(each)} for each in down]
-        )
-        attempts += [msgspec.structs.replace(request, params=params) for params in others]
-    found = [streak for each in attempts if (streak := _own_streak(each, streaks, watched))]
-    return max(found, key=lambda streak: next_try_at(streak, PAUSE_FIRST_S), default=None)
+    if not _is_outage_of_several(request):
+        return own
+    of_all = {name: value for name, value in request.params.items() if name != "replica"}
+    replicas = facts.get("instances", ())
+    if "replica" not in request.params:
+        replicas = [each for each in replicas if each["status"] == InstanceStatus.DOWN]
+    elif budget is None or budget.limit.max - budget.used >= 2 * facts["total"]:
+        replicas = ()
+    elif own is not None:
+        own = msgspec.structs.replace(own, last_at=own.last_at + int(PAUSE_FIRST_S * SECOND))  # another goes first
+    attempts = [of_all, *(of_all | {"replica": replica_param(each["id"])} for each in replicas)]
+    found = (_own_streak(msgspec.structs.replace(request, params=params), streaks, watched) for params in attempts)
+    return max(filter(None, (own, *found)), key=lambda streak: next_try_at(streak, PAUSE_FIRST_S), default=None)
 
 
 def _own_streak(request: ActionRequest, streaks: Sequence[Streak], watched: Mapping[str, Micros]) -> Streak | None:

@@ -49,6 +49,11 @@ class Availability(StrEnum):
         return self in (Availability.SERVING, Availability.DEGRADED, Availability.INCOMPLETE)
 
     @property
+    def is_known(self) -> bool:
+        """Whether the facts are evidence for an action or a verdict."""
+        return self not in _UNKNOWN
+
+    @property
     def is_outage(self) -> bool:
         return self.should_run and not self.serves
 
@@ -58,6 +63,7 @@ class Availability(StrEnum):
         return _EXEMPTIONS.get(self, "")
 
 
+_UNKNOWN = (Availability.REMOVED, Availability.PRESUMED_JOB, Availability.EXITED, Availability.UNOBSERVED)
 _EXEMPTIONS = {
     Availability.STOPPED: "is now meant to be stopped",
     Availability.REMOVED: "was removed outside fleetwarden",
@@ -103,13 +109,13 @@ def _awaits_replica(seen: ObservedService) -> bool:
 
 
 _AWAITED = (None, Inactive.UNEXPLAINED_EXIT)
-RULES: tuple[tuple[Availability, Callable[[Service, ObservedService], object]], ...] = (
-    (Availability.STOPPED, _is_stopped),
+RULES: tuple[tuple[Availability, Callable[[Service | None, ObservedService], object]], ...] = (
+    (Availability.STOPPED, lambda service, seen: service and _is_stopped(service, seen)),
     (Availability.REMOVED, lambda _, seen: seen.missing),
-    (Availability.STOPPED_BY_HAND, is_stopped_by_hand),
-    (Availability.SCALED_TO_ZERO, _is_scaled_to_zero),
+    (Availability.STOPPED_BY_HAND, lambda service, seen: service and is_stopped_by_hand(service, seen)),
+    (Availability.SCALED_TO_ZERO, lambda service, seen: service and _is_scaled_to_zero(service, seen)),
     (Availability.COMPLETED, lambda _, seen: _all(seen, Inactive.COMPLETED)),
-    (Availability.SERVING, lambda _, seen: seen.status is ServiceStatus.UP),
+    (Availability.SERVING, lambda _, seen: seen.status is ServiceStatus.UP and seen.presence is Presence.STARTED),
     (Availability.PRESUMED_JOB, lambda _, seen: _all(seen, Inactive.PRESUMED_JOB)),
     (Availability.EXITED, lambda _, seen: _all(seen, Inactive.UNEXPLAINED_EXIT)),
     (Availability.UNOBSERVED, lambda _, seen: seen.status is ServiceStatus.UNKNOWN),
@@ -122,7 +128,8 @@ RULES: tuple[tuple[Availability, Callable[[Service, ObservedService], object]], 
 _NOTHING = ObservedService(name="", observed_at=0, source="", status=ServiceStatus.UNKNOWN)
 
 
-def judge(service: Service, observed: ObservedService | None) -> Availability:
+def judge(service: Service | None, observed: ObservedService | None) -> Availability:
+    """Without the service, it is judged as if it should run."""
     for availability, matches in RULES:
         if matches(service, observed or _NOTHING):
             return availability

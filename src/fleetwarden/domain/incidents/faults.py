@@ -48,6 +48,7 @@ STABLE_AFTER_RELAPSE: Micros = 300 * SECOND
 SHOWN_MIN: Micros = 4 * SECOND  # a fault that has ended stays this long, for its incident to take the last report
 FOLLOW_UP_MAX: Micros = 20 * SECOND  # a failed release waits this long for its rollback to be decided
 VERDICT_MAX: Micros = 45 * SECOND  # a failing release waits at least this long for the verdict of its watch
+STUCK_MIN: Micros = 30 * SECOND  # the restart of a younger run is not offered
 RELAPSE = "relapse"  # the code of an escalation that only reports a crash
 REPEATED_FAILURE = "repeated_failure"
 TEXT_MAX = 500
@@ -260,7 +261,7 @@ def _unobserved(known: Fault | None, situation: Situation, delays: Delays) -> Fa
         total=service.replicas,
         observer=f"{service.substrate}@{service.host or ''}",
         cause=clipped(f"{service.substrate or 'its observer'} gives no observation: {block.reason}", TEXT_MAX),
-        critical=observed is None or observed.status is not ServiceStatus.UNKNOWN,
+        critical=observed is None or observed.status is not ServiceStatus.UNKNOWN or situation.shortage is not None,
         steps=(remedies.for_block(replace(block, cause=Cause.UNOBSERVED), ""),),
     )
 
@@ -304,7 +305,7 @@ def _failing(
     kind = IncidentKind.FAILED_RELEASE if release else IncidentKind.DEGRADED if observed.ready else IncidentKind.DOWN
     unready = failed or [each for each in observed.instances if each.status is not InstanceStatus.UP]
     cause = next((each.detail for each in unready if each.detail), observed.detail) or fault.cause
-    rolling_back = situation.running is not None and situation.running.kind == Kind.ROLLBACK
+    rolling_back = observed.rolling_out or (situation.running is not None and situation.running.kind == Kind.ROLLBACK)
     restored = fault.failed_version is not None and (rolling_back or not has_failed(observed))
     proposed = any(not each.request.is_manual for each in _approvals(situation))
     for_a_person = proposed or (block is not None and block.cause in _FOR_A_PERSON)
@@ -391,6 +392,8 @@ def _left_alone(situation: Situation, observed: ObservedService) -> tuple[str, N
         if situation.watched is not None or (failed and situation.release and situation.release.undecided):
             return why, back
         if running is None and not (replica.incurable or failed):
+            if situation.now - (replica.starting_since or 0) < STUCK_MIN:
+                return "It is starting again", remedies.inspect(name)
             return why, remedies.restart(name, _to_restart(observed, [replica]), "If it is stuck, restart it")
     return None
 

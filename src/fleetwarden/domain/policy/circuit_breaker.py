@@ -16,7 +16,7 @@ import msgspec
 
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.availability.judgement import Availability, judge
-from fleetwarden.domain.fleet import ObservedService, Presence, Service, ServiceStatus
+from fleetwarden.domain.fleet import ObservedService, Presence, Service
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros
 from fleetwarden.domain.records import Record
 
@@ -42,7 +42,7 @@ GROUP_MIN = 3  # minimum group size for a separate breaker
 FLEET = ""
 IN_FLIGHT = frozenset({Kind.STOP, Kind.DEPLOY, Kind.ROLLBACK})  # a failure stops counting while these run
 NAMES_KEPT = 20
-_WELL = (ServiceStatus.UP, ServiceStatus.DEGRADED)
+_FAILED = (Availability.DOWN, Availability.EXITED, Availability.UNOBSERVED)
 _GONE = (Availability.STOPPED, Availability.REMOVED, Availability.PRESUMED_JOB)
 
 
@@ -116,8 +116,8 @@ class BreakerHistory:
 
     def newly_down(self, seen: Mapping[str, ObservedService]) -> list[str]:
         """The services that were up when last observed, and are not now."""
-        failing = (name for name, observed in seen.items() if observed.status not in _WELL)
-        return [name for name in failing if name in self._up and name not in self.fell]
+        were_up = (name for name in seen if name in self._up and name not in self.fell)
+        return [name for name in were_up if judge(None, seen[name]) in _FAILED]
 
     def look(
         self,
@@ -133,12 +133,12 @@ class BreakerHistory:
         healthy: set[str] = set()
         for service in services:
             name, observed = service.name, seen.get(service.name)
-            if judge(service, observed) in _GONE:
+            if (availability := judge(service, observed)) in _GONE:
                 self._up.discard(name)
                 self.fell.pop(name, None)
             elif observed is None:
                 continue
-            elif observed.status in _WELL:
+            elif availability not in _FAILED and observed.presence is Presence.STARTED:
                 healthy.add(name)
                 self._up.add(name)
                 self.fell.pop(name, None)

@@ -17,7 +17,6 @@ from fleetwarden.domain.fleet import (
     InstanceStatus,
     Mode,
     ObservedService,
-    Presence,
     Service,
     ServiceStatus,
 )
@@ -180,10 +179,8 @@ def dependencies_of(service: Service, fleet: Mapping[str, Service]) -> list[Serv
 def outage_among(service: Service, seen: Mapping[str, ObservedService]) -> str:
     """Names a dependency that has replicas and none ready, which would explain a failure of the service, or ""."""
     for observed in (seen[name] for name in service.depends_on if name in seen):
-        doubtful = observed.status in (ServiceStatus.UP, ServiceStatus.UNKNOWN)
-        if observed.total and not (
-            observed.ready or doubtful or any(each.check_unproven for each in observed.instances)
-        ):
+        availability, doubtful = judge(None, observed), any(each.check_unproven for each in observed.instances)
+        if observed.total and availability.is_outage and availability.is_known and not (observed.ready or doubtful):
             return f"its dependency {observed.name} is down"
     return ""
 
@@ -270,15 +267,15 @@ def _unavailable_reason(
         return "which has exited"
     if observed is None:
         return None
-    if observed.status is ServiceStatus.UNKNOWN:
+    if not (found := judge(None, observed)).is_known:
         since = observed.observed_at - START_MAX
         starting = any(each.starting_since and each.starting_since > since for each in observed.instances)
         return "which has not been seen ready since it started" if starting else None
-    if service.desired is DesiredState.STOPPED:
+    if availability is Availability.STOPPED:
         return f"which is declared stopped ({service.source})" if service.source else "which is declared stopped"
     if service.replicas == 0:  # deliberately scaled to zero
         return None
-    if observed.presence is not Presence.STARTED:
+    if found is Availability.NOT_STARTED:
         return "which is not started"
     if any(replica.check_unproven for replica in observed.instances):
         return None

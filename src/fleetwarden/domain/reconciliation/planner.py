@@ -99,13 +99,13 @@ def _next(service: Service, observed: ObservedService | None) -> PlannedAction |
         return NoAction(code="observe_only", reason="mode is observe, so no action is taken")
     if observed is None:
         return NoAction(code="unobserved", reason="no observation, so no action is taken")
-    if observed.status is ServiceStatus.UNKNOWN:
-        code = "presumed_job" if judge(service, observed) is Availability.PRESUMED_JOB else "unknown"
+    if not (availability := judge(None, observed)).is_known:
+        code = "presumed_job" if availability is Availability.PRESUMED_JOB else "unknown"
         return NoAction(code=code, reason=f"its state is unknown{_because(observed)}, so no action is taken")
     service = revisions.as_rebuilt(service, observed)
     if service.desired is DesiredState.STOPPED:
         return _towards_stopped(service, observed)
-    if observed.presence is not Presence.STARTED:
+    if availability is Availability.NOT_STARTED:
         return _towards_started(service, observed)
     bad = [instance for instance in observed.instances if instance.status is InstanceStatus.DOWN]
     curable = not bad or not all(replica.incurable for replica in bad)  # otherwise the count need not wait

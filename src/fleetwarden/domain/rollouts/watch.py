@@ -13,7 +13,8 @@ from enum import StrEnum
 from msgspec.structs import replace
 
 from fleetwarden.domain.actions import Revision
-from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService, Presence, ServiceStatus
+from fleetwarden.domain.availability.judgement import Availability, judge
+from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService, ServiceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros, show_id
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollout_state import CheckState
@@ -234,9 +235,9 @@ def probe_observation(watch: DeployWatch, observed: ObservedService | None, at: 
 
 
 def _classify(watch: DeployWatch, observed: ObservedService) -> tuple[Sight, str]:
-    if observed.status is ServiceStatus.UNKNOWN:
+    if not (availability := judge(None, observed)).is_known:
         return Sight.BLIND, observed.detail or "its state is unknown"
-    if observed.presence is not Presence.STARTED:
+    if availability is Availability.NOT_STARTED:
         return Sight.AWAY, f"not running ({observed.presence.value})"
     if watch.replica:
         replica = _repaired(watch, observed)
@@ -252,9 +253,9 @@ def _classify(watch: DeployWatch, observed: ObservedService) -> tuple[Sight, str
     ours = _of_version(watch, observed)
     if ours and all(instance.status is InstanceStatus.DOWN for instance in ours):
         return Sight.DOWN, _because(ours) or observed.detail or "all of its replicas are down"
-    if observed.status is ServiceStatus.DOWN and observed.total > 0:
-        if any(instance.status is InstanceStatus.STARTING for instance in observed.instances):
-            return Sight.DEGRADED, "still starting"
+    if availability is Availability.DOWN and observed.total > 0:
+        if any(each.status in (InstanceStatus.STARTING, InstanceStatus.UNKNOWN) for each in observed.instances):
+            return Sight.DEGRADED, observed.detail or "still starting"
         return Sight.DOWN, _because(observed.instances) or observed.detail or "down"
     mixed = watch.changes_version and watch.version and len(versions) > 1
     if observed.status is ServiceStatus.UP and not mixed:

@@ -4,6 +4,7 @@ from contextlib import closing
 
 import pytest
 
+from fleetwarden.adapters.substrates.docker import stepper
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.fleet import Presence
 from fleetwarden.domain.reconciliation.planner import PlannedAction, converge
@@ -74,6 +75,23 @@ def test_the_revert_of_a_failed_recreate(bench, rig, proxy, volumes):
         assert interrupt(bench, proxy, step, Kind.DEPLOY, service, version=broken) is False
         assert_intact(rig, 1)
         assert (rig.inspect(".Config.Image", "web-web-1"), rig.volumes()) == ([IMAGE], volumes)
+
+
+def test_a_reboot_between_the_stop_and_the_start_of_a_deploy_restores_the_service_without_the_plane(
+    bench, rig, volumes, monkeypatch
+):
+    def die(*_):
+        raise SystemExit
+
+    monkeypatch.setattr(stepper._Steps, "_start", die)
+    with pytest.raises(SystemExit):
+        bench.act(Kind.DEPLOY, bench.service(), version=NEXT_IMAGE)
+    bench.close()
+    assert rig.docker("ps", "--format={{.Image}}") == ""
+    rig.script("stop-engine")
+    rig.script("start-engine")
+    eventually(lambda: rig.docker("ps", "--format={{.Image}}") == IMAGE)
+    assert rig.docker("exec", "web-web-1", "ls", "/own") == "data"
 
 
 def test_a_scale(bench, rig, proxy, volumes):

@@ -10,8 +10,11 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from fleetwarden.adapters.substrates.process.slots import SlotFiles
 from fleetwarden.domain.actions import Kind
+from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.fleet import HealthCheck, HealthKind, Mode, Service, Upstream
+from fleetwarden.domain.reconciliation.planner import converge
 from fleetwarden.domain.specs.rollout import START_FIRST, RolloutBlock
 from tests.adapters.substrates.process.yard import Yard, eventually, free_ports, lives, pid_of
 
@@ -160,6 +163,22 @@ def test_an_observation_between_the_steps_does_not_return_traffic_to_the_old_rep
     monkeypatch.setattr(stepper, "perform", observed_first)
     assert shop.deploy("2").ok
     assert shop.loaded_at_stop(0) == shop.loaded() == [1]
+
+
+def test_the_repair_after_a_failed_commit_keeps_the_only_serving_process(yard, monkeypatch):
+    def full_disk(*_):
+        raise Refused("No space left on device")
+
+    shop = Shop(yard, 1).start()
+    with monkeypatch.context() as patched:
+        patched.setattr(SlotFiles, "promote_spare", full_disk)
+        assert not shop.deploy("2").ok
+    shop.wait_until_ready(1)
+    serving, repair = shop.running(), converge(shop.service, yard.see(shop.service))
+    call = yard.call(repair.kind, shop.service, **repair.params)
+    assert yard.substrate.actuator.actuate(replace(call, request=replace(call.request, source="reconciler"))).ok
+    assert (shop.running(), shop.pids(), shop.loaded()) == (serving, serving, [1])
+    assert converge(shop.service, yard.see(shop.service)).code == "as_declared"
 
 
 def test_a_repair_keeps_a_moved_port_and_a_scale_up_takes_a_free_one(yard: Yard) -> None:

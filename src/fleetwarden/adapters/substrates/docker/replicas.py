@@ -164,7 +164,7 @@ def observe_containers(
         stop_key=stop_key,
         stopped_from=len(found) if presence is Presence.STOPPED_BY_US else None,
         detail=detail,
-        uid=found[0].container.id,  # a recreate changes it, added replicas do not
+        uid=found[0].settled.id,  # a completed recreate changes it, added replicas do not
         revisions=stored,
         deployable=tuple(deployable),
         side_effects=side_effects,

@@ -336,12 +336,19 @@ class _Steps:
 
     def _stop(self, container: Container, *, in_place: bool, at_once: bool) -> None:
         self.operation.note(self._background.failure(self._key, container.id))  # of its pre_stop hook
-        if not in_place and container.restarts and container.labels.get(labels.ACTION) != self._key:
-            # Under `always`, an engine restart would run the old container beside the new one, on the same volumes.
-            self.operation.write(f"/containers/{container.id}/update", {"RestartPolicy": {"Name": "no"}})
+        if self._rollout.start_first and not in_place and container.labels.get(labels.ACTION) != self._key:
+            self._suspend_restarts(container)
         ending = replace(container, stop_timeout_s=0) if at_once else container
         verb = "restart" if in_place else "stop"
         self._in_background(container.id, lambda operation: operation.end_run(ending, ExitCause.INTERRUPTED, verb))
+
+    def _suspend_restarts(self, old: Container) -> None:
+        """Under `always`, an engine restart would run it beside the new container, on the same volumes.
+
+        Until that one starts, the policy stays, so that a reboot restores the service even without the plane.
+        """
+        if old.restarts:
+            self.operation.write(f"/containers/{old.id}/update", {"RestartPolicy": {"Name": "no"}})
 
     def _start(self, old: Container | None, new: Container | None) -> None:
         if new is None:
@@ -349,8 +356,7 @@ class _Steps:
             self._stop(old, in_place=True, at_once=False)
             return
         if old is not None and not self._rollout.start_first:
-            if old.restarts:
-                self.operation.write(f"/containers/{old.id}/update", {"RestartPolicy": {"Name": "no"}})
+            self._suspend_restarts(old)
             recreate.rename(self.operation, old, labels.OLD)
             recreate.rename(self.operation, new, "")
         try:

@@ -223,6 +223,9 @@ class ProcessActuator:
             )
         if slot.leader is not None and slot.leader_key == job.call.key:
             return f"restarted {name} by this action before"
+        tidies = slot.is_half_replaced and not job.call.request.is_manual
+        if tidies and self.stepper.keep_ready_copy(job.call, job.inventory, slot):
+            return f"kept the working process of {name}, which was half replaced"
         service = self._to_launch(job, index)
         self._launcher.check(service, index)  # first, so as not to stop an instance that cannot be replaced
         others = any(each.leader is not None and each is not slot for each in job.inventory.counted)

@@ -187,6 +187,13 @@ class ProcessStepper:
             self._supervisor.slots.promote_spare(service.name, slot.index)
         return self._synced(service)
 
+    def keep_ready_copy(self, call: ActuationCall, inventory: Inventory, slot: SlotView) -> bool:
+        """Reduce a half-replaced slot to its working process, or return False if it has none. Raises FleetError."""
+        kept = slot.spare if slot.leader is None and slot.spare is not None else slot
+        if kept.leader is None or self._observer.readiness(call.service, inventory, kept)[0] is False:
+            return False
+        return self._restore(call, inventory, slot, stopped=False).ok
+
     def _restore(self, call: ActuationCall, inventory: Inventory, slot: SlotView, *, stopped: bool) -> Outcome:
         """The controller has ended this rollout's spare. One that another action left is ended here."""
         service, files, spare = call.service, self._supervisor.slots, slot.spare
