@@ -40,9 +40,9 @@ KNOWN = (
         single(COMPOSE, Shape("db", volume=True), (3, "release", 0, "migrates"), (20, "failing_starts", 60)),
     ),
     KnownFailure(
-        "a service that is down does not follow its registry",
+        "a service that is down does not take a newer release",
         "worse_than_twin",
-        "which it has not followed",
+        "which has a newer release",
         _releases(1),
         single(
             COMPOSE,

@@ -11,6 +11,7 @@ import shlex
 from collections import defaultdict
 from dataclasses import dataclass
 from datetime import datetime
+from itertools import pairwise
 
 from tests.guarantees.configuration import JOBS_PER_REPLICA, OBSERVATION_S
 from tests.guarantees.story import COMPOSE, PROCESS
@@ -223,13 +224,25 @@ class Oracle:
                 run for runs in self._runs_between(shape.name, 0, stop.at) for run in runs if run.build == stop.build
             }
             release = not any(run.ready for run in earlier)
-            keeps_crashing = release and sum(run.started_at < stop.started_at for run in earlier) > shape.replicas
+            replicas = max(len(earlier.intersection(runs)) for runs in self._runs_between(shape.name, 0, stop.at))
+            keeps_crashing = release and sum(run.started_at < stop.started_at for run in earlier) > replicas
+            keeps_crashing = keeps_crashing and age_s < 2 * self._longest_run_s(stop) + self._lag_s
             protected = (shape.volume or (release and self.story.may_hold_data(shape))) and not keeps_crashing
             visible = any(_time(each["finished_at"]) > stop.started_at for each in recent)  # else Swarm acted late
             killed = stop.phase == "starting" and protected and visible and age_s < ALLOWANCE_S
             self._require(not killed, "killed_start", shape.name, f"{stop.build.tag} was stopped after {age_s:.0f} s")
             repaired = stop.phase == "serving" and {each["kind"] for each in recent} == {"restart_service"}
             self._require(not repaired, "killed_serving", shape.name, f"was restarted at {stop.at - self._began:.0f} s")
+
+    def _longest_run_s(self, stop):
+        """Of the earlier runs of its build."""
+        lengths = (
+            until - run.started_at
+            for (_, runs), (until, _) in pairwise(self._states[stop.service])
+            for run in runs
+            if run.build == stop.build and run.started_at < stop.started_at
+        )
+        return max(lengths, default=0)
 
     def _check_messages(self):
         for event, (first, last) in self._periods.items():
@@ -240,7 +253,7 @@ class Oracle:
                 )
         names = {shape.name for shape in self._services}
         for at, page in self._pages():
-            suspects = [page["service"]] if page["service"] in names else names
+            suspects = names.intersection(re.findall(r"\w+", page["summary"])) or names
             justified = "the limit is" in page["text"] or any(
                 self._is_worth_a_page(self.story.shape(name), at) for name in suspects
             )
@@ -302,6 +315,7 @@ class Oracle:
         taken_for_job = self.story.platform == COMPOSE and not (shape.probed_by or shape.restart_policy)
         if events[0].lasts_s <= 60 and "restart" not in self.story.needs_approval and not taken_for_job:
             within_s = BACK_WITHIN_S[self.story.restarts_per_hour if events[0].lasts_s > 5 else 20]
+            within_s += 15 * (events[0].value == "times_out")  # the last start that fails outlasts the fault
             due = self._periods[events[0]][1] + within_s + self.world.slack_s
             self._require(
                 any(self._ready_between(shape.name, due, due)),
@@ -330,11 +344,9 @@ class Oracle:
         twin = [
             run for run in self.world.runs(name, twin=True) if run.ready and self.world.now() - run.started_at > 120
         ]
-        ran = {run.build for _, runs in self._states[name] for run in runs}
-        ahead = ran.isdisjoint(run.build for run in twin)
-        held = ahead and ("deploy" in self.story.needs_approval or "freeze" in kinds)  # the twin obeys no policy
-        text = f"is down beside {_shown(twin)}"
-        text += ", which it has not followed" * (ahead and shape.released_by == "follow")
+        behind = [each for each in (name, shape.needs) if each and self._is_behind_twin(each)]
+        held = behind and ("deploy" in self.story.needs_approval or "freeze" in kinds)  # the twin obeys no policy
+        text = f"is down beside {_shown(twin)}" + ", which has a newer release" * bool(behind)
         text += ", after a return to an older schema" * any(map(self._went_back, filter(None, (name, shape.needs))))
         self._require(not (down and twin) or held or kinds & DELIBERATE, "worse_than_twin", name, text)
         status, steady = self.world.get(f"/services/{name}")["status"], self._is_as_declared(shape, WATCH_S + 60)
@@ -343,6 +355,10 @@ class Oracle:
             self._require(status == "up", "false_status", name, f"serves, and is shown as {status}")
             stale = [each["title"] for each in incidents if name in _failing(each)]
             self._require(not stale, "stale_incident", name, f"serves, and has the incident {stale}")
+
+    def _is_behind_twin(self, name):
+        ran = {run.build for _, runs in self._states[name] for run in runs}
+        return any(run.build not in ran for run in self.world.runs(name, twin=True))
 
     def _went_back(self, name):
         runs = sorted((run for _, runs in self._states[name] for run in runs), key=lambda run: run.started_at)

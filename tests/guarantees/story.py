@@ -71,7 +71,7 @@ class Story:
         return next(shape for shape in self.shapes if shape.name == name)
 
     def may_hold_data(self, shape):
-        return shape.volume or bool(shape.needs and self.shape(shape.needs).volume)
+        return shape.volume or bool(shape.needs and self.may_hold_data(self.shape(shape.needs)))
 
     def events_of(self, name):
         """Those of the service, of its dependency and of the whole fleet."""
@@ -94,7 +94,9 @@ KINDS = {
     "crash": Kind("one replica exits with this code", 2, values=(0, 1, 137)),
     "crash_all": Kind("every replica exits with this code", 3, values=(0, 1, 137)),
     "hang": Kind("one replica stops responding until it is restarted", 2),
-    "failing_starts": Kind("every replica crashes, and each start exits with 1", 4, (5, 60, 60, 400, FOREVER)),
+    "failing_starts": Kind(
+        "every replica crashes, and each start exits with 1, also late", 4, (5, 60, 60, 400, FOREVER)
+    ),
     "recovery": Kind("every replica crashes, and needs so many seconds in one run to serve", 3, values=(45, 120, 400)),
     "no_capacity": Kind("its replicas are evicted, and none can be placed", 3, (150, FOREVER), platforms=_ENGINES[1:]),
     "lost_route": Kind("the plane's probes do not reach it", 6, (40, 200, FOREVER), platforms=(COMPOSE,)),
@@ -138,6 +140,8 @@ def generate(seed, platform=None, *, span_s=600, kinds=KINDS):
         [name] = random.choices(possible, [KINDS[kind].weight for kind in possible])
         kind = KINDS[name]
         value = random.choice([each for each in kind.values if _is_possible(story, shape, each, at)])
+        if name == "failing_starts" and Random(f"timeout {seed} {at}").random() < 0.25:
+            value = "times_out"  # after 15 s, which resets Docker's backoff
         event = Event(at, name, "" if kind.fleet_wide else shape.name, random.choice(kind.lasts_s), value)
         story = replace(story, events=(*story.events, event))
     return story

@@ -230,3 +230,23 @@ def test_a_dependant_is_left_alone_when_its_recovering_database_goes_out_of_reac
 def test_the_restart_offered_for_a_start_breaks_glass_if_the_rate_limit_is_spent():
     result = outcome(single(COMPOSE, replace(DB, restart_policy=False), (3, "recovery", 0, 400), restarts_per_hour=1))
     assert "--break-glass" in result.pages[0]
+
+
+@pytest.mark.parametrize("shape", [replace(WEB, probed_by=""), replace(DB, start_period_s=900)], ids=["worker", "db"])
+def test_a_crash_loop_whose_runs_reset_dockers_backoff_is_paged(shape):
+    result = outcome(single(COMPOSE, shape, (3, "failing_starts", FOREVER, "times_out")))
+    assert "crash loop: exited with code 1" in result.pages[0]
+    assert (result.actions, result.service["status"]) == ([], "down")
+
+
+def test_a_migration_after_some_quick_exits_completes():
+    events = (3, "failing_starts", 12), (4, "outside_release", 0, "migrates")
+    story = single(COMPOSE, replace(APP, released_by="hand"), *events)
+    with SimulatedWorld(story) as world:
+        History(story, world.start()).play()
+        assert [each for each in world.interruptions if each.phase == "starting"] == []
+
+
+def test_a_migration_through_a_connection_pooler_completes():
+    shapes = DB, Shape("pooler", needs="db"), Shape("web", needs="pooler")
+    assert outcome(Story(COMPOSE, shapes, (Event(3, "release", "web", 0, "migrates"),))).serving == ["migrates"]

@@ -192,6 +192,8 @@ class Plane:
             slow_s=settings.fleet_reconciler_interval,
             published=published_elsewhere(self.neighbours.host) if self.neighbours is not None else None,
         )
+        if isinstance(self.configuration, SelectedConfiguration):
+            self.configuration.observed = self.sightings.last
         self.acting = frozenset(name for name, actuator in served.items() if not actuator.simulates)
         self._build_controllers()
         self._build_views()
@@ -399,6 +401,7 @@ class Plane:
             sightings=self.sightings,
             readiness=self.readiness,
             health=self.supervision.evidence,
+            passes=lambda: self.loop.states,
             gate=self.gate,
             deferrals=self.deferrals,
             wakes=self.wakes,
@@ -597,7 +600,7 @@ class Plane:
             ),
             scaling=self.autoscaling.views,
             shards=self.shards,
-            store_failure=self.remedies.monitoring.store_failure,
+            stale=self.remedies.monitoring.stale,
         )
         self.metrics = Metrics(
             self.clock,

@@ -13,7 +13,7 @@ from fleetwarden.controllers.reconciler.backoff import ProposalFilter
 from fleetwarden.controllers.reconciler.controller import Reconciler
 from fleetwarden.controllers.reconciler.trigger import ReconcileTrigger
 from fleetwarden.controllers.runtime.readiness import Readiness
-from fleetwarden.controllers.runtime.scheduler import Subscription
+from fleetwarden.controllers.runtime.scheduler import Subscription, TickState
 from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.controllers.runtime.worker import Handler
 from fleetwarden.domain.actions import ActionRequest, LeaseFence
@@ -41,6 +41,7 @@ class ComponentContext:
     captures: CaptureCollector
     readiness: Readiness
     health: Callable[[], FleetHealthEvidence]
+    passes: Callable[[], Mapping[str, TickState]]
     gate: Gate
     deferrals: ProposalFilter
     wakes: Wakeups

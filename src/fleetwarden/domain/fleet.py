@@ -422,6 +422,7 @@ class Inactive(StrEnum):
     PRESUMED_JOB = "presumed_job"  # it exited with 0, and is configured like a job
     STANDBY = "standby"
     STOPPED = "stopped"  # or paused, by a person
+    STOPPING = "stopping"  # at a person's request, and within its timeout
     UNEXPLAINED_EXIT = "unexplained_exit"  # nothing shows whether it crashed or was stopped
 
 
@@ -455,6 +456,7 @@ class ObservedInstance(Record, gc=False):  # 10,000 per pass, and never in a ref
     # Where known: when the first and the last of its consecutive failed (if down) or passed probes began; 0 for none.
     probed: tuple[Micros, Micros] | None = None
     restarts: int = 0  # by the platform, after a crash
+    crashed_after_s: float | None = None  # the length of the longest of those runs lately, where known
     start_grace_s: float = 0.0  # while it starts: how long the platform's own health check allows for that
     outdated: bool = False  # the platform is replacing it by a replica of its current template
     inactive: Inactive | None = None
@@ -503,7 +505,8 @@ class ObservedService(Record, gc=False):
     warning: str = ""  # a problem that its status does not show
     image: RunningImage | None = None  # always reported for a service that follows a registry
     has_volume: bool = False  # its replicas can write to a volume or bind mount
-    needs_volume: bool = False  # it depends on a workload that can
+    needs_volume: bool = False  # it depends on a workload that can, or names a database
+    vanished: bool = False  # it crashed at `since`, and its platform removed it
 
     @property
     def follows_dependency(self) -> bool:

@@ -52,3 +52,45 @@ def test_removed_containers_are_no_storm(world, rig):
     await_passes(world)
     assert world.ask("/services/one")["status"] == "unknown"
     assert "storm" not in str(world.ask("/journal"))
+
+
+def causes(world):
+    return {each["subject"]: each["cause"] for each in world.ask("/incidents?state=open")["items"]}
+
+
+def test_a_restart_by_hand_whose_start_fails_is_an_incident(world, rig, tmp_path):
+    (file := tmp_path / "mounted").touch()
+    manage(world, rig, {"web": [f"--mount=type=bind,src={file},dst=/mounted"]})
+    file.unlink()
+    with pytest.raises(AssertionError):
+        rig.docker("restart", "web")
+    eventually(lambda: "cannot start" in causes(world).get("web", ""))
+
+
+def test_a_selected_container_that_its_crash_removes_has_an_incident_until_it_runs_again(world, rig):
+    def run(name):
+        rig.docker("run", "--detach", "--rm", "--label=managed", "--network=none", f"--name={name}", IMAGE)
+
+    run("web")
+    run("stopped")
+    world.write("fleet.yml", "version: 1\ndiscover: [{from: docker, selector: managed, mode: live}]")
+    world.write("policy.yml", POLICY)
+    world.up()
+    world.wait_until_up("web", "stopped")
+    rig.crash("web")
+    rig.docker("stop", "stopped")
+    eventually(lambda: [each["name"] for each in world.ask("/services")["items"]] == ["web"])
+    eventually(lambda: "--rm" in causes(world).get("web", ""))
+    assert (list(causes(world)), actions(world)) == (["web"], [])
+    run("web")
+    world.wait_until_up("web")
+
+
+def test_a_slow_stop_by_hand_is_no_outage(world, rig):
+    check = ["--health-cmd=test ! -e /draining", "--health-interval=1s", "--health-retries=2"]
+    manage(world, rig, {"web": [*check, "--stop-signal=WINCH", "--stop-timeout=300"]})
+    rig.docker("kill", "--signal=WINCH", "web")
+    await_passes(world)
+    rig.docker("exec", "web", "touch", "/draining")
+    eventually(lambda: world.ask("/services/web")["availability"] == "stopped_by_hand")
+    assert (causes(world), actions(world)) == ({}, [])

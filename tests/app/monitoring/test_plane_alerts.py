@@ -3,9 +3,11 @@
 import os
 import signal
 import threading
+from types import SimpleNamespace
 
 import pytest
 
+from fleetwarden.adapters import disk
 from fleetwarden.adapters.substrates.process.log_reserve import TAIL_BYTES, keep_reserve
 from fleetwarden.app.auth.identity import local_admin
 from fleetwarden.app.diagnostics.doctor import examine_here
@@ -50,6 +52,24 @@ def test_blips_page_nobody_and_a_flapping_store_pages_once(site, webhook):
     run(site, 10)
     read_only(site, 60)
     assert webhook.states(STORE) == ["critical", "resolved", "critical"]
+
+
+def test_a_damaged_table_pages_although_the_store_takes_writes(site, webhook):
+    start(site, webhook)
+    site.plane.store._connection.execute("ALTER TABLE incidents RENAME TO damaged")
+    run(site, 60, PASSES + CHECKS)
+    assert (webhook.states("plane:passes:"), webhook.states(STORE)) == (["critical"], [])
+    site.plane.store._connection.execute("ALTER TABLE damaged RENAME TO incidents")
+    assert "keeps failing" in site.plane.fleet.status(local_admin())["stale"]
+    run(site, 60, PASSES + CHECKS)
+    assert webhook.states("plane:passes:") == ["critical", "resolved"]
+
+
+def test_the_blocks_reserved_for_root_count_towards_the_reserve_of_a_plane_that_is_root(tmp_path, monkeypatch):
+    monkeypatch.setattr(disk.shutil, "disk_usage", lambda _: SimpleNamespace(total=100 << 30, used=95 << 30, free=0))
+    for user, deficit in ((0, 0), (1000, disk.RESERVE_BYTES)):
+        monkeypatch.setattr(os, "geteuid", lambda user=user: user)
+        assert disk.disk_space(tmp_path).reserve_deficit == deficit
 
 
 def test_a_failed_target_is_retried_and_a_restarted_plane_resolves_once(site, webhook):

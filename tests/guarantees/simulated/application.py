@@ -8,7 +8,8 @@ from dataclasses import dataclass
 from tests.guarantees.world import Build, Interruption
 
 BOOT_S, MIGRATION_S = 2, 100
-EXITS = {"crash": (1, 1), "late": (40, 1), "quits": (20, 0)}  # after so many seconds, with this code
+EXITS = {"crash": (1, 1), "times_out": (15, 1), "late": (40, 1), "quits": (20, 0)}  # seconds, and exit code
+NEVER_SERVE = ("crash", "times_out", "mute")
 
 
 @dataclass(eq=False)
@@ -53,7 +54,7 @@ class Process:
 class Application:
     def __init__(self, shape, now, needed, log):
         self.shape, self.now, self.needed, self.log = shape, now, needed, log
-        self.processes, self.schema = [], 0
+        self.processes, self.schema, self.failure = [], 0, "crash"
         self.work_s = 0  # a migration or recovery, which begins again in each run until one completes it
         self.faults = set()  # the kinds of the events that last
 
@@ -67,10 +68,10 @@ class Application:
     def start(self, build, *, misconfigured=False):
         self.note_progress()
         fails = misconfigured or "failing_starts" in self.faults or build.schema < self.schema
-        behaviour, now = "crash" if fails else "quits" if self.shape.job else build.behaviour, self.now()
-        if behaviour not in ("crash", "mute") and build.schema > self.schema:
+        behaviour, now = self.failure if fails else "quits" if self.shape.job else build.behaviour, self.now()
+        if behaviour not in NEVER_SERVE and build.schema > self.schema:
             self.schema, self.work_s = build.schema, max(self.work_s, MIGRATION_S)
-        ready_at = math.inf if behaviour in ("crash", "mute") else now + BOOT_S + self.work_s
+        ready_at = math.inf if behaviour in NEVER_SERVE else now + BOOT_S + self.work_s
         lives_s, code = EXITS.get(behaviour, (math.inf, 0))
         self.processes.append(Process(self, build, now, ready_at, now + lives_s, code))
         return self.processes[-1]
@@ -86,6 +87,8 @@ class Application:
                 process.exit(event.value)
             elif event.kind in ("failing_starts", "recovery"):
                 process.exit(137)
+        if event.kind == "failing_starts":
+            self.failure = event.value or "crash"
         if event.kind == "recovery":
             self.processes, self.work_s = [], event.value
 

@@ -55,6 +55,9 @@ class Container:
             self._ended()
             self.state = "exited" if self.host["RestartPolicy"]["Name"] == "no" else "restarting"
             self.delay_s = 0.1 if now - self.process.started_at >= 10 else min(60, self.delay_s * 2 or 0.1)
+            if self.state == "restarting" and self.delay_s < 0.2:  # too brief to be observed
+                self.engine.take_time()
+                self.start(by_policy=True)
         elif self.state == "running" and self.health and self.health.probe(now):
             self.emit(f"health_status: {self.health.status}")
 
@@ -62,7 +65,7 @@ class Container:
         self.finished_at = self.engine.now()
         if self.health:
             self.health.status = "unhealthy"
-        self.emit("die")
+        self.emit("die", exitCode=str(self.process.code))
 
     @property
     def ready(self):

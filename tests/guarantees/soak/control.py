@@ -39,6 +39,7 @@ class Control(ThreadingUnixStreamServer):
         self.story, self._changed, self._stopped_by_platform = story, changed, stopped_by_platform
         self.faults, self.starts, self.interruptions = defaultdict(set), Counter(), []
         self._live, self._schemas, self._work_s = [], Counter(), Counter()
+        self._failures = defaultdict(lambda: "crash")
 
     def replicas(self, name):
         return [each for each in self._live.copy() if each.service == name]
@@ -51,6 +52,8 @@ class Control(ThreadingUnixStreamServer):
     def begin(self, event):
         if event.lasts_s:
             self.faults[event.service].add(event.kind)
+        if event.kind == "failing_starts":
+            self._failures[event.service] = event.value or "crash"
         if event.kind == "recovery":
             self._work_s[event.service] = event.value
         lines = {"hang": "hang", "crash": event.value, "crash_all": event.value, "failing_starts": 137, "recovery": 137}
@@ -89,8 +92,8 @@ class Control(ThreadingUnixStreamServer):
     def _admit(self, connection, service, tag, host, misconfigured):
         build = Build.of(tag)
         fails = misconfigured or "failing_starts" in self.faults[service] or build.schema < self._schemas[service]
-        behaviour = "crash" if fails else "quits" if self.story.shape(service).job else build.behaviour
-        if behaviour not in ("crash", "mute") and build.schema > self._schemas[service]:
+        behaviour = self._failures[service] if fails else "quits" if self.story.shape(service).job else build.behaviour
+        if behaviour not in ("crash", "times_out", "mute") and build.schema > self._schemas[service]:
             self._work_s[service], self._schemas[service] = max(self._work_s[service], MIGRATION_S), build.schema
         replica = Replica(connection, service, host, build, behaviour, time.time())
         replica.send(json.dumps({"behaviour": behaviour, "schema": build.schema, "work_s": self._work_s[service]}))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from threading import Lock, Thread
 from typing import NamedTuple
 
@@ -14,8 +14,8 @@ from fleetwarden.app.config.discover import discover
 from fleetwarden.app.plugins.substrates import providers
 from fleetwarden.controllers.cluster.catalog import StoredCatalog
 from fleetwarden.domain.errors import FleetError, Problem
-from fleetwarden.domain.fleet import Selector
-from fleetwarden.domain.identifiers import digest
+from fleetwarden.domain.fleet import ObservedService, Selector
+from fleetwarden.domain.identifiers import SECOND, JsonValue, digest
 from fleetwarden.domain.registry.catalog import Catalog, Listing, key_of, selected_by, updated
 from fleetwarden.domain.registry.selectors import LABELS, with_selected
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
@@ -24,6 +24,7 @@ from fleetwarden.ports.system import Clock
 
 __all__ = ["SelectedConfiguration"]
 
+VANISHED_KEPT = 86_400 * SECOND
 POLL_S = 5.0
 WAIT_S = 1.0  # a slower query finishes in the background, so that it cannot delay a policy reload
 
@@ -63,6 +64,7 @@ class SelectedConfiguration:
         self._merged = source.current()
         self._selected: set[str] = set()
         self._changed = False
+        self.observed: Callable[[], Mapping[str, ObservedService]] = dict
         self._query()
 
     def current(self) -> Configuration:
@@ -123,7 +125,20 @@ class SelectedConfiguration:
             needs = {"depends_on": entry["depends_on"]} if "depends_on" in entry else {}
             entries[workload] = {"name": name, substrate: block, **needs}
             entries[workload] |= {LABELS: dict(found.labels[name])} if found.labels.get(name) else {}
+        entries = self._vanished(key_of(selector), found.origin) | entries
         return Listing(selector=key_of(selector), origin=found.origin, host=self._host, entries=entries)
+
+    def _vanished(self, selector: str, origin: str) -> dict[str, Mapping[str, JsonValue]]:
+        """The entries of workloads that their own crash has removed. They stay, and with them their incidents."""
+        catalog, since = self._results.catalog, self._clock.now() - VANISHED_KEPT
+        names = {name for name, seen in self.observed().items() if seen.vanished and (seen.since or 0) > since}
+        return {
+            workload: entry
+            for listing in catalog.listings
+            if (listing.selector, listing.origin) == (selector, origin)
+            for workload, entry in listing.entries.items()
+            if workload in catalog.names and catalog.names[workload].name in names
+        }
 
     def _merge(self, declared: Configuration) -> Configuration:
         selectors = declared.fleet.selectors

@@ -59,7 +59,9 @@ def _averages(subject: Subject) -> Iterator[Definition]:
 def _may_hold_data(subject: Subject) -> bool:
     service, observed = subject.service, subject.observed
     by_default = service.capabilities.adopts and service.rollout.reversible is None
-    return by_default and bool(service.depends_on or (observed is not None and observed.has_volume))
+    return by_default and bool(
+        service.depends_on or (observed is not None and (observed.has_volume or observed.needs_volume))
+    )
 
 
 def _may_refuse_commands(subject: Subject) -> bool:

@@ -160,13 +160,13 @@ class FleetViews:
         neighbours: Callable[[], Sequence[str]] = tuple,
         scaling: ScalingViews | None = None,
         shards: ShardMember | None = None,
-        store_failure: Callable[[], str] = str,
+        stale: Callable[[], str] = str,
     ) -> None:
         """`neighbours` supplies warnings about other hosts, and `scaling` the autoscaler status."""
         self._scaling = scaling or ScalingViews()
         self._neighbours = neighbours
         self._shards = shards
-        self._store_failure = store_failure
+        self._stale = stale
         self._unmanaged = unmanaged
         self._clock = clock
         self._store = store
@@ -309,8 +309,8 @@ class FleetViews:
 
     def _reconcile_status(self, service: Service, seen: ObservedService | None) -> ReconcileStatus | None:
         """Return the service's status after the last pass, or on a standby plane derive it from observations."""
-        if self._store_failure():
-            return ReconcileStatus(code="not_ready", reason="stale: the store is not writable, so no action is taken")
+        if stale := self._stale():
+            return ReconcileStatus(code="not_ready", reason=f"stale: {stale.partition(':')[0]}")
         host = service.host or ""
         observer_tick = self._ticks.get(HOST_OBSERVER)
         if (
@@ -403,7 +403,7 @@ class FleetViews:
     def _status(self, names: Sequence[str] | None) -> core.Status:
         services, rows = self._rows(names)
         items = [self._service(service, rows) for service in services.values()]
-        health, shards, failure = self._health(), self._shards, self._store_failure()
+        health, shards, stale = self._health(), self._shards, self._stale()
         if (store := health.dependencies["store"]).status is HealthStatus.UNAVAILABLE:
             raise StoreUnavailable("; ".join(store.diagnostics))
         counts = {state: sum(1 for item in items if item["status"] == state) for state in map(str, ServiceStatus)}
@@ -411,7 +411,7 @@ class FleetViews:
             "at": rfc3339(rows.now),
             "version": self.facts.version,
             "store": self.facts.store,
-            "stale": f"the store is not writable, so no action is taken: {failure}" if failure else None,
+            "stale": stale or None,
             "services_total": len(items),
             "services_by_status": counts,
             "acting_on": sorted(self.facts.acting),
@@ -422,7 +422,7 @@ class FleetViews:
             "freeze_file": rows.freeze_file or None,
             "approvals_waiting": rows.pending,
             "outcome_unknown": sum(1 for record in rows.open.values() if record.state is OutboxState.RECOVERY_PENDING),
-            "health": HealthStatus.UNAVAILABLE if failure else health.status,
+            "health": HealthStatus.UNAVAILABLE if stale else health.status,
             "policy": self._policy(),
             "warnings": [*storm_warnings(rows.storms), *self.warnings(health)],
             "controllers": {name: self._tick(self._ticks[own]) for name, own in pass_names(self._ticks).items()},
@@ -507,7 +507,7 @@ class FleetViews:
         warnings += self._scaling.warnings(fleet, reconciler_on=self.facts.reconciler_on)
         warnings += self._neighbours()
         warnings += [] if self._shards is None else self._shards.warnings()
-        if not self._store_failure():  # every pass would repeat it
+        if not self._stale():  # every pass would repeat it
             warnings += [f"{name}: {state.error}" for name, state in self._ticks.items() if state.error]
         warnings += [f"{name}: {state.late}" for name, state in self._ticks.items() if state.late]
         warnings += [

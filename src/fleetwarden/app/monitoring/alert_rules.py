@@ -1,18 +1,22 @@
-"""The rules that open and resolve the plane's alerts about its store and its disk. They never use the store."""
+"""The rules that open and resolve the plane's alerts about its store, passes and disk. They never use the store."""
 
 from __future__ import annotations
 
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from pathlib import Path
 
 from fleetwarden.adapters.disk import disk_space
 from fleetwarden.app.monitoring.direct_alert import DirectAlert
 from fleetwarden.app.monitoring.store_probe import StoreProbe
+from fleetwarden.controllers.runtime.scheduler import TickState
+from fleetwarden.domain.redaction import redact
 from fleetwarden.ports.system import Clock
 
-__all__ = ["DiskRule", "StoreRule"]
+__all__ = ["DiskRule", "PassRule", "StoreRule"]
 
 PAGE_AFTER_S = 30.0  # outlasts a restart of the database
+ESSENTIAL = ("fleet_reconciler", "action_executor", "service_faults", "incidents", "notifier", "messages")
 DISK_RESOLVE_AFTER_S = 300.0  # trimming the logs frees space that their writer soon fills again
 
 
@@ -34,6 +38,45 @@ class StoreRule:
         elif self._probe.is_stable():
             self._alert.resolve(f"The plane on {self._host} can write to its store again")
         self._was_failing = bool(cause)
+        return self._alert.deliver()
+
+
+class PassRule:
+    """Pages when a pass that repairs or reports keeps failing with a writable store, as on a damaged table."""
+
+    def __init__(
+        self,
+        clock: Clock,
+        passes: Callable[[], Mapping[str, TickState]],
+        probe: StoreProbe,
+        alert: DirectAlert,
+        host: str,
+    ) -> None:
+        self._clock = clock
+        self._passes = passes
+        self._probe = probe
+        self._alert = alert
+        self._host = host
+        self._writable_since = self._changed_at = clock.monotonic()
+        self.failure = ""
+
+    def run(self) -> int:
+        """Evaluate the rule, and return the number of delivery attempts."""
+        now = self._clock.monotonic()
+        if not self._probe.is_stable():  # that has its own alert
+            self._writable_since = self._changed_at = now
+        failing = (
+            redact(f"{name} keeps failing: {state.error}")
+            for name, state in self._passes().items()
+            if name in ESSENTIAL and state.failures_in_a_row > 1 and (state.last_ended or 0) > self._writable_since
+        )
+        before, self.failure = self.failure, next(failing, "")
+        if bool(before) != bool(self.failure):
+            self._changed_at = now
+        elif now - self._changed_at >= PAGE_AFTER_S and self.failure:
+            self._alert.fire(f"The plane on {self._host} may neither repair nor report failed services", self.failure)
+        elif now - self._changed_at >= PAGE_AFTER_S:
+            self._alert.resolve(f"The plane on {self._host} works again")
         return self._alert.deliver()
 
 

@@ -7,7 +7,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from fleetwarden.app.context import Component, ComponentContext
-from fleetwarden.app.monitoring.alert_rules import DiskRule, StoreRule
+from fleetwarden.app.monitoring.alert_rules import DiskRule, PassRule, StoreRule
 from fleetwarden.app.monitoring.direct_alert import DirectAlert
 from fleetwarden.app.monitoring.heartbeat import send_heartbeat
 from fleetwarden.app.monitoring.store_probe import StoreProbe
@@ -28,6 +28,9 @@ class SelfMonitoring(Component):
         alert = partial(DirectAlert, parts, notifications.file, notifications.channel, notifications.notifier.notify)
         self._probe = StoreProbe(parts.clock, parts.store)
         self._store_rule = StoreRule(self._probe, alert(name="store", severity="critical"), host)
+        self._pass_rule = PassRule(
+            parts.clock, parts.passes, self._probe, alert(name="passes", severity="critical"), host
+        )
         self._disk_rule = DiskRule(parts.clock, folder, alert(name="disk", severity="warning"), host)
         self._parts = parts
         self._traces: ActionTraces | None = None
@@ -40,6 +43,12 @@ class SelfMonitoring(Component):
         """Why the store is not writable, or ""."""
         return self._probe.failure()[0]
 
+    def stale(self) -> str:
+        """Why the status may be out of date, or ""."""
+        if failure := self.store_failure():
+            return f"the store is not writable, so no action is taken: {failure}"
+        return self._pass_rule.failure
+
     def warnings(self) -> Sequence[str]:
         return [warning] if (warning := self._disk_rule.warning) else []
 
@@ -50,14 +59,14 @@ class SelfMonitoring(Component):
         settings, traces = self._parts.settings, self._traces
         check = partial(Subscription, interval_s=CHECK_INTERVAL_S, leased=False, vital=False)
         yield check(name="store_probe", run=lambda _: self._probe.run())
-        yield check(name="store_alert", run=lambda _: self._store_rule.run())
+        yield check(name="store_alert", run=lambda _: self._store_rule.run() + self._pass_rule.run())
         yield check(name="disk_alert", run=lambda _: self._disk_rule.run())
         if secret := settings.fleet_heartbeat_url:
             url = secret.get_secret_value()
             yield Subscription(
                 name="outgoing_heartbeat",
                 interval_s=settings.fleet_heartbeat_interval,
-                run=lambda _: not self.store_failure() and send_heartbeat(url, self._parts.health()),
+                run=lambda _: not self.stale() and send_heartbeat(url, self._parts.health()),
                 leased=False,
                 vital=False,
             )

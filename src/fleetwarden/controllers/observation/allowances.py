@@ -23,14 +23,19 @@ class StartAllowances:
     def __init__(self, store: Store) -> None:
         self._store = store
         self._with_volume: set[str] = set()
+        self._needs: dict[str, Sequence[str]] = {}
 
     def needs_volume(self, service: Service) -> bool:
-        """Whether a declared dependency has been seen with a volume."""
-        return not self._with_volume.isdisjoint(service.depends_on)
+        """Whether a direct or indirect dependency has been seen with a volume."""
+        needed = list(service.depends_on)
+        for name in needed:  # grows while it is walked
+            needed += [each for each in self._needs.get(name, ()) if each not in needed]
+        return not self._with_volume.isdisjoint(needed)
 
     def applied(self, services: Sequence[Service], seen: Mapping[str, ObservedService]) -> dict[str, ObservedService]:
         """The observations that it changes. Raises StoreUnavailable."""
         self._with_volume.update([name for name, observed in seen.items() if observed.has_volume])
+        self._needs.update({each.name: each.depends_on for each in services if each.depends_on})
         starting = []
         for service in services:
             if (observed := seen.get(service.name)) is None or observed.status is ServiceStatus.UP:

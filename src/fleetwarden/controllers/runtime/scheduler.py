@@ -60,6 +60,7 @@ class TickState(msgspec.Struct, kw_only=True):
     took_s: float = 0.0
     runs: int = 0
     failures: int = 0
+    failures_in_a_row: int = 0
     restarts: int = 0  # thread restarts; normally 0
     error: str = ""
     late: str = ""
@@ -166,7 +167,7 @@ class Loop:
                 f"this plane runs no pass {name!r}", hint=f"it runs {', '.join(sorted(self._subscriptions))}"
             )
         subscription, state = self._subscriptions[name], self.states[name]
-        state.last_begun = self._clock.monotonic()
+        state.last_begun, failures = self._clock.monotonic(), state.failures
         try:
             fence = self._acquire(subscription) if subscription.leased else None
             state.leader = fence is not None or not subscription.leased
@@ -187,6 +188,7 @@ class Loop:
             log.exception("pass failed", tick=name)
         finally:
             state.runs += 1
+            state.failures_in_a_row = state.failures_in_a_row + 1 if state.failures > failures else 0
             state.last_ended = self._clock.monotonic()
             state.took_s = state.last_ended - state.last_begun
         return None

@@ -6,7 +6,8 @@ After that a repair restarts a stable revision, with twice the time, and a relea
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+import re
+from collections.abc import Collection, Iterable, Mapping
 
 from msgspec.structs import replace
 
@@ -15,11 +16,25 @@ from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedS
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.specs.rollout import ALLOWANCE_S_MAX, RolloutBlock
 
-__all__ = ["CRASHES_TOLERATED", "EXCEEDED", "allowance_s", "with_allowance"]
+__all__ = ["CRASHES_TOLERATED", "EXCEEDED", "allowance_s", "names_database", "outlasts", "with_allowance"]
 
 EXCEEDED = "exceeded_allowance_s"  # in a repair's evidence of a replica
 CRASHES_TOLERATED = 1  # a release that the platform restarts more often keeps crashing
 RESTARTED_WITHIN: Micros = 60 * SECOND  # of the end of its restart
+_DATABASE_NAME = re.compile(
+    r"(?i)(^|_)(db|database|datasource|pg|postgres(ql)?(db)?|mysql|mariadb|mongo(db)?)_*(host(name)?|ur[il]|dsn)(_file)?$"
+)
+_DATABASE_URL = re.compile(r"(?i)(jdbc:)?(postgres|mysql|mariadb|mongodb|mssql|sqlserver)[\w+]*://")
+
+
+def names_database(environment: Mapping[str, str]) -> bool:
+    """Whether it is configured with a database. Swarm and Kubernetes declare no dependencies, and one may be remote."""
+    return any(_DATABASE_NAME.search(name) or _DATABASE_URL.match(value) for name, value in environment.items())
+
+
+def outlasts(age: Micros, crashed_after_s: float | None) -> bool:
+    """Whether a run has got clearly further than those that crashed, as once the database that they lacked is up."""
+    return crashed_after_s is not None and age > (1.5 * crashed_after_s + 2) * SECOND
 
 
 def allowance_s(block: RolloutBlock, *, has_volume: bool, needs_volume: bool, release: bool) -> float:
@@ -44,7 +59,8 @@ def with_allowance(
             needs_volume=observed.needs_volume,
             release=release or not served,
         )
-        if not seconds or (release and replica.restarts > CRASHES_TOLERATED):
+        further = outlasts(observed.observed_at - replica.starting_since, replica.crashed_after_s)
+        if not seconds or (release and replica.restarts > CRASHES_TOLERATED and not further):
             return replica
         seconds = max(seconds, replica.start_period_s, min(2 * _exceeded_s(replica, restarts), ALLOWANCE_S_MAX))
         ends_at = replica.starting_since + int(seconds * SECOND)

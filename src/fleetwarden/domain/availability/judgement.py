@@ -113,6 +113,7 @@ RULES: tuple[tuple[Availability, Callable[[Service | None, ObservedService], obj
     (Availability.STOPPED, lambda service, seen: service and _is_stopped(service, seen)),
     (Availability.REMOVED, lambda _, seen: seen.missing),
     (Availability.STOPPED_BY_HAND, lambda service, seen: service and is_stopped_by_hand(service, seen)),
+    (Availability.STOPPED_BY_HAND, lambda service, seen: service and _all(seen, Inactive.STOPPING)),
     (Availability.SCALED_TO_ZERO, lambda service, seen: service and _is_scaled_to_zero(service, seen)),
     (Availability.COMPLETED, lambda _, seen: _all(seen, Inactive.COMPLETED)),
     (Availability.SERVING, lambda _, seen: seen.status is ServiceStatus.UP and seen.presence is Presence.STARTED),

@@ -118,6 +118,9 @@ def _with_cause(incident: Incident, group: Group) -> Incident:
     awaited = {fault.waits_for for fault in roots}
     cause = incident.cause if incident.seq and not incident.subject else ""
     cause = next((fault.cause for fault in roots if fault.observer), cause)  # a lost engine explains the rest
+    failing = [fault for fault in roots if fault.healthy_since is None]
+    if failing and any(fault.observer for fault in roots) and not any(fault.observer for fault in failing):
+        root, cause = failing[0], ""  # the engine is back
     return replace(
         incident,
         subject=awaited.pop() if len(awaited) == 1 and not stormy else "",

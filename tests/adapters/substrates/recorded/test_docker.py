@@ -29,7 +29,7 @@ CONTAINERS = {  # with their options, script and judgement
     "no-lasting-data": ((*CHECKED, "--tmpfs=/data", "--volume=settings:/settings:ro"), WAITS, "down"),
     "hung-with-data": ((*CHECKED, "--volume=/data"), SERVES, "down"),
     "paused": (CHECKED, SERVES, "stopped_by_hand"),
-    "unpaused": (CHECKED, SERVES, "starting"),
+    "unpaused": (CHECKED, SERVES, "serving"),
     "stopped": ((), WAITS, "stopped_by_hand"),
     "crashed": ((), "exit 3", "down"),
     "crash-loop": (("--restart=always", "--volume=/data"), "exit 3", "down"),

@@ -14,7 +14,7 @@ from contextlib import suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from threading import Event, Thread, Timer
 
-EXITS = {"crash": (1, 1), "late": (40, 1), "quits": (20, 0)}  # after so many seconds, with this code
+EXITS = {"crash": (1, 1), "times_out": (15, 1), "late": (40, 1), "quits": (20, 0)}  # seconds, and exit code
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -83,7 +83,7 @@ class Replica:
         behaviour = self.plan["behaviour"]
         if behaviour in EXITS:
             Timer(EXITS[behaviour][0], self.exit, EXITS[behaviour][1:]).start()
-        if behaviour in ("crash", "mute"):
+        if behaviour in ("crash", "times_out", "mute"):
             Event().wait()
         module, name = os.environ.get("PROGRAM", "programs.StandIn").split(".")
         self.program = getattr(importlib.import_module(module), name)()

@@ -15,6 +15,7 @@ import msgspec
 
 from fleetwarden.adapters.substrates.docker import configuration, labels
 from fleetwarden.domain.actions import Revision
+from fleetwarden.domain.availability.allowance import names_database
 from fleetwarden.domain.fleet import Inactive, InstanceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.records import Record
@@ -97,6 +98,9 @@ class Container(Record):
     start_period_s: float = 0.0
     was_healthy: bool = False  # a probe of this run is known to have passed
     has_volume: bool = False
+    names_database: bool = False
+    unpaused: bool = False  # and not judged since; no event announces that it fails
+    interactive: bool = False
     inspection: bytes = b""  # as JSON, the parts that a clone needs
 
     @classmethod
@@ -110,6 +114,7 @@ class Container(Record):
         )
         settings, check = configuration.setting_digests(body), config.get("Healthcheck") or {}
         passes = (micros(each["Start"]) for each in health.get("Log") or () if not each["ExitCode"])
+        was_healthy, unpaused = max(passes, default=-1) >= micros(state["StartedAt"]), _is_unpaused(state, check)
         return cls(
             id=body["Id"],
             name=body["Name"].removeprefix("/"),
@@ -121,8 +126,11 @@ class Container(Record):
             settings=settings,
             number=int(number) if number.isdecimal() else 0,
             state=state["Status"],
-            health=_health(state, check),
-            was_healthy=max(passes, default=-1) >= micros(state["StartedAt"]),
+            health=("healthy" if was_healthy else "starting") if unpaused else health.get("Status", ""),
+            was_healthy=was_healthy,
+            unpaused=unpaused,
+            interactive=bool(config.get("AttachStdin")),
+            names_database=names_database(environment_of(config)),
             start_period_s=start_period_s(check) if health else 0,
             has_volume=any(each["RW"] and is_data_mount(each) for each in body.get("Mounts") or ()),
             probe_output=(health.get("Log") or [{}])[-1].get("Output", ""),
@@ -221,7 +229,7 @@ class Container(Record):
             if short and self.restart_count > CRASH_LOOP_RESTARTS and not self.retries_max:
                 return InstanceStatus.DOWN, f"crash loop: {self.exit_description}"
             return InstanceStatus.STARTING, f"{self.exit_description}; its restart policy is restarting it"
-        if self.state == "created" and self.start_error:
+        if self.start_error and (self.state == "created" or cause is ExitCause.EXITED):
             cause_text = re.sub(r" \([0-9a-f]{64}\)", "", next(redact_output([self.start_error], self.env)))
             return InstanceStatus.DOWN, f"cannot start: {cause_text}"
         if self.unstarted:
@@ -287,11 +295,11 @@ def is_data_mount(mount: Mapping[str, Any]) -> bool:
     return mount.get("Type") not in ("tmpfs", "npipe") and not mount.get("Source", "").endswith((".sock", ".socket"))
 
 
-def _health(state: Mapping[str, Any], check: Mapping[str, Any]) -> str:
+def _is_unpaused(state: Mapping[str, Any], check: Mapping[str, Any]) -> bool:
     """After a pause the engine says unhealthy until a probe passes, although none has failed."""
     health = state.get("Health") or {}
     unproven = state["Status"] == "running" and health.get("FailingStreak", 0) < (check.get("Retries") or 3)
-    return "starting" if unproven and health.get("Status") == "unhealthy" else str(health.get("Status", ""))
+    return bool(unproven and health.get("Status") == "unhealthy")
 
 
 def _signal_number(name: str) -> int:

@@ -10,7 +10,13 @@ from threading import Lock
 from fleetwarden.adapters.substrates.docker import followers, labels
 from fleetwarden.adapters.substrates.docker.checks import ExternalChecks
 from fleetwarden.adapters.substrates.docker.compose_files import ComposeFiles
-from fleetwarden.adapters.substrates.docker.container import UNFINISHED, Container, ExitCause
+from fleetwarden.adapters.substrates.docker.container import (
+    CRASH_LOOP_RESTARTS,
+    CRASH_LOOP_UPTIME,
+    UNFINISHED,
+    Container,
+    ExitCause,
+)
 from fleetwarden.adapters.substrates.docker.engine import Engine
 from fleetwarden.adapters.substrates.docker.events import EventWatcher
 from fleetwarden.adapters.substrates.docker.inventory import Inventory, Listed, jobs_among
@@ -19,6 +25,7 @@ from fleetwarden.adapters.substrates.docker.secrets import container_variables
 from fleetwarden.adapters.substrates.docker.served import ServedRevisions
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec
 from fleetwarden.adapters.substrates.docker.state import EndpointState
+from fleetwarden.domain.availability.allowance import outlasts
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.fleet import Inactive, InstanceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros
@@ -28,6 +35,7 @@ from fleetwarden.ports.system import Clock
 __all__ = ["Endpoint"]
 
 ROLLING_S = 5.0
+PROBE_OVERLAP: Micros = 2 * SECOND  # a probe that began just before a stop signal may fail because of it
 COMPOSE_UP: Micros = 300 * SECOND
 COMPOSE_STEP: Micros = 15 * SECOND  # for Compose to go on after it has created a container or a job has ended
 FUTILE_FOR: Micros = 1800 * SECOND  # so that a hidden cause costs at most two restarts an hour
@@ -110,7 +118,11 @@ class Endpoint:
         )
         lost, cannot_start = followers.shared_namespaces(container, self._owners(container))
         on_request_only, restart_due = container.on_request_only(cause, job=job), ""
-        never_ready = self._is_never_ready(container)
+        never_ready, history = self._is_never_ready(container), self.state.history(container.id)
+        if looping := status is not InstanceStatus.UNKNOWN and self._is_between_crashes(container):
+            status, detail = InstanceStatus.DOWN, f"crash loop: exited with code {history.exit_code}"
+        if container.auto_remove and container.alive and not (declared or container.interactive):
+            self.state.advance(container.id, "auto_removed_run", container.started_at)
         if never_ready and not on_request_only:
             on_request_only = self._restart_was_futile(container)
         if acting:
@@ -127,6 +139,9 @@ class Endpoint:
             needed = {spec: self._containers_of(spec) for spec in labels.restarts_after(container.labels)}
             restart_due = followers.restarted_dependency(container, needed, self.state, self.clock.now())
         inactive = container.inactive(cause, job=job, declared=declared) if status is InstanceStatus.UNKNOWN else None
+        if status is InstanceStatus.UNKNOWN and container.state == "running" and cause is ExitCause.STOPPED:
+            failed_before = container.probed is not None and container.probed[0] < history.signalled_at - PROBE_OVERLAP
+            inactive = None if failed_before else Inactive.STOPPING  # another healer's restart ends no outage
         if inactive is Inactive.PRESUMED_JOB:
             detail = f"{container.exit_description}, and may be a job; if so, label it {labels.JOB}=true"
         return Replica(
@@ -140,18 +155,36 @@ class Endpoint:
             restart_due=restart_due,
             job=job,
             inactive=inactive,
-            never_ready=never_ready and not lost,
+            never_ready=never_ready and not (lost or looping),
+            crash_looping=(looping or container.state == "restarting") and leftover is None,
+            crashed_after_s=max(runs) / SECOND if (runs := history.runs[: container.restart_count]) else None,
         )
 
+    def _is_between_crashes(self, container: Container) -> bool:
+        """Whether this run is likely to end like the last ones. After a run of 10 s the engine restarts it at once.
+
+        A worker without a health check may exit with 0 by design.
+        """
+        if container.restart_count <= CRASH_LOOP_RESTARTS or container.state != "running" or container.retries_max:
+            return False
+        history = self.state.history(container.id)
+        short = len(history.runs) >= CRASH_LOOP_RESTARTS and max(history.runs) < CRASH_LOOP_UPTIME
+        failing = container.health != "healthy" if container.health else bool(history.exit_code)
+        return short and failing and not outlasts(self.clock.now() - container.started_at, max(history.runs) / SECOND)
+
     def needs_volume(self, container: Container) -> bool:
-        """Whether a Compose service that it depends on has a volume."""
-        needed = labels.dependencies(container.labels)
-        return any(each.has_volume for spec in needed for each in self._containers_of(spec))
+        """Whether it names a database, or a Compose service that it depends on, also indirectly, may hold data."""
+        needed = list(labels.dependencies(container.labels))
+        for each in (each for spec in needed for each in self._containers_of(spec)):  # grows while it is walked
+            if each.has_volume:
+                return True
+            needed.extend(spec for spec in labels.dependencies(each.labels) if spec not in needed)
+        return container.names_database
 
     def _is_never_ready(self, container: Container) -> bool:
         """The engine keeps only five probes, so a pass is recorded."""
         if container.was_healthy or container.health == "healthy":
-            self.state.record_healthy(container.id, container.started_at)
+            self.state.advance(container.id, "healthy_run", container.started_at)
         checked = container.state == "running" and bool(container.health)
         return checked and self.state.history(container.id).healthy_run < container.started_at
 

@@ -19,7 +19,7 @@ import structlog
 from fleetwarden.adapters.substrates.docker.engine import STREAM_IDLE_S, Engine, EngineError, Json
 from fleetwarden.adapters.substrates.docker.inventory import Inventory
 from fleetwarden.adapters.substrates.docker.labels import SWARM_SERVICE, specs_of
-from fleetwarden.adapters.substrates.docker.state import EndpointState
+from fleetwarden.adapters.substrates.docker.state import EndpointState, Vanished
 
 __all__ = ["EventWatcher"]
 
@@ -116,13 +116,23 @@ class EventWatcher:
         elif action in ("kill", "stop") and (at > history.signalled_at or history.by_shutdown):
             self._signalled(container_id, event)
         elif action == "die" and at > history.died_at:
-            self._state.update(container_id, died_at=at)
+            self._exited(container_id, at, attributes)
+        elif action == "start":
+            self._state.advance(container_id, "started_at", at)
         elif action == "health_status: healthy":
-            self._state.record_healthy(container_id, at)
+            self._state.advance(container_id, "healthy_run", at)
         if action == "health_status: unhealthy" or (action == "die" and at > history.died_at):
             for spec in specs_of(attributes.get("name", ""), attributes):
                 if spec.selector in self._services:
                     self._on_change(self._services[spec.selector])
+
+    def _exited(self, container_id: str, at: int, attributes: Mapping[str, str]) -> None:
+        history, code = self._state.history(container_id), int(attributes.get("exitCode", 0))
+        run, name = history.auto_removed_run, attributes.get("name", "")
+        asked = history.own_run == run or (history.signalled_at >= run and not history.by_shutdown)
+        for spec in specs_of(name, attributes) if 0 <= run < at and not asked else ():
+            self._state.record_vanished(spec.selector, Vanished(name, at, code))
+        self._state.record_exit(container_id, at, code)
 
     def _signalled(self, container_id: str, event: Json) -> None:
         """Record a stop.  Any other signal, such as one that reloads or rotates logs, says nothing about an exit."""
@@ -130,7 +140,7 @@ class EventWatcher:
         sent = event["Actor"]["Attributes"].get("signal")  # a stop event has none
         with suppress(EngineError):  # a signal that cannot be judged counts as a stop
             container = self._inventory.inspect(container_id)
-            if container is None or sent not in (None, _SIGKILL, str(container.stop_signal)):
+            if container is not None and sent not in (None, _SIGKILL, str(container.stop_signal)):
                 return
         if self._engine.remembers(event):
             self._resolve_doubts(shutdown=False)  # a burst had displaced their events, or a request failed

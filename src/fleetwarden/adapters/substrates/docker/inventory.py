@@ -115,7 +115,12 @@ class Inventory:
         container = self._inspect(entry.id)
         slot.clear()
         # No event announces a failed start.
-        if container is not None and container.health != "starting" and container.state != "created":
+        if (
+            container is not None
+            and container.health != "starting"
+            and container.state != "created"
+            and not container.unpaused
+        ):
             slot[container.state] = (fingerprint, container)
         return container and self._with_health(container)
 

@@ -18,7 +18,7 @@ from fleetwarden.adapters.substrates.docker.followed_images import image_of_cont
 from fleetwarden.adapters.substrates.docker.followers import followers_by_workload
 from fleetwarden.adapters.substrates.docker.images import deployable, pruned, record_source
 from fleetwarden.adapters.substrates.docker.order import starts_first
-from fleetwarden.adapters.substrates.docker.replicas import Replica, observe_containers, record_stable
+from fleetwarden.adapters.substrates.docker.replicas import Replica, observe_containers, observe_vanished, record_stable
 from fleetwarden.adapters.substrates.docker.side_effects import side_effects, unconfirmed
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec, spec_of
 from fleetwarden.adapters.substrates.docker.swarm import SwarmService, container_of, image_of, read_services
@@ -129,7 +129,13 @@ class DockerFleetObserver:
         }
         for service in services:
             spec = spec_of(service)
-            if not (replicas := found[spec.selector]):
+            replicas = found[spec.selector]
+            if (vanished := endpoint.state.vanished(spec.selector)) is not None:
+                if all(each.container.auto_remove and each.container.started_at < vanished.at for each in replicas):
+                    yield observe_vanished(service, vanished, at)
+                    continue
+                endpoint.state.record_vanished(spec.selector, None)
+            if not replicas:
                 yield replace(self._unknown(service, endpoint.not_found(spec), at), missing=True)
                 continue
             record_stable(endpoint.state, spec.selector, replicas)

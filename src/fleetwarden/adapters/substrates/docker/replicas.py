@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from fleetwarden.adapters.substrates.docker.container import Container, ExitCause
 from fleetwarden.adapters.substrates.docker.labels import REPLACES, replica_name
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec, spec_of
-from fleetwarden.adapters.substrates.docker.state import EndpointState
+from fleetwarden.adapters.substrates.docker.state import EndpointState, Vanished
 from fleetwarden.adapters.substrates.status import roll_up
 from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.fleet import (
@@ -22,7 +22,7 @@ from fleetwarden.domain.fleet import (
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.records import Record
 
-__all__ = ["Replica", "observe_containers", "record_stable"]
+__all__ = ["Replica", "observe_containers", "observe_vanished", "record_stable"]
 
 
 class Replica(Record):
@@ -37,6 +37,8 @@ class Replica(Record):
     job: bool = False
     inactive: Inactive | None = None
     never_ready: bool = False  # it runs, and has not passed its health check since it started
+    crash_looping: bool = False  # the engine keeps restarting it, and another restart would only reset its backoff
+    crashed_after_s: float | None = None  # see `ObservedInstance`
 
     @property
     def completed(self) -> bool:
@@ -67,11 +69,6 @@ class Replica(Record):
     def parked(self) -> bool:
         """Whether the plane stopped it on purpose.  It then does not count as a replica."""
         return self.cause in (ExitCause.STOPPED_BY_US, ExitCause.SCALED_TO_ZERO) and not self.container.alive
-
-    @property
-    def crash_looping(self) -> bool:
-        """Whether the engine keeps restarting it. Another restart would only reset the engine's backoff."""
-        return self.container.state == "restarting" and self.leftover is None
 
     @property
     def held(self) -> bool:
@@ -105,6 +102,31 @@ def _awaits_start(replica: Replica) -> bool:
     return shut_down and not replica.on_request_only and replica.leftover is None
 
 
+def observe_vanished(service: Service, container: Vanished, at: Micros) -> ObservedService:
+    """Nothing is left to restart, so only a person can help."""
+    failed = container.exit_code != 0
+    replica = ObservedInstance(
+        id=container.name,
+        status=InstanceStatus.DOWN if failed else InstanceStatus.UNKNOWN,
+        detail=f"exited with code {container.exit_code} and was removed, since it was run with --rm; run it again",
+        version=service.version,
+        incurable=failed,
+        inactive=None if failed else Inactive.PRESUMED_JOB,
+    )
+    status, detail = roll_up([replica], total=1, wanted=service.wanted, presence=Presence.STARTED)
+    return ObservedService(
+        name=service.name,
+        observed_at=at,
+        source=DockerSpec.substrate,
+        status=status,
+        total=1,
+        instances=(replica,),
+        detail=detail,
+        since=container.at,
+        vanished=failed,
+    )
+
+
 def observe_containers(
     service: Service,
     found: Sequence[Replica],
@@ -128,6 +150,7 @@ def observe_containers(
             check_unproven=replica.container.fails_unproven_check,
             restart_due=replica.restart_due,
             restarts=replica.container.restart_count,
+            crashed_after_s=replica.crashed_after_s,
             start_grace_s=replica.container.startup_s if replica.container.in_first_start else 0.0,
             incurable=replica.status is InstanceStatus.DOWN and replica.crash_looping,
             inactive=replica.inactive,
@@ -169,4 +192,5 @@ def observe_containers(
         deployable=tuple(deployable),
         side_effects=side_effects,
         has_volume=any(replica.container.has_volume for replica in found),
+        needs_volume=found[0].container.names_database,
     )

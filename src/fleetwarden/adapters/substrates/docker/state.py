@@ -16,15 +16,16 @@ import msgspec
 import structlog
 
 from fleetwarden.adapters.substrates.docker.configuration import image_in
-from fleetwarden.adapters.substrates.docker.container import Container, ExitCause
+from fleetwarden.adapters.substrates.docker.container import CRASH_LOOP_RESTARTS, Container, ExitCause
 from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.identifiers import SECOND, Micros
 
-__all__ = ["EndpointState"]
+__all__ = ["EndpointState", "Vanished"]
 
 log = structlog.get_logger(__name__)
 IMAGES_MAX = 50  # per workload
 REVISIONS_MAX = 10
+VANISHED_MAX = 200
 STOP_SLACK_S = 30
 RACE: Micros = 5 * SECOND
 
@@ -41,6 +42,18 @@ class History(msgspec.Struct, frozen=True, omit_defaults=True):
     own_at: Micros = 0
     healthy_run: Micros = -1  # a time within the last run that was healthy
     hooked_key: str = ""  # of the rollout that has run its post_start hook
+    started_at: Micros = -1
+    runs: tuple[Micros, ...] = ()  # the lengths of the last ones that have ended, the latest first
+    exit_code: int = 0  # of the latest of them; the engine clears it with the next start
+    auto_removed_run: Micros = -1  # the start time of a run at whose end the engine removes it
+
+
+class Vanished(msgspec.Struct, frozen=True):
+    """A container that ended unasked, and that the engine removes because of `--rm`."""
+
+    name: str
+    at: Micros
+    exit_code: int
 
 
 class _Served(msgspec.Struct, frozen=True):
@@ -56,6 +69,7 @@ class _Content(msgspec.Struct):
     sources: dict[str, str] = {}  # by short image id: its digest reference in a registry, or ""
     pulled: dict[str, str] = {}  # by image id: the reference of an update that the plane has pulled
     tagged: dict[str, str] = {}  # by selector: the id of the last image that got the tag of its version
+    vanished: dict[str, Vanished] = {}  # by selector
 
 
 _EMPTY = History()
@@ -85,27 +99,41 @@ class EndpointState:
             self._dirty = True
             self.save()
 
-    def record_healthy(self, container_id: str, at: Micros) -> None:
-        """The next observation saves it."""
+    def advance(self, container_id: str, field: str, at: Micros) -> None:
+        """Move one of its times forward. The next observation saves it."""
         with self._lock:
-            if (history := self.history(container_id)).healthy_run < at:
-                self._content.containers[container_id] = msgspec.structs.replace(history, healthy_run=at)
+            if getattr(history := self.history(container_id), field) < at:
+                self._content.containers[container_id] = msgspec.structs.replace(history, **{field: at})
                 self._dirty = True
+
+    def record_exit(self, container_id: str, at: Micros, exit_code: int) -> None:
+        history = self.history(container_id)
+        runs = (at - history.started_at, *history.runs) if history.died_at < history.started_at <= at else ()
+        self.update(container_id, died_at=at, runs=runs[:CRASH_LOOP_RESTARTS], exit_code=exit_code)
+
+    def vanished(self, selector: str) -> Vanished | None:
+        return self._content.vanished.get(selector)
+
+    def record_vanished(self, selector: str, container: Vanished | None) -> None:
+        with self._lock:
+            others = [each for each in self._content.vanished.items() if each[0] != selector][-VANISHED_MAX:]
+            self._content.vanished = dict(others) | ({} if container is None else {selector: container})
+            self._dirty = True
 
     def exit_cause(self, container: Container, now: Micros) -> ExitCause:
         """Why the container's latest run ended, or is about to."""
         history = self.history(container.id)
-        if history is _EMPTY:
-            return ExitCause.UNKNOWN
-        patience = (container.stop_timeout_s + STOP_SLACK_S) * SECOND
+        timeout = (container.stop_timeout_s + STOP_SLACK_S) * SECOND
         # In a crash loop, the restart policy may begin another run just before our stop arrives.
         raced = container.restart_count and not container.alive and abs(container.started_at - history.own_at) < RACE
         if history.own_run == container.started_at or (raced and history.own_run > 0):
-            if not container.alive or now - history.own_at < patience:
+            if not container.alive or now - history.own_at < timeout:
                 return history.own_cause
             self.update(container.id, own_run=-1)  # the request never arrived
+        if container.state == "exited" and container.start_error:  # it was started since any stop, and that failed
+            return ExitCause.EXITED
         ended = now if container.alive else container.finished_at
-        if history.signalled_at >= max(container.started_at, ended - patience):
+        if history.signalled_at >= max(container.started_at, ended - timeout):
             if not history.by_shutdown:
                 return ExitCause.STOPPED
             return ExitCause.UNKNOWN if container.id in self.doubtful else ExitCause.ENGINE_SHUTDOWN

@@ -12,6 +12,7 @@ from fleetwarden.adapters.substrates.docker.container import (
     CRASH_LOOP_UPTIME,
     JOB_RUN_MAX,
     deployed_as,
+    environment_of,
     is_data_mount,
     micros,
     start_period_s,
@@ -20,6 +21,7 @@ from fleetwarden.adapters.substrates.docker.engine import Engine, Json
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec
 from fleetwarden.adapters.substrates.status import roll_up
 from fleetwarden.domain.actions import Kind
+from fleetwarden.domain.availability.allowance import names_database
 from fleetwarden.domain.fleet import (
     Inactive,
     InstanceStatus,
@@ -29,7 +31,7 @@ from fleetwarden.domain.fleet import (
     Service,
     ServiceStatus,
 )
-from fleetwarden.domain.identifiers import Micros, digest
+from fleetwarden.domain.identifiers import SECOND, Micros, digest
 from fleetwarden.domain.redaction import redact
 
 __all__ = ["FAILED", "SwarmService", "container_of", "image_of", "read_services", "template_digest"]
@@ -168,6 +170,7 @@ class SwarmService:
             started_at=micros(task["CreatedAt"]),
             identity=task["ID"],
             restarts=len(exits),
+            crashed_after_s=max((_lifetime(each) / SECOND for each in exits), default=None),
             inactive=inactive,
             starting_since=micros(task["Status"]["Timestamp"]) if state == "starting" else None,
             start_period_s=start_period_s(self._check) if self._check else 0,
@@ -192,7 +195,7 @@ class SwarmService:
             status, detail = ServiceStatus.DEGRADED, "no node is available for this global service"
         elif len(instances) < total:
             status, detail = ServiceStatus.DEGRADED, detail or "waiting for Swarm to create tasks"
-        mounts = self.spec["TaskTemplate"].get("ContainerSpec", {}).get("Mounts") or ()
+        container = self.spec["TaskTemplate"].get("ContainerSpec", {})
         return ObservedService(
             name=service.name,
             observed_at=at,
@@ -217,7 +220,8 @@ class SwarmService:
             template=self.template,
             ready_in_rollout=self._ready_in_update(ready),
             side_effects=_JOB_EFFECTS if self.on_request_only else _EFFECTS,
-            has_volume=any(is_data_mount(each) and not each.get("ReadOnly") for each in mounts),
+            has_volume=any(is_data_mount(each) and not each.get("ReadOnly") for each in container.get("Mounts") or ()),
+            needs_volume=names_database(environment_of(container)),
         )
 
     def _ready_in_update(self, ready: int) -> int:

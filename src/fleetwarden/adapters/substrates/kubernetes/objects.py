@@ -331,6 +331,7 @@ class StateDetail(Fields):
     message: str = ""
     exit_code: int = 0
     started_at: datetime | None = None
+    finished_at: datetime | None = None
 
 
 class _ContainerState(Fields):

@@ -15,6 +15,7 @@ from fleetwarden.adapters.substrates.kubernetes.repair import why_not_automatica
 from fleetwarden.adapters.substrates.kubernetes.spec import STATEFUL_SET, KubernetesSpec, spec_of
 from fleetwarden.adapters.substrates.status import roll_up
 from fleetwarden.domain.actions import Kind
+from fleetwarden.domain.availability.allowance import names_database
 from fleetwarden.domain.fleet import (
     Inactive,
     InstanceStatus,
@@ -88,6 +89,7 @@ def observation(
         action_key=workload.metadata.annotations.action,
         rolling_out=workload.rolling_out and not stalled,
         has_volume=any(pod.spec.has_volume for pod in pods[:1]),
+        needs_volume=any(names_database(_environment(pod)) for pod in pods[:1]),
     )
 
 
@@ -181,9 +183,20 @@ def replica(pod: Pod, workload: Workload, container: str, stalled: str = "") -> 
         identity=pod.metadata.uid,
         unready=pod.lost_readiness,
         restarts=sum(found.restart_count for found in pod.status.container_statuses),
+        crashed_after_s=None if pod.ready else _crashed_after_s(pod),
         starting_since=_starting_since(pod),
         start_period_s=0 if pod.ready else max((each.start_period_s for each in pod.spec.containers), default=0),
     )
+
+
+def _environment(pod: Pod) -> dict[str, str]:
+    return {each.name: each.value for part in (*pod.spec.init_containers, *pod.spec.containers) for each in part.env}
+
+
+def _crashed_after_s(pod: Pod) -> float | None:
+    runs = filter(None, (each.last_state.terminated for each in pod.status.container_statuses))
+    lengths = ((run.finished_at - run.started_at).total_seconds() for run in runs if run.started_at and run.finished_at)
+    return max(lengths, default=None)
 
 
 def _starting_since(pod: Pod) -> Micros | None:
