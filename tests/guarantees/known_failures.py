@@ -27,7 +27,7 @@ def _releases(least):
 
 def _crashes_after_migration(events):
     migrated = min((event.at for event in events if event.value == "migrates"), default=FOREVER)
-    crashes = ("crash", "crash_all", "failing_starts", "recovery", "hang")
+    crashes = ("crash", "crash_all", "failing_starts", "recovery", "replay", "hang")
     return any(event.kind in crashes and event.at + event.lasts_s >= migrated for event in events)
 
 

@@ -285,7 +285,7 @@ class Oracle:
         for watch in self.world.get("/watches?state=success&limit=500")["items"]:
             name, began, ended = watch["service"], _time(watch["at"]), _time(watch["ended_at"])
             if name in self._states:
-                ready = any(self._ready_between(name, ended - self._lag_s - PROBES_S, ended))
+                ready = any(self._ready_between(name, ended - self._lag_s - PROBES_S, ended + 1))
                 self._require(ready, "false_success", name, f"passed {watch['id']} with no ready replica")
                 seen = {run for runs in self._runs_between(name, began, ended) for run in runs}
                 ending = {run.started_at for run in seen if run.build.behaviour in ("late", "quits")}

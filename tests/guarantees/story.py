@@ -98,6 +98,7 @@ KINDS = {
         "every replica crashes, and each start exits with 1, also late", 4, (5, 60, 60, 400, FOREVER)
     ),
     "recovery": Kind("every replica crashes, and needs so many seconds in one run to serve", 3, values=(45, 120, 400)),
+    "replay": Kind("a recovery within the same run, which its log shows", 0, platforms=(COMPOSE,)),
     "no_capacity": Kind("its replicas are evicted, and none can be placed", 3, (150, FOREVER), platforms=_ENGINES[1:]),
     "lost_route": Kind("the plane's probes do not reach it", 6, (40, 200, FOREVER), platforms=(COMPOSE,)),
     "pause": Kind("a person pauses it", 2, (8, 200, FOREVER), platforms=(COMPOSE,)),
@@ -142,6 +143,8 @@ def generate(seed, platform=None, *, span_s=600, kinds=KINDS):
         value = random.choice([each for each in kind.values if _is_possible(story, shape, each, at)])
         if name == "failing_starts" and Random(f"timeout {seed} {at}").random() < 0.25:
             value = "times_out"  # after 15 s, which resets Docker's backoff
+        if name == "recovery" and platform == COMPOSE and "replay" in kinds and Random(f"{seed} {at}").random() < 0.4:
+            name = "replay"
         event = Event(at, name, "" if kind.fleet_wide else shape.name, random.choice(kind.lasts_s), value)
         story = replace(story, events=(*story.events, event))
     return story

@@ -52,8 +52,9 @@ def test_a_migration_beside_the_old_container_completes_without_a_page():
     assert (result.serving, result.actions, result.pages) == (["migrates"], ["deploy"], [])
 
 
-def test_a_recovery_is_not_restarted():
-    result = outcome(single(COMPOSE, DB, (3, "recovery", 0, 400)))
+@pytest.mark.parametrize("kind", ["recovery", "replay"])
+def test_a_recovery_is_not_restarted(kind):
+    result = outcome(single(COMPOSE, DB, (3, kind, 0, 400)))
     assert (result.serving, result.actions, len(result.pages)) == (["good"], [], 1)
 
 
@@ -237,6 +238,19 @@ def test_a_crash_loop_whose_runs_reset_dockers_backoff_is_paged(shape):
     result = outcome(single(COMPOSE, shape, (3, "failing_starts", FOREVER, "times_out")))
     assert "crash loop: exited with code 1" in result.pages[0]
     assert (result.actions, result.service["status"]) == ([], "down")
+
+
+def test_a_swarm_crash_loop_without_a_health_check_is_never_shown_as_recovered():
+    story = single(
+        SWARM, replace(WEB, probed_by=""), (3, "failing_starts", FOREVER, "times_out"), needs_approval=("restart",)
+    )
+    result = outcome(story)
+    assert (len(result.pages), result.service["status"]) == (1, "down")
+
+
+def test_a_database_that_hangs_after_a_replay_is_restarted():
+    [age_s] = outcome(single(COMPOSE, DB, (3, "replay", 0, 45), (200, "hang"))).stopped_after_s
+    assert 200 < age_s < 400
 
 
 def test_a_migration_after_some_quick_exits_completes():

@@ -53,7 +53,7 @@ from fleetwarden.domain.notifications.wording import headline
 from fleetwarden.domain.policy.approvers import progress_of
 from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.policy.external import executed_externally
-from fleetwarden.domain.reconciliation.planner import with_evidence
+from fleetwarden.domain.reconciliation.planner import same_identity, with_evidence
 from fleetwarden.domain.rollouts.revisions import known_in
 from fleetwarden.domain.rollouts.versions import unclear
 from fleetwarden.domain.sharding import covered_by
@@ -486,6 +486,8 @@ def _conclusive(
     if observed.missing:
         return observed
     if request.kind == Kind.ROLLBACK and request.source == Source.DEPLOY_WATCH:
+        if observed.status is not ServiceStatus.UNKNOWN and not same_identity(request, service, observed):
+            return observed  # a grant would be refused
         failing = any(known.replicas and service.quarantine_of(known.revision) for known in known_in(observed))
         return None if failing or unclear(observed) or not service.aside else observed
     if request.source != Source.RECONCILER:

@@ -460,7 +460,7 @@ class ObservedInstance(Record, gc=False):  # 10,000 per pass, and never in a ref
     start_grace_s: float = 0.0  # while it starts: how long the platform's own health check allows for that
     outdated: bool = False  # the platform is replacing it by a replica of its current template
     inactive: Inactive | None = None
-    starting_since: Micros | None = None  # the start of its current run, while that has never been ready
+    starting_since: Micros | None = None  # the start of its run or recovery, until it has been ready
     start_period_s: float = 0.0  # the time for a start that its user has declared to the platform
     # What follows is set by the plane, never by an observer: see `domain.availability.allowance`.
     allowance_s: float = 0.0

@@ -55,7 +55,8 @@ def test_removed_containers_are_no_storm(world, rig):
 
 
 def causes(world):
-    return {each["subject"]: each["cause"] for each in world.ask("/incidents?state=open")["items"]}
+    incidents = (world.ask(f"/incidents/{each['id']}") for each in world.ask("/incidents?state=open")["items"])
+    return {service["name"]: each["cause"] for each in incidents for service in each["services"]}
 
 
 def test_a_restart_by_hand_whose_start_fails_is_an_incident(world, rig, tmp_path):

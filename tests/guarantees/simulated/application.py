@@ -21,6 +21,7 @@ class Process:
     ends_at: float = math.inf
     code: int = 0
     paused: bool = False
+    replays: bool = False
 
     @property
     def alive(self):
@@ -38,7 +39,7 @@ class Process:
 
     def hang(self):
         self.application.note_progress()
-        self.ready_at = math.inf
+        self.ready_at, self.replays = math.inf, False
 
     def interrupt(self):
         """The plane stops it."""
@@ -83,6 +84,8 @@ class Application:
         for process in self.processes[: 1 if event.kind in ("crash", "hang") else None]:
             if event.kind == "hang":
                 process.hang()
+            elif event.kind == "replay" and process.responds:
+                process.ready_at, process.replays, self.work_s = self.now() + event.value, True, event.value
             elif event.kind in ("crash", "crash_all"):
                 process.exit(event.value)
             elif event.kind in ("failing_starts", "recovery"):

@@ -220,8 +220,10 @@ class Compose(Engine):
     def get_containers_json(self, name, *_):
         return self._named(name).inspected() if name else [each.listed() for each in self.containers]
 
-    def get_containers_logs(self, *_):
-        return "the last line"
+    def get_containers_logs(self, name, *_):
+        process = self._named(name).process
+        replays = process and process.replays and self.now() < process.ready_at
+        return "[7] LOG:  redo in progress" if replays else "the last line"
 
     def post_containers_create(self, _name, body, query):
         self._require_free(query["name"])

@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from tests.guarantees.history import QUIET_S
-from tests.guarantees.story import BYSTANDER, COMPOSE, FOREVER, Shape, generate
+from tests.guarantees.story import BYSTANDER, COMPOSE, FOREVER, KINDS, Shape, generate
 
 STACK = (
     Shape("db", volume=True),
@@ -23,7 +23,7 @@ def on_stack(story):
 
 
 def story_of(seed, platform):
-    story = generate(seed, platform)
+    story = generate(seed, platform, kinds=[kind for kind in KINDS if kind != "replay"])
     return on_stack(story) if platform == COMPOSE else story
 
 

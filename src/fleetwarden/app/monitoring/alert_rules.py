@@ -42,7 +42,7 @@ class StoreRule:
 
 
 class PassRule:
-    """Pages when a pass that repairs or reports keeps failing with a writable store, as on a damaged table."""
+    """Pages when a pass that repairs or reports hangs or keeps failing, as on a locked or damaged table."""
 
     def __init__(
         self,
@@ -65,11 +65,8 @@ class PassRule:
         now = self._clock.monotonic()
         if not self._probe.is_stable():  # that has its own alert
             self._writable_since = self._changed_at = now
-        failing = (
-            redact(f"{name} keeps failing: {state.error}")
-            for name, state in self._passes().items()
-            if name in ESSENTIAL and state.failures_in_a_row > 1 and (state.last_ended or 0) > self._writable_since
-        )
+        passes = self._passes()
+        failing = filter(None, (self._failure(name, passes[name], now) for name in ESSENTIAL if name in passes))
         before, self.failure = self.failure, next(failing, "")
         if bool(before) != bool(self.failure):
             self._changed_at = now
@@ -78,6 +75,12 @@ class PassRule:
         elif now - self._changed_at >= PAGE_AFTER_S:
             self._alert.resolve(f"The plane on {self._host} works again")
         return self._alert.deliver()
+
+    def _failure(self, name: str, state: TickState, now: float) -> str:
+        if state.late and now > self._writable_since:
+            return f"{name} hangs: {state.late}"
+        failing = state.failures_in_a_row > 1 and (state.last_ended or 0) > self._writable_since
+        return redact(f"{name} keeps failing: {state.error}") if failing else ""
 
 
 class DiskRule:

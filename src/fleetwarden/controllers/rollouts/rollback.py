@@ -25,7 +25,7 @@ from fleetwarden.controllers.state.versions import rollback_after
 from fleetwarden.controllers.state.watch_finish import NO_ACTION, FollowUpResult, describe_failure
 from fleetwarden.controllers.state.watch_start import ATTEMPTS_MAX, key_of_attempt
 from fleetwarden.domain.actions import ActionRequest, Kind, LeaseFence, Source
-from fleetwarden.domain.availability.allowance import CRASHES_TOLERATED
+from fleetwarden.domain.availability.allowance import keeps_crashing
 from fleetwarden.domain.blocks import Block
 from fleetwarden.domain.contract.lifecycle import IntentOperation, SignalSummaryRef
 from fleetwarden.domain.contract.records import RollbackPolicy
@@ -275,5 +275,5 @@ class WatchFollowUp:
 
 def _protected(watch: DeployWatch, seen: ObservedService) -> list[ObservedInstance]:
     """The replicas that its rollback may not stop unasked."""
-    spared = [each for each in seen.instances if each.protected and each.restarts <= CRASHES_TOLERATED]
+    spared = [each for each in seen.instances if each.protected and not keeps_crashing(each, seen.observed_at)]
     return [] if watch.findings.aborted else spared

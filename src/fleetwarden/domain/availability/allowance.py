@@ -16,7 +16,15 @@ from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedS
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.specs.rollout import ALLOWANCE_S_MAX, RolloutBlock
 
-__all__ = ["CRASHES_TOLERATED", "EXCEEDED", "allowance_s", "names_database", "outlasts", "with_allowance"]
+__all__ = [
+    "CRASHES_TOLERATED",
+    "EXCEEDED",
+    "allowance_s",
+    "keeps_crashing",
+    "names_database",
+    "outlasts",
+    "with_allowance",
+]
 
 EXCEEDED = "exceeded_allowance_s"  # in a repair's evidence of a replica
 CRASHES_TOLERATED = 1  # a release that the platform restarts more often keeps crashing
@@ -35,6 +43,11 @@ def names_database(environment: Mapping[str, str]) -> bool:
 def outlasts(age: Micros, crashed_after_s: float | None) -> bool:
     """Whether a run has got clearly further than those that crashed, as once the database that they lacked is up."""
     return crashed_after_s is not None and age > (1.5 * crashed_after_s + 2) * SECOND
+
+
+def keeps_crashing(replica: ObservedInstance, now: Micros) -> bool:
+    age = now - (replica.starting_since or now)
+    return replica.restarts > CRASHES_TOLERATED and not outlasts(age, replica.crashed_after_s)
 
 
 def allowance_s(block: RolloutBlock, *, has_volume: bool, needs_volume: bool, release: bool) -> float:
@@ -59,8 +72,7 @@ def with_allowance(
             needs_volume=observed.needs_volume,
             release=release or not served,
         )
-        further = outlasts(observed.observed_at - replica.starting_since, replica.crashed_after_s)
-        if not seconds or (release and replica.restarts > CRASHES_TOLERATED and not further):
+        if not seconds or (release and keeps_crashing(replica, observed.observed_at)):
             return replica
         seconds = max(seconds, replica.start_period_s, min(2 * _exceeded_s(replica, restarts), ALLOWANCE_S_MAX))
         ends_at = replica.starting_since + int(seconds * SECOND)

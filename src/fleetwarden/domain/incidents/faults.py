@@ -384,7 +384,7 @@ def _left_alone(situation: Situation, observed: ObservedService) -> tuple[str, N
         why = "Nothing shows why it exited, so it may have been stopped on purpose"
         return why, remedies.restart(name, _to_restart(observed, [replica]), "If it should run, restart it")
     for replica in (each for each in observed.instances if each.protected):
-        why = "It has not been ready since it started, and may be migrating or recovering data, so it is left running"
+        why = "It has not been seen ready, and may be migrating or recovering data, so it is left running"
         back = replace(remedies.roll_back(name, ""), label="If it is stuck, roll it back")
         if running is not None and running.kind == Kind.DEPLOY:
             return why, replace(back, command=f"fleetwarden rollout abort {name}")
@@ -401,7 +401,9 @@ def _left_alone(situation: Situation, observed: ObservedService) -> tuple[str, N
 def _approvals(situation: Situation) -> list[ActionApproval]:
     """The pending approvals that would repair the service, the most useful first."""
     ref = "" if situation.block is None else situation.block.ref
-    useful = [each for each in situation.approvals if each.request.kind in REPAIRS or each.id == ref]
+    stopped = situation.observed is not None and situation.observed.presence is not Presence.STARTED
+    kinds = (Kind.START,) if stopped else REPAIRS
+    useful = [each for each in situation.approvals if each.request.kind in kinds or each.id == ref]
     return sorted(useful, key=lambda each: (each.request.kind != Kind.ROLLBACK, each.id != ref))
 
 

@@ -44,6 +44,7 @@ __all__ = [
     "identity",
     "in_service",
     "other_repairs",
+    "same_identity",
     "start_count",
     "still_needed",
     "undecidable",
@@ -338,7 +339,7 @@ def undecidable(request: ActionRequest, observed: ObservedService | None) -> str
     return None
 
 
-def _same_identity(request: ActionRequest, service: Service, observed: ObservedService | None) -> bool:
+def same_identity(request: ActionRequest, service: Service, observed: ObservedService | None) -> bool:
     """A request made before its store was copied to PostgreSQL names no host; placement alone is no change."""
     if request.identity == identity(service, observed):
         return True
@@ -356,7 +357,7 @@ def still_needed(request: ActionRequest, service: Service, observed: ObservedSer
     Checked just before every side effect, and before a grant is enqueued. Only controller requests are compared with
     the fleet's state, since a manual request is not a repair.
     """
-    if not _same_identity(request, service, observed):
+    if not same_identity(request, service, observed):
         recreated = "was recreated or " if observed is not None and observed.uid else ""
         return f"{service.name} {recreated}has a changed declaration"
     if service.mode is Mode.OBSERVE:

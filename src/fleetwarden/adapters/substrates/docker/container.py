@@ -43,6 +43,7 @@ JOB_RUN_MAX: Micros = 3600 * SECOND
 PROBE_OUTPUT_MAX = 160
 WITHHELD = withheld("allow GET /containers/ID/archive")
 CLONED = ("Id", "Name", "Config", "HostConfig", "Mounts", "NetworkSettings", "ImageManifestDescriptor")
+_NO_DATA = re.compile(r"\.sock(et)?$|^/etc/(localtime|timezone)$|^/(proc|sys|dev/(bus|dri|log|net|shm|snd))(/|$)")
 _UNDECIDED = {"starting": InstanceStatus.STARTING, "unreachable": InstanceStatus.UNKNOWN}
 
 
@@ -229,7 +230,7 @@ class Container(Record):
             if short and self.restart_count > CRASH_LOOP_RESTARTS and not self.retries_max:
                 return InstanceStatus.DOWN, f"crash loop: {self.exit_description}"
             return InstanceStatus.STARTING, f"{self.exit_description}; its restart policy is restarting it"
-        if self.start_error and (self.state == "created" or cause is ExitCause.EXITED):
+        if self.start_error and (self.state == "created" or cause in (ExitCause.EXITED, ExitCause.INTERRUPTED)):
             cause_text = re.sub(r" \([0-9a-f]{64}\)", "", next(redact_output([self.start_error], self.env)))
             return InstanceStatus.DOWN, f"cannot start: {cause_text}"
         if self.unstarted:
@@ -292,7 +293,9 @@ def environment_of(config: Mapping[str, Any]) -> dict[str, str]:
 
 def is_data_mount(mount: Mapping[str, Any]) -> bool:
     """Of a container or a Swarm task. The engine does not say whether a path is a socket."""
-    return mount.get("Type") not in ("tmpfs", "npipe") and not mount.get("Source", "").endswith((".sock", ".socket"))
+    return mount.get("Type") not in ("tmpfs", "npipe") and not any(
+        _NO_DATA.search(mount.get(end, "")) for end in ("Source", "Destination", "Target")
+    )
 
 
 def _is_unpaused(state: Mapping[str, Any], check: Mapping[str, Any]) -> bool:

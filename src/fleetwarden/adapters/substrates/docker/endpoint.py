@@ -20,6 +20,7 @@ from fleetwarden.adapters.substrates.docker.container import (
 from fleetwarden.adapters.substrates.docker.engine import Engine
 from fleetwarden.adapters.substrates.docker.events import EventWatcher
 from fleetwarden.adapters.substrates.docker.inventory import Inventory, Listed, jobs_among
+from fleetwarden.adapters.substrates.docker.recovering import is_recovering
 from fleetwarden.adapters.substrates.docker.replicas import Replica
 from fleetwarden.adapters.substrates.docker.secrets import container_variables
 from fleetwarden.adapters.substrates.docker.served import ServedRevisions
@@ -118,12 +119,12 @@ class Endpoint:
         )
         lost, cannot_start = followers.shared_namespaces(container, self._owners(container))
         on_request_only, restart_due = container.on_request_only(cause, job=job), ""
-        never_ready, history = self._is_never_ready(container), self.state.history(container.id)
+        starting_since, history = self._starting_since(container), self.state.history(container.id)
         if looping := status is not InstanceStatus.UNKNOWN and self._is_between_crashes(container):
             status, detail = InstanceStatus.DOWN, f"crash loop: exited with code {history.exit_code}"
         if container.auto_remove and container.alive and not (declared or container.interactive):
             self.state.advance(container.id, "auto_removed_run", container.started_at)
-        if never_ready and not on_request_only:
+        if starting_since is not None and not on_request_only:
             on_request_only = self._restart_was_futile(container)
         if acting:
             if cause is ExitCause.INTERRUPTED or container.state == "created":
@@ -155,7 +156,7 @@ class Endpoint:
             restart_due=restart_due,
             job=job,
             inactive=inactive,
-            never_ready=never_ready and not (lost or looping),
+            starting_since=None if lost or looping else starting_since,
             crash_looping=(looping or container.state == "restarting") and leftover is None,
             crashed_after_s=max(runs) / SECOND if (runs := history.runs[: container.restart_count]) else None,
         )
@@ -181,12 +182,22 @@ class Endpoint:
             needed.extend(spec for spec in labels.dependencies(each.labels) if spec not in needed)
         return container.names_database
 
-    def _is_never_ready(self, container: Container) -> bool:
-        """The engine keeps only five probes, so a pass is recorded."""
-        if container.was_healthy or container.health == "healthy":
+    def _starting_since(self, container: Container) -> Micros | None:
+        """When its run or its recovery began, unless it has been healthy since. The engine keeps only five probes."""
+        since = max(container.started_at, self.state.history(container.id).recovering_since)
+        if container.health == "healthy":
+            self.state.advance(container.id, "healthy_run", since)
+        elif container.was_healthy:
             self.state.advance(container.id, "healthy_run", container.started_at)
-        checked = container.state == "running" and bool(container.health)
-        return checked and self.state.history(container.id).healthy_run < container.started_at
+        if container.state != "running" or not container.health:
+            return None
+        if (healthy_at := self.state.history(container.id).healthy_run) < since:
+            return since
+        if container.health == "unhealthy" and container.has_volume and is_recovering(self.engine, container):
+            since = max(healthy_at + 1, container.probed[0] if container.probed else self.clock.now())
+            self.state.advance(container.id, "recovering_since", since)
+            return since
+        return None
 
     @contextmanager
     def acting_on(self, spec: DockerSpec, replicas: Sequence[Replica]) -> Iterator[None]:

@@ -23,7 +23,7 @@ from fleetwarden.adapters.substrates.docker.side_effects import side_effects, un
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec, spec_of
 from fleetwarden.adapters.substrates.docker.swarm import SwarmService, container_of, image_of, read_services
 from fleetwarden.adapters.system import SystemClock
-from fleetwarden.domain.fleet import ObservedService, Presence, Service, ServiceStatus
+from fleetwarden.domain.fleet import ObservedInstance, ObservedService, Presence, Service, ServiceStatus
 from fleetwarden.domain.identifiers import Micros, digest
 from fleetwarden.ports.evidence import InstanceEvidence
 from fleetwarden.ports.system import Clock
@@ -174,6 +174,7 @@ class DockerFleetObserver:
             self._record_image(endpoint, service, swarm)
             observed = swarm.observe(service, at, self._failing_since.get(service.name) or at)
             self._failing_since[service.name] = observed.since
+            observed = _with_start_periods(endpoint, observed, swarm)
             yield observed if service.follow is None else replace(observed, image=image_of_swarm(endpoint, swarm))
 
     def _record_image(self, endpoint: Endpoint, service: Service, swarm: SwarmService) -> None:
@@ -202,6 +203,17 @@ def _declared(endpoint: Endpoint, service: Service, replicas: Sequence[Replica],
     ):
         endpoint.examine(spec_of(service), replicas)
     return endpoint.compose.declared(first) if alone else endpoint.compose.known(first)
+
+
+def _with_start_periods(endpoint: Endpoint, observed: ObservedService, swarm: SwarmService) -> ObservedService:
+    """A health check that a task inherits from its image shows only in its container, and so only on this node."""
+
+    def completed(replica: ObservedInstance) -> ObservedInstance:
+        container_id = container_of(swarm.slots[replica.id][0]) if replica.starting_since else ""
+        container = endpoint.inventory.inspect(container_id) if container_id else None
+        return replica if container is None else replace(replica, start_period_s=container.start_period_s)
+
+    return replace(observed, instances=tuple(map(completed, observed.instances)))
 
 
 def _with_probes(endpoint: Endpoint, observed: ObservedService, replicas: Sequence[Replica]) -> ObservedService:

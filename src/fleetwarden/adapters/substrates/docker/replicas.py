@@ -36,9 +36,13 @@ class Replica(Record):
     restart_due: str = ""  # see `ObservedInstance`
     job: bool = False
     inactive: Inactive | None = None
-    never_ready: bool = False  # it runs, and has not passed its health check since it started
+    starting_since: Micros | None = None  # see `ObservedInstance`
     crash_looping: bool = False  # the engine keeps restarting it, and another restart would only reset its backoff
     crashed_after_s: float | None = None  # see `ObservedInstance`
+
+    @property
+    def never_ready(self) -> bool:
+        return self.starting_since is not None
 
     @property
     def completed(self) -> bool:
@@ -154,7 +158,7 @@ def observe_containers(
             start_grace_s=replica.container.startup_s if replica.container.in_first_start else 0.0,
             incurable=replica.status is InstanceStatus.DOWN and replica.crash_looping,
             inactive=replica.inactive,
-            starting_since=replica.container.started_at if replica.never_ready else None,
+            starting_since=replica.starting_since,
             start_period_s=replica.container.start_period_s,
         )
         for replica in replicas

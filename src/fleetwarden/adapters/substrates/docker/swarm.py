@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from fleetwarden.adapters.substrates.docker import labels
 from fleetwarden.adapters.substrates.docker.container import (
+    CRASH_LOOP_RESTARTS,
     CRASH_LOOP_UPTIME,
     JOB_RUN_MAX,
     deployed_as,
@@ -21,7 +22,7 @@ from fleetwarden.adapters.substrates.docker.engine import Engine, Json
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec
 from fleetwarden.adapters.substrates.status import roll_up
 from fleetwarden.domain.actions import Kind
-from fleetwarden.domain.availability.allowance import names_database
+from fleetwarden.domain.availability.allowance import names_database, outlasts
 from fleetwarden.domain.fleet import (
     Inactive,
     InstanceStatus,
@@ -178,8 +179,19 @@ class SwarmService:
             incurable=status is InstanceStatus.DOWN and state == "starting",  # its successor is in its start period
         )
 
+    def _with_crash_loop(self, replica: ObservedInstance, at: Micros) -> ObservedInstance:
+        """Without a health check, a task that is likely to end like the last ones only looks ready."""
+        if replica.restarts < CRASH_LOOP_RESTARTS or replica.status is not InstanceStatus.UP or self._check:
+            return replica
+        last = self.slots[replica.id][1 : CRASH_LOOP_RESTARTS + 1]
+        errors, longest = [each["Status"].get("Err", "") for each in last], max(map(_lifetime, last))
+        crashed = all("non-zero exit" in error and "unhealthy" not in error for error in errors)
+        if not crashed or longest >= CRASH_LOOP_UPTIME or outlasts(at - (replica.started_at or 0), longest / SECOND):
+            return replica
+        return replace(replica, status=InstanceStatus.DOWN, incurable=True, detail=redact(f"crash loop: {errors[0]}"))
+
     def observe(self, service: Service, at: Micros, failing_since: Micros) -> ObservedService:
-        instances = tuple(self.instance(name) for name in self.slots)
+        instances = tuple(self._with_crash_loop(self.instance(name), at) for name in self.slots)
         total = len(instances) if self.replicas is None else self.replicas
         ready = sum(instance.status is InstanceStatus.UP for instance in instances)
         if ready:  # Swarm keeps replacing a failed task, and a forced update would only stop the ready ones too

@@ -1,0 +1,30 @@
+"""Recognise a data store that recovers within one run, which a restart would make it do again from the beginning.
+
+PostgreSQL does so after the crash of a backend, and a Redis replica after a full resynchronisation.
+"""
+
+from __future__ import annotations
+
+import re
+
+from fleetwarden.adapters.substrates.docker.container import Container
+from fleetwarden.adapters.substrates.docker.engine import Engine, EngineError
+
+__all__ = ["is_recovering"]
+
+_PROBE = re.compile(r"- rejecting connections|\bLOADING \w+ is loading")
+# Clients quote these errors too, but without the server's own prefix.
+_LOG = re.compile(
+    rb"\[\d+\] (\S+ )?(FATAL|LOG|DETAIL):  (the database system is (in recovery|starting|not yet)|redo |Consistent rec)"
+    rb"|\d:[MS] .* (Loading (DB|RDB)|RDB (age|memory usage)|Flushing old data)"
+)
+
+
+def is_recovering(engine: Engine, container: Container) -> bool:
+    """By its failed probe or, since many probes are quiet, by the last line of its log."""
+    if _PROBE.search(container.probe_output):
+        return True
+    try:
+        return bool(_LOG.search(engine.read(f"/containers/{container.id}/logs", stdout=1, stderr=1, tail=1)[-2000:]))
+    except EngineError:  # some logging drivers cannot be read
+        return False
