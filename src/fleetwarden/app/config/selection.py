@@ -128,12 +128,12 @@ class SelectedConfiguration:
         entries = self._vanished(key_of(selector), found.origin) | entries
         return Listing(selector=key_of(selector), origin=found.origin, host=self._host, entries=entries)
 
-    def _vanished(self, selector: str, origin: str) -> dict[str, Mapping[str, JsonValue]]:
+    def _vanished(self, selector: str, origin: str) -> dict[str, dict[str, JsonValue]]:
         """The entries of workloads that their own crash has removed. They stay, and with them their incidents."""
         catalog, since = self._results.catalog, self._clock.now() - VANISHED_KEPT
         names = {name for name, seen in self.observed().items() if seen.vanished and (seen.since or 0) > since}
         return {
-            workload: entry
+            workload: dict(entry)
             for listing in catalog.listings
             if (listing.selector, listing.origin) == (selector, origin)
             for workload, entry in listing.entries.items()
