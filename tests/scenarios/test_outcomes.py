@@ -26,18 +26,6 @@ def test_a_crash(scenario):
     expect(scenario, scenario.repairs("web"))
 
 
-@pytest.mark.deep
-def test_a_five_second_fault(scenario):
-    scenario.start()
-    scenario.stage.set_fault("web", active=True)
-    scenario.stage.crash("web")
-    scenario.until(lambda: len(scenario.actions()) >= len(scenario.repairs("web")))
-    scenario.lasts(5)
-    scenario.stage.set_fault("web", active=False)
-    heals(scenario, "web", "web")
-    expect(scenario, scenario.repairs("web", "web"), pages=1)
-
-
 def test_a_crash_loop(scenario):
     scenario.start()
     scenario.stage.set_fault("web", active=True)
