@@ -26,9 +26,12 @@ def _releases(least):
 
 
 def _crashes_after_migration(events):
-    migrated = min((event.at for event in events if event.value == "migrates"), default=FOREVER)
-    crashes = ("crash", "crash_all", "failing_starts", "recovery", "replay", "hang")
-    return any(event.kind in crashes and event.at + event.lasts_s >= migrated for event in events)
+    return any(
+        (release.value, release.service) == ("migrates", fault.service) and fault.at + fault.lasts_s >= release.at
+        for release in events
+        for fault in events
+        if fault.kind in ("crash", "crash_all", "failing_starts", "recovery", "hang")
+    )
 
 
 KNOWN = (

@@ -130,10 +130,10 @@ class Oracle:
             return
         outage = self._outages.setdefault(shape.name, Outage(now, now + PAGE_S))
         if runs and shape.probed_by and not outage.started:
-            outage.started, outage.due = (
-                True,
-                max(outage.due, max(run.started_at for run in runs) + shape.start_period_s),
-            )
+            newest = max(run.started_at for run in runs)
+            known = (run for _, each in self._states[shape.name] for run in each if run.started_at == newest)
+            outage.started = not any(run.ready for run in known)  # else its restart is the first start
+            outage.due = max(outage.due, newest + shape.start_period_s)
         if "freeze" in kinds:
             outage.due = max(outage.due, min(now, outage.since + FROZEN_PAGE_S))
         own_probes = shape.probed_by == "plane" or self.story.platform == PROCESS
@@ -253,7 +253,9 @@ class Oracle:
                 )
         names = {shape.name for shape in self._services}
         for at, page in self._pages():
-            suspects = names.intersection(re.findall(r"\w+", page["summary"])) or names
+            suspects = {page["service"]} & names or names
+            if page["service"] in names and not all(self._ready_between(page["service"], at - self._lag_s, at)):
+                suspects |= names.intersection(re.findall(r"\w+", page["summary"]))  # those that fail with it
             justified = "the limit is" in page["text"] or any(
                 self._is_worth_a_page(self.story.shape(name), at) for name in suspects
             )

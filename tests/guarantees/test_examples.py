@@ -248,6 +248,19 @@ def test_a_swarm_crash_loop_without_a_health_check_is_never_shown_as_recovered()
     assert (len(result.pages), result.service["status"]) == (1, "down")
 
 
+def test_a_replay_is_paged_without_waiting_for_the_start_period():
+    [page] = outcome(single(COMPOSE, replace(DB, start_period_s=600), (700, "replay", 0, 400))).pages
+    assert "It is recovering data" in page
+
+
+def test_a_check_that_can_no_longer_run_is_no_pass():
+    with SimulatedWorld(single(COMPOSE, replace(WEB, probed_by="plane"))) as world:
+        world.start().managed.of("web")[0].address = ""
+        world.wait(120)
+        [page] = [each["text"] for _, each in world.messages]
+        assert ("no IP address" in page, world.interruptions) == (True, [])
+
+
 def test_a_database_that_hangs_after_a_replay_is_restarted():
     [age_s] = outcome(single(COMPOSE, DB, (3, "replay", 0, 45), (200, "hang"))).stopped_after_s
     assert 200 < age_s < 400

@@ -44,7 +44,7 @@ def a_migration_has_no_allowance(patch):
 
 
 def a_pause_counts_as_a_failed_probe(patch):
-    patch(container, "_health", lambda state, _: state.get("Health", {}).get("Status", ""))
+    patch(container, "_is_unpaused", lambda *_: False)
 
 
 def a_lost_route_counts_as_a_failed_probe(patch):

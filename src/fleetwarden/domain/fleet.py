@@ -456,11 +456,12 @@ class ObservedInstance(Record, gc=False):  # 10,000 per pass, and never in a ref
     # Where known: when the first and the last of its consecutive failed (if down) or passed probes began; 0 for none.
     probed: tuple[Micros, Micros] | None = None
     restarts: int = 0  # by the platform, after a crash
-    crashed_after_s: float | None = None  # the length of the longest of those runs lately, where known
+    crashed_after_s: float | None = None  # the median length of the last runs that crashed, where known
     start_grace_s: float = 0.0  # while it starts: how long the platform's own health check allows for that
     outdated: bool = False  # the platform is replacing it by a replica of its current template
     inactive: Inactive | None = None
     starting_since: Micros | None = None  # the start of its run or recovery, until it has been ready
+    recovering: bool = False  # its data, within a run that has been ready
     start_period_s: float = 0.0  # the time for a start that its user has declared to the platform
     # What follows is set by the plane, never by an observer: see `domain.availability.allowance`.
     allowance_s: float = 0.0
@@ -506,7 +507,7 @@ class ObservedService(Record, gc=False):
     image: RunningImage | None = None  # always reported for a service that follows a registry
     has_volume: bool = False  # its replicas can write to a volume or bind mount
     needs_volume: bool = False  # it depends on a workload that can, or names a database
-    vanished: bool = False  # it crashed at `since`, and its platform removed it
+    ephemeral: bool = False  # its platform removes it when it ends, or has done so after a crash at `since`
 
     @property
     def follows_dependency(self) -> bool:

@@ -129,9 +129,10 @@ class SelectedConfiguration:
         return Listing(selector=key_of(selector), origin=found.origin, host=self._host, entries=entries)
 
     def _vanished(self, selector: str, origin: str) -> dict[str, dict[str, JsonValue]]:
-        """The entries of workloads that their own crash has removed. They stay, and with them their incidents."""
+        """The entries of workloads that their own crash may have removed. They stay, and with them their incidents."""
         catalog, since = self._results.catalog, self._clock.now() - VANISHED_KEPT
-        names = {name for name, seen in self.observed().items() if seen.vanished and (seen.since or 0) > since}
+        ephemeral = (seen for seen in self.observed().values() if seen.ephemeral)
+        names = {seen.name for seen in ephemeral if (seen.since or seen.observed_at) > since}
         return {
             workload: dict(entry)
             for listing in catalog.listings

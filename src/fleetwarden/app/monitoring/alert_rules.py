@@ -16,7 +16,7 @@ from fleetwarden.ports.system import Clock
 __all__ = ["DiskRule", "PassRule", "StoreRule"]
 
 PAGE_AFTER_S = 30.0  # outlasts a restart of the database
-ESSENTIAL = ("fleet_reconciler", "action_executor", "service_faults", "incidents", "notifier", "messages")
+ESSENTIAL = ("fleet_reconciler", "action_executor", "service_faults", "incidents", "messages")
 DISK_RESOLVE_AFTER_S = 300.0  # trimming the logs frees space that their writer soon fills again
 
 

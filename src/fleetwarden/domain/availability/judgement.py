@@ -89,9 +89,9 @@ def is_stopped_by_hand(service: Service, seen: ObservedService) -> bool:
 
 
 def _is_stopped(service: Service, seen: ObservedService) -> bool:
-    """A stop that is only tolerated as drift is over once a replica runs again."""
+    """A stop that is only tolerated as drift is over once a replica has been started again."""
     tolerated = service.held and service.state_wish is not None and not service.state_wish.person
-    return service.desired is DesiredState.STOPPED and not (tolerated and seen.existing)
+    return service.desired is DesiredState.STOPPED and not (tolerated and (seen.existing or failed_replicas(seen)))
 
 
 def _is_scaled_to_zero(service: Service, seen: ObservedService) -> bool:
@@ -101,6 +101,10 @@ def _is_scaled_to_zero(service: Service, seen: ObservedService) -> bool:
 
 def _all(seen: ObservedService, *reasons: Inactive) -> bool:
     return not seen.ready and bool(seen.instances) and all(each.inactive in reasons for each in seen.instances)
+
+
+def _is_stopping(seen: ObservedService) -> bool:
+    return _all(seen, Inactive.STOPPING, Inactive.STOPPED) and not _all(seen, Inactive.STOPPED)
 
 
 def _awaits_replica(seen: ObservedService) -> bool:
@@ -113,7 +117,7 @@ RULES: tuple[tuple[Availability, Callable[[Service | None, ObservedService], obj
     (Availability.STOPPED, lambda service, seen: service and _is_stopped(service, seen)),
     (Availability.REMOVED, lambda _, seen: seen.missing),
     (Availability.STOPPED_BY_HAND, lambda service, seen: service and is_stopped_by_hand(service, seen)),
-    (Availability.STOPPED_BY_HAND, lambda service, seen: service and _all(seen, Inactive.STOPPING)),
+    (Availability.STOPPED_BY_HAND, lambda service, seen: service and _is_stopping(seen)),
     (Availability.SCALED_TO_ZERO, lambda service, seen: service and _is_scaled_to_zero(service, seen)),
     (Availability.COMPLETED, lambda _, seen: _all(seen, Inactive.COMPLETED)),
     (Availability.SERVING, lambda _, seen: seen.status is ServiceStatus.UP and seen.presence is Presence.STARTED),

@@ -46,6 +46,6 @@ def is_overdue(shortage: Shortage, service: Service, observed: ObservedService |
         min(shortage.started_at or each.starting_since, due)
         + int(max(each.start_period_s, service.start_grace_s) * SECOND)
         for each in (() if observed is None else observed.instances)
-        if each.starting_since is not None and each.status is not InstanceStatus.UNKNOWN
+        if each.starting_since is not None and each.status is not InstanceStatus.UNKNOWN and not each.recovering
     ]
     return shortage.seen_at >= max([due, *ends])

@@ -27,6 +27,7 @@ from fleetwarden.domain.images import abbreviated
 from fleetwarden.domain.incidents import remedies
 from fleetwarden.domain.incidents.model import Fault, IncidentKind, NextStep, Remedy
 from fleetwarden.domain.incidents.wording import action_phrase, clipped
+from fleetwarden.domain.reconciliation.planner import still_needed
 from fleetwarden.domain.records import Record
 
 __all__ = [
@@ -384,7 +385,8 @@ def _left_alone(situation: Situation, observed: ObservedService) -> tuple[str, N
         why = "Nothing shows why it exited, so it may have been stopped on purpose"
         return why, remedies.restart(name, _to_restart(observed, [replica]), "If it should run, restart it")
     for replica in (each for each in observed.instances if each.protected):
-        why = "It has not been seen ready, and may be migrating or recovering data, so it is left running"
+        state = "is" if replica.recovering else "has not been seen ready, and may be migrating or"
+        why = f"It {state} recovering data, so it is left running"
         back = replace(remedies.roll_back(name, ""), label="If it is stuck, roll it back")
         if running is not None and running.kind == Kind.DEPLOY:
             return why, replace(back, command=f"fleetwarden rollout abort {name}")
@@ -392,7 +394,7 @@ def _left_alone(situation: Situation, observed: ObservedService) -> tuple[str, N
         if situation.watched is not None or (failed and situation.release and situation.release.undecided):
             return why, back
         if running is None and not (replica.incurable or failed):
-            if situation.now - (replica.starting_since or 0) < STUCK_MIN:
+            if situation.now - (replica.starting_since or 0) < STUCK_MIN and not replica.recovering:
                 return "It is starting again", remedies.inspect(name)
             return why, remedies.restart(name, _to_restart(observed, [replica]), "If it is stuck, restart it")
     return None
@@ -401,9 +403,9 @@ def _left_alone(situation: Situation, observed: ObservedService) -> tuple[str, N
 def _approvals(situation: Situation) -> list[ActionApproval]:
     """The pending approvals that would repair the service, the most useful first."""
     ref = "" if situation.block is None else situation.block.ref
-    stopped = situation.observed is not None and situation.observed.presence is not Presence.STARTED
-    kinds = (Kind.START,) if stopped else REPAIRS
-    useful = [each for each in situation.approvals if each.request.kind in kinds or each.id == ref]
+    useful = [each for each in situation.approvals if each.request.kind in REPAIRS or each.id == ref]
+    if judge(None, situation.observed).is_known:  # the grant of an obsolete one would be refused
+        useful = [each for each in useful if not still_needed(each.request, situation.service, situation.observed)]
     return sorted(useful, key=lambda each: (each.request.kind != Kind.ROLLBACK, each.id != ref))
 
 

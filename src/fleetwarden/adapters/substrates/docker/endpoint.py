@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
+from statistics import median
 from threading import Lock
 
 from fleetwarden.adapters.substrates.docker import followers, labels
@@ -36,6 +37,7 @@ from fleetwarden.ports.system import Clock
 __all__ = ["Endpoint"]
 
 ROLLING_S = 5.0
+EVENT_LAG_S = 60.0
 PROBE_OVERLAP: Micros = 2 * SECOND  # a probe that began just before a stop signal may fail because of it
 COMPOSE_UP: Micros = 300 * SECOND
 COMPOSE_STEP: Micros = 15 * SECOND  # for Compose to go on after it has created a container or a job has ended
@@ -69,6 +71,7 @@ class Endpoint:
         self._jobs: Collection[DockerSpec] = ()
         self.healers: Sequence[Container] = ()
         self.last: dict[str, Sequence[Replica]] = {}
+        self._kept_until: dict[str, float] = {}
         self._lock = Lock()
         self._acting: list[set[str]] = []  # for each action in progress, the selectors of its containers
 
@@ -79,7 +82,7 @@ class Endpoint:
         acting, remembered = self._in_action(), self.state.container_ids()
         self.listed = listed = self.inventory.list()
         self._jobs = jobs_among(listed)
-        self.state.forget(remembered.difference(entry.id for entry in listed))
+        self._forget(remembered.difference(entry.id for entry in listed))
         self.healers = [healer for entry in listed if entry.is_healer and (healer := self.inventory.details(entry))]
         groups: dict[str, list[Container]] = {selector: [] for selector in selectors}
         for entry in listed:
@@ -92,6 +95,13 @@ class Endpoint:
         found = {selector: self._pair(group, acting=selector in acting) for selector, group in groups.items()}
         self.last.update(found)
         return found
+
+    def _forget(self, absent: Collection[str]) -> None:
+        """The exit of a container that the engine has removed may still be on its way."""
+        now = self.clock.monotonic()
+        removed = (each for each in absent if self.state.history(each).auto_removed_run >= 0)
+        self._kept_until = kept = {each: self._kept_until.get(each, now + EVENT_LAG_S) for each in removed}
+        self.state.forget([each for each in absent if kept.get(each, now) <= now])
 
     def probe(self, by_service: Sequence[Sequence[Container]], at: Micros) -> bool:
         """Run the declared health checks of these containers, and return whether there were any."""
@@ -158,7 +168,7 @@ class Endpoint:
             inactive=inactive,
             starting_since=None if lost or looping else starting_since,
             crash_looping=(looping or container.state == "restarting") and leftover is None,
-            crashed_after_s=max(runs) / SECOND if (runs := history.runs[: container.restart_count]) else None,
+            crashed_after_s=median(runs) / SECOND if (runs := history.runs[: container.restart_count]) else None,
         )
 
     def _is_between_crashes(self, container: Container) -> bool:
@@ -171,7 +181,9 @@ class Endpoint:
         history = self.state.history(container.id)
         short = len(history.runs) >= CRASH_LOOP_RESTARTS and max(history.runs) < CRASH_LOOP_UPTIME
         failing = container.health != "healthy" if container.health else bool(history.exit_code)
-        return short and failing and not outlasts(self.clock.now() - container.started_at, max(history.runs) / SECOND)
+        return (
+            short and failing and not outlasts(self.clock.now() - container.started_at, median(history.runs) / SECOND)
+        )
 
     def needs_volume(self, container: Container) -> bool:
         """Whether it names a database, or a Compose service that it depends on, also indirectly, may hold data."""

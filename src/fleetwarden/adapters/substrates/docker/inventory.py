@@ -7,6 +7,7 @@ is the same.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from time import monotonic
 
 import msgspec
 
@@ -16,6 +17,8 @@ from fleetwarden.adapters.substrates.docker.engine import Engine, Json
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec
 
 __all__ = ["Inventory", "Listed", "jobs_among"]
+
+EXITED_S = 30  # an exited container is inspected again, in case somebody has failed to start it
 
 
 class _Network(msgspec.Struct):
@@ -109,7 +112,8 @@ class Inventory:
     def details(self, entry: Listed) -> Container | None:
         """An inspection that is as recent as the entry."""
         slot = self._cache.setdefault(entry.id, {}) if self._caching else {}
-        fingerprint = (entry.names, entry.status.partition("(")[2].partition(")")[0], entry.network_settings)
+        period = monotonic() // EXITED_S if entry.state == "exited" else 0
+        fingerprint = (entry.names, entry.status.partition("(")[2].partition(")")[0], entry.network_settings, period)
         if (cached := slot.get(entry.state)) is not None and cached[0] == fingerprint:
             return self._with_health(cached[1])
         container = self._inspect(entry.id)

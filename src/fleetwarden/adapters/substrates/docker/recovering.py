@@ -12,6 +12,7 @@ from fleetwarden.adapters.substrates.docker.engine import Engine, EngineError
 
 __all__ = ["is_recovering"]
 
+_SERVER = re.compile(r"postgres|postgis|redis|valkey")
 _PROBE = re.compile(r"- rejecting connections|\bLOADING \w+ is loading")
 # Clients quote these errors too, but without the server's own prefix.
 _LOG = re.compile(
@@ -22,7 +23,8 @@ _LOG = re.compile(
 
 def is_recovering(engine: Engine, container: Container) -> bool:
     """By its failed probe or, since many probes are quiet, by the last line of its log."""
-    if _PROBE.search(container.probe_output):
+    server = "PGDATA" in container.env or _SERVER.search(container.version)
+    if server and _PROBE.search(container.probe_output):
         return True
     try:
         return bool(_LOG.search(engine.read(f"/containers/{container.id}/logs", stdout=1, stderr=1, tail=1)[-2000:]))

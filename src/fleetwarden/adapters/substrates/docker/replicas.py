@@ -127,7 +127,7 @@ def observe_vanished(service: Service, container: Vanished, at: Micros) -> Obser
         instances=(replica,),
         detail=detail,
         since=container.at,
-        vanished=failed,
+        ephemeral=failed,
     )
 
 
@@ -159,6 +159,7 @@ def observe_containers(
             incurable=replica.status is InstanceStatus.DOWN and replica.crash_looping,
             inactive=replica.inactive,
             starting_since=replica.starting_since,
+            recovering=(replica.starting_since or 0) > replica.container.started_at,
             start_period_s=replica.container.start_period_s,
         )
         for replica in replicas
@@ -197,4 +198,5 @@ def observe_containers(
         side_effects=side_effects,
         has_volume=any(replica.container.has_volume for replica in found),
         needs_volume=found[0].container.names_database,
+        ephemeral=found[0].container.auto_remove,
     )

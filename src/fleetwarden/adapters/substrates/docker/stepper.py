@@ -25,6 +25,7 @@ from fleetwarden.adapters.substrates.docker.replicas import Replica as Found
 from fleetwarden.adapters.substrates.docker.self_target import check_not_self
 from fleetwarden.adapters.substrates.docker.spec import spec_of
 from fleetwarden.domain.actions import Kind, Outcome
+from fleetwarden.domain.availability.allowance import CRASHES_TOLERATED, outlasts
 from fleetwarden.domain.errors import NotCalled, Refused
 from fleetwarden.domain.redaction import LAST_OUTPUT
 from fleetwarden.domain.rollout_state import Halt, Rollout, Verb
@@ -270,7 +271,9 @@ class _Steps:
             container = self._endpoint.checks.applied_to(container)
         copy = self._copy(container)
         if container.restart_count and container.alive:
-            copy = replace(copy, crashes=container.restart_count)
+            age = self._endpoint.clock.now() - container.started_at
+            further = container.state == "running" and outlasts(age, self._endpoint.replica(container).crashed_after_s)
+            copy = replace(copy, crashes=CRASHES_TOLERATED if further else container.restart_count)
         hooked = self._endpoint.state.history(container.id).hooked_key == self._key
         if container.state == "running" and not hooked and self._endpoint.compose.declared(container).post_start:
             return replace(copy, life=Life.PENDING, busy=self._background.running(self._key, container.id + HOOK))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Collection, Mapping, Sequence
+from statistics import median
 
 from msgspec.structs import replace
 
@@ -171,7 +172,7 @@ class SwarmService:
             started_at=micros(task["CreatedAt"]),
             identity=task["ID"],
             restarts=len(exits),
-            crashed_after_s=max((_lifetime(each) / SECOND for each in exits), default=None),
+            crashed_after_s=median(map(_lifetime, exits)) / SECOND if exits else None,
             inactive=inactive,
             starting_since=micros(task["Status"]["Timestamp"]) if state == "starting" else None,
             start_period_s=start_period_s(self._check) if self._check else 0,
@@ -184,9 +185,9 @@ class SwarmService:
         if replica.restarts < CRASH_LOOP_RESTARTS or replica.status is not InstanceStatus.UP or self._check:
             return replica
         last = self.slots[replica.id][1 : CRASH_LOOP_RESTARTS + 1]
-        errors, longest = [each["Status"].get("Err", "") for each in last], max(map(_lifetime, last))
+        errors, typical = [each["Status"].get("Err", "") for each in last], median(map(_lifetime, last))
         crashed = all("non-zero exit" in error and "unhealthy" not in error for error in errors)
-        if not crashed or longest >= CRASH_LOOP_UPTIME or outlasts(at - (replica.started_at or 0), longest / SECOND):
+        if not crashed or typical >= CRASH_LOOP_UPTIME or outlasts(at - (replica.started_at or 0), typical / SECOND):
             return replica
         return replace(replica, status=InstanceStatus.DOWN, incurable=True, detail=redact(f"crash loop: {errors[0]}"))
 

@@ -9,9 +9,11 @@ from __future__ import annotations
 import msgspec
 
 from fleetwarden.domain.fleet import HealthCheck, InstanceStatus
-from fleetwarden.domain.identifiers import Micros
+from fleetwarden.domain.identifiers import SECOND, Micros
 
 __all__ = ["ProbeHistory", "ProbeResult", "judge"]
+
+VERDICT_LASTS: Micros = 15 * SECOND  # while no further probe can run
 
 
 class ProbeResult(msgspec.Struct, frozen=True):
@@ -40,7 +42,8 @@ class ProbeHistory(msgspec.Struct, frozen=True):
         """Return the history with one more result, ignoring out-of-order results."""
         if self.at is not None and at < self.at:
             return self
-        if probed.unreachable:
+        expired = probed.ok is None and self.at is not None and at - self.at >= VERDICT_LASTS
+        if probed.unreachable or expired:
             return ProbeHistory(self.was_well, detail=probed.detail, at=at, unreachable=True)
         if probed.ok is None:
             return msgspec.structs.replace(self, detail=probed.detail)
