@@ -277,3 +277,13 @@ def test_a_migration_after_some_quick_exits_completes():
 def test_a_migration_through_a_connection_pooler_completes():
     shapes = DB, Shape("pooler", needs="db"), Shape("web", needs="pooler")
     assert outcome(Story(COMPOSE, shapes, (Event(3, "release", "web", 0, "migrates"),))).serving == ["migrates"]
+
+
+def test_a_repair_beside_a_replica_that_was_stopped_by_hand_ends_its_incident():
+    with SimulatedWorld(story := single(COMPOSE, Shape("web", 2), (30, "hang"))) as world:
+        world.start().managed.of("web")[1].stop()
+        world.begin(story.events[0])
+        world.wait(600)
+        assert [run.ready for run in world.runs("web")] == [True]
+        assert world.get("/incidents?state=open")["items"] == []
+        assert [each["text"] for _, each in world.messages if each["severity"] == "critical"] == []

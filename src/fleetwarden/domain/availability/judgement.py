@@ -19,7 +19,7 @@ from fleetwarden.domain.fleet import (
     ServiceStatus,
 )
 
-__all__ = ["RULES", "Availability", "failed_replicas", "has_failed", "is_stopped_by_hand", "judge"]
+__all__ = ["RULES", "Availability", "failed_replicas", "has_failed", "is_healthy", "is_stopped_by_hand", "judge"]
 
 
 class Availability(StrEnum):
@@ -81,6 +81,13 @@ def failed_replicas(seen: ObservedService) -> list[ObservedInstance]:
 def has_failed(seen: ObservedService) -> bool:
     """Whether the substrate reports a failure. An outage needs none."""
     return seen.status is ServiceStatus.DOWN or (seen.status is ServiceStatus.DEGRADED and bool(failed_replicas(seen)))
+
+
+def is_healthy(seen: ObservedService) -> bool:
+    """Whether every replica that should run is ready. One that a person has stopped need not."""
+    if seen.status is ServiceStatus.UP:
+        return True
+    return any(each.inactive for each in seen.instances) and judge(None, seen) is Availability.SERVING
 
 
 def is_stopped_by_hand(service: Service, seen: ObservedService) -> bool:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind
-from fleetwarden.domain.availability.judgement import Availability, failed_replicas, has_failed, judge
+from fleetwarden.domain.availability.judgement import Availability, failed_replicas, has_failed, is_healthy, judge
 from fleetwarden.domain.availability.outages import OUTAGE_MIN, Shortage, is_overdue
 from fleetwarden.domain.blocks import Block, Cause
 from fleetwarden.domain.fleet import (
@@ -220,12 +220,13 @@ def _assess_observed(
     if release is not None:
         fault = replace(fault, failed_version=release.version, release=release.action)
     unresolved = release is not None and release.runs and not release.accepted
-    if observed.status is ServiceStatus.UP and not unresolved:
+    if is_healthy(observed) and not unresolved:
         return _recovering(fault, situation, observed, release)
-    if fault.title and not (
-        has_failed(observed) or unresolved or situation.escalation
-    ):  # it starts, and may fail again
-        return fault if fault.healthy_since is not None else replace(fault, **_plan(situation, observed, None))
+    if fault.title and not (has_failed(observed) or unresolved or situation.escalation):  # it starts, and may fail
+        if fault.healthy_since is not None:
+            return fault
+        if not (observed.ready and fault.kind is IncidentKind.DOWN):
+            return replace(fault, **_plan(situation, observed, None))
     return _failing(fault, situation, observed, release if release is not None and release.runs else None, delays)
 
 

@@ -13,8 +13,8 @@ from enum import StrEnum
 from msgspec.structs import replace
 
 from fleetwarden.domain.actions import Revision
-from fleetwarden.domain.availability.judgement import Availability, judge
-from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService, ServiceStatus
+from fleetwarden.domain.availability.judgement import Availability, is_healthy, judge
+from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService
 from fleetwarden.domain.identifiers import SECOND, Micros, show_id
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollout_state import CheckState
@@ -258,7 +258,7 @@ def _classify(watch: DeployWatch, observed: ObservedService) -> tuple[Sight, str
             return Sight.DEGRADED, observed.detail or "still starting"
         return Sight.DOWN, _because(observed.instances) or observed.detail or "down"
     mixed = watch.changes_version and watch.version and len(versions) > 1
-    if observed.status is ServiceStatus.UP and not mixed:
+    if is_healthy(observed) and not mixed:
         return Sight.HEALTHY, ""
     return Sight.DEGRADED, observed.detail or f"{observed.ready} of {observed.total} ready"
 
