@@ -306,7 +306,8 @@ def _failing(
     block, failed = _block(situation), failed_replicas(observed)
     kind = IncidentKind.FAILED_RELEASE if release else IncidentKind.DEGRADED if observed.ready else IncidentKind.DOWN
     unready = failed or [each for each in observed.instances if each.status is not InstanceStatus.UP]
-    cause = next((each.detail for each in unready if each.detail), observed.detail) or fault.cause
+    earlier = fault.cause if unready and not (failed or fault.observer) else ""  # it says more than "starting"
+    cause = next((each.detail for each in unready if each.detail), earlier or observed.detail) or fault.cause
     rolling_back = observed.rolling_out or (situation.running is not None and situation.running.kind == Kind.ROLLBACK)
     restored = fault.failed_version is not None and (rolling_back or not has_failed(observed))
     proposed = any(not each.request.is_manual for each in _approvals(situation))

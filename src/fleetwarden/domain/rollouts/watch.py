@@ -384,6 +384,8 @@ def verdict(watch: DeployWatch, now: Micros, checks: Sequence[SignalCheck] = ())
     if not watch.serves or (watch.last is Sight.BLIND and now - watch.probes[-1].at >= BLIND_MAX):
         reason = f"no replica was known to be ready when the watch ended ({watch.probes[-1].detail})"
         return WatchVerdict(status=WatchStatus.UNOBSERVED, reason=reason)
+    if now < watch.grace_until and 2 * watch.healthy < watch.made:  # its own failures would have been excused
+        return WatchVerdict(status=WatchStatus.UNOBSERVED, reason="a dependency kept failing until the watch ended")
     if silent := [check.signal for check in checks if check.signal not in watch.judged]:
         reason = f"no value of {', '.join(silent)} since the action was within bounds: the version could not be judged"
         return WatchVerdict(status=WatchStatus.UNOBSERVED, reason=reason)
