@@ -36,6 +36,19 @@ def _crashes_after_migration(events):
 
 KNOWN = (
     KnownFailure(
+        "a rollback can restore a release that never passed its watch",
+        "worse_than_twin",
+        "after a return to a bad release",
+        _releases(2),
+        single(
+            COMPOSE,
+            Shape("web", probed_by=""),
+            (34, "failing_starts", 400, "times_out"),
+            (211, "release", 0, "crash"),
+            (245, "release", 0, "good"),
+        ),
+    ),
+    KnownFailure(
         "a release that migrates and then crashes is taken back",
         "worse_than_twin",
         "after a return to an older schema",

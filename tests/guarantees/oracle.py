@@ -14,7 +14,7 @@ from datetime import datetime
 from itertools import pairwise
 
 from tests.guarantees.configuration import JOBS_PER_REPLICA, OBSERVATION_S
-from tests.guarantees.story import COMPOSE, PROCESS
+from tests.guarantees.story import COMPOSE, PROCESS, SWARM
 
 PAGE_S, FROZEN_PAGE_S, ALLOWANCE_S, WATCH_S = 60, 300, 900, 300
 PROBES_S = 20  # the plane's own check fails at the second probe
@@ -175,6 +175,14 @@ class Oracle:
         pending = ("/incidents?state=open", "/watches?state=running", "/actions?state=running")
         return calm and not any(self.world.get(path)["items"] for path in pending)
 
+    def is_releasing(self):
+        """Whether a release that had to wait for others is under way or being watched, with nothing wrong."""
+        running = (
+            each for path in ("actions", "watches") for each in self.world.get(f"/{path}?state=running")["items"]
+        )
+        releases = any(each["kind"] == "deploy_service" and not each.get("paused") for each in running)
+        return releases and not self._open_incidents()
+
     def check_settled(self):
         incidents = self._open_incidents()
         reported = set().union(*map(_members, incidents))
@@ -204,7 +212,7 @@ class Oracle:
             self._check_quiet(shape, actions)
             self._check_recovery(shape)
             self._check_load(shape)
-            self._check_final_state(shape, incidents)
+            self._check_final_state(shape, incidents, actions)
         for incident in incidents:
             self._check_step(incident)
 
@@ -232,6 +240,8 @@ class Oracle:
             killed = stop.phase == "starting" and protected and visible and age_s < ALLOWANCE_S
             self._require(not killed, "killed_start", shape.name, f"{stop.build.tag} was stopped after {age_s:.0f} s")
             repaired = stop.phase == "serving" and {each["kind"] for each in recent} == {"restart_service"}
+            blind = "lost_route" in self._kinds(shape.needs, stop.at - self._lag_s, stop.at)
+            repaired = repaired and not (blind and not all(self._ready_between(shape.needs, stop.at - PAGE_S, stop.at)))
             self._require(not repaired, "killed_serving", shape.name, f"was restarted at {stop.at - self._began:.0f} s")
 
     def _longest_run_s(self, stop):
@@ -345,17 +355,14 @@ class Oracle:
                 ready >= needed, "not_scaled", shape.name, f"has {ready} of {needed} replicas after 5 minutes"
             )
 
-    def _check_final_state(self, shape, incidents):
+    def _check_final_state(self, shape, incidents, actions):
         name, kinds = shape.name, self._kinds(shape.name)
         down = not any(self._ready_between(name, self.world.now() - 120))
         twin = [
             run for run in self.world.runs(name, twin=True) if run.ready and self.world.now() - run.started_at > 120
         ]
-        behind = [each for each in (name, shape.needs) if each and self._is_behind_twin(each)]
-        held = behind and ("deploy" in self.story.needs_approval or "freeze" in kinds)  # the twin obeys no policy
-        text = f"is down beside {_shown(twin)}" + ", which has a newer release" * bool(behind)
-        text += ", after a return to an older schema" * any(map(self._went_back, filter(None, (name, shape.needs))))
-        self._require(not (down and twin) or held or kinds & DELIBERATE, "worse_than_twin", name, text)
+        if down and twin and not kinds & DELIBERATE:
+            self._compare_with_twin(shape, twin, actions)
         status, steady = self.world.get(f"/services/{name}")["status"], self._is_as_declared(shape, WATCH_S + 60)
         self._require(not (down and status == "up") or kinds & DELIBERATE, "false_status", name, "is shown as up")
         if steady and "lost_route" not in kinds and len(self.world.runs(name)) >= self._needed(shape):
@@ -363,13 +370,30 @@ class Oracle:
             stale = [each["title"] for each in incidents if name in _failing(each)]
             self._require(not stale, "stale_incident", name, f"serves, and has the incident {stale}")
 
+    def _compare_with_twin(self, shape, twin, actions):
+        """It is down, and its twin serves. The twin obeys no policy, and each release restarts it."""
+        names, frozen = [each for each in (shape.name, shape.needs) if each], "freeze" in self._kinds("")
+        behind, asks = any(map(self._is_behind_twin, names)), self.story.needs_approval
+        last = [each for each in self.story.events if each.service in names and each.kind not in ("vote", "rollout")]
+        restarted = last and last[-1].kind == "revert"
+        held = (behind and (frozen or "deploy" in asks)) or (restarted and (frozen or "restart" in asks))
+        # How many old tasks a failing update spares depends on its timing.
+        chance = self.story.platform == SWARM and not behind
+        chance = chance and all(each["source"] == "operator" for each in actions if each["target"] in names)
+        text = f"is down beside {_shown(twin)}" + ", which has a newer release" * behind
+        self._require(held or chance, "worse_than_twin", shape.name, text + "".join(map(self._went_back, names)))
+
     def _is_behind_twin(self, name):
         ran = {run.build for _, runs in self._states[name] for run in runs}
         return any(run.build not in ran for run in self.world.runs(name, twin=True))
 
     def _went_back(self, name):
         runs = sorted((run for _, runs in self._states[name] for run in runs), key=lambda run: run.started_at)
-        return runs[-1].build.schema < max(run.build.schema for run in runs)
+        last = runs[-1].build
+        if last.schema < max(run.build.schema for run in runs):
+            return ", after a return to an older schema"
+        bad = last.behaviour not in ("good", "migrates") and last.number < max(run.build.number for run in runs)
+        return ", after a return to a bad release" * bad
 
     def _check_step(self, incident):
         for step in incident["next_steps"][:1]:

@@ -287,3 +287,13 @@ def test_a_repair_beside_a_replica_that_was_stopped_by_hand_ends_its_incident():
         assert [run.ready for run in world.runs("web")] == [True]
         assert world.get("/incidents?state=open")["items"] == []
         assert [each["text"] for _, each in world.messages if each["severity"] == "critical"] == []
+
+
+@pytest.mark.parametrize("probed_by", ["platform", ""])
+def test_a_worker_that_exits_with_0_by_design_is_not_reported(probed_by):
+    with SimulatedWorld(story := single(COMPOSE, replace(WEB, probed_by=probed_by), (0, "crash", 0, 0))) as world:
+        world.start()
+        for _ in range(15):
+            world.begin(story.events[0])
+            world.wait(25)
+        assert world.messages == []

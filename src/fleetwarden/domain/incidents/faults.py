@@ -226,8 +226,16 @@ def _assess_observed(
         if fault.healthy_since is not None:
             return fault
         if not (observed.ready and fault.kind is IncidentKind.DOWN):
+            fault = replace(fault, cause=_slow_start(observed) or fault.cause)
             return replace(fault, **_plan(situation, observed, None))
     return _failing(fault, situation, observed, release if release is not None and release.runs else None, delays)
+
+
+def _slow_start(observed: ObservedService) -> str:
+    """The state of a run that has long outlived the failure before it, or ""."""
+    since = observed.observed_at - STUCK_MIN
+    slow = (each for each in observed.instances if each.protected and (each.starting_since or 0) < since)
+    return next((clipped(each.detail or "still starting", TEXT_MAX) for each in slow), "")
 
 
 def ended(fault: Fault, title: str, now: Micros) -> Fault | None:
@@ -306,7 +314,7 @@ def _failing(
     block, failed = _block(situation), failed_replicas(observed)
     kind = IncidentKind.FAILED_RELEASE if release else IncidentKind.DEGRADED if observed.ready else IncidentKind.DOWN
     unready = failed or [each for each in observed.instances if each.status is not InstanceStatus.UP]
-    earlier = fault.cause if unready and not (failed or fault.observer) else ""  # it says more than "starting"
+    earlier = fault.cause if unready and not (failed or fault.observer or unready[0].protected) else ""
     cause = next((each.detail for each in unready if each.detail), earlier or observed.detail) or fault.cause
     rolling_back = observed.rolling_out or (situation.running is not None and situation.running.kind == Kind.ROLLBACK)
     restored = fault.failed_version is not None and (rolling_back or not has_failed(observed))

@@ -39,6 +39,7 @@ STOP_TIMEOUT_S = 10  # the engine's default
 UNFINISHED = "interrupted action"  # begins the detail of a replica that one left behind
 CRASH_LOOP_RESTARTS = 3
 CRASH_LOOP_UPTIME: Micros = 200 * SECOND  # shorter runs make three restarts in ten minutes
+RECYCLED_AFTER: Micros = 10 * SECOND  # a later exit with 0 may be by design, and the engine restarts it at once
 JOB_RUN_MAX: Micros = 3600 * SECOND
 PROBE_OUTPUT_MAX = 160
 WITHHELD = withheld("allow GET /containers/ID/archive")
@@ -226,7 +227,7 @@ class Container(Record):
             detail = self.probe_output[:PROBE_OUTPUT_MAX] if self.probed_by_plane else ""
             return _UNDECIDED.get(self.health, InstanceStatus.UP), detail
         if self.state == "restarting":
-            short = self.finished_at - self.started_at < CRASH_LOOP_UPTIME
+            short = self.finished_at - self.started_at < (CRASH_LOOP_UPTIME if self.exit_code else RECYCLED_AFTER)
             if short and self.restart_count > CRASH_LOOP_RESTARTS and not self.retries_max:
                 return InstanceStatus.DOWN, f"crash loop: {self.exit_description}"
             return InstanceStatus.STARTING, f"{self.exit_description}; its restart policy is restarting it"

@@ -174,16 +174,17 @@ class Endpoint:
     def _is_between_crashes(self, container: Container) -> bool:
         """Whether this run is likely to end like the last ones. After a run of 10 s the engine restarts it at once.
 
-        A worker without a health check may exit with 0 by design.
+        A worker may exit with 0 by design.
         """
         if container.restart_count <= CRASH_LOOP_RESTARTS or container.state != "running" or container.retries_max:
             return False
         history = self.state.history(container.id)
-        short = len(history.runs) >= CRASH_LOOP_RESTARTS and max(history.runs) < CRASH_LOOP_UPTIME
-        failing = container.health != "healthy" if container.health else bool(history.exit_code)
-        return (
-            short and failing and not outlasts(self.clock.now() - container.started_at, median(history.runs) / SECOND)
-        )
+        if len(history.runs) < CRASH_LOOP_RESTARTS or max(history.runs) >= CRASH_LOOP_UPTIME:
+            return False
+        worked = not container.health or history.healthy_run > history.died_at - history.runs[0] - SECOND
+        if container.health == "healthy" or (worked and not history.exit_code):
+            return False
+        return not outlasts(self.clock.now() - container.started_at, median(history.runs) / SECOND)
 
     def needs_volume(self, container: Container) -> bool:
         """Whether it names a database, or a Compose service that it depends on, also indirectly, may hold data."""

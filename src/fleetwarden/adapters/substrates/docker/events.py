@@ -26,7 +26,7 @@ __all__ = ["EventWatcher"]
 log = structlog.get_logger(__name__)
 RECONNECT_S = 1.0
 _ACTIONS = ("start", "kill", "stop", "die", "destroy", "update", "health_status")
-_SIGKILL = "9"
+_SIGINT, _SIGKILL = "2", "9"
 
 
 class EventWatcher:
@@ -140,7 +140,8 @@ class EventWatcher:
         sent = event["Actor"]["Attributes"].get("signal")  # a stop event has none
         with suppress(EngineError):  # a signal that cannot be judged counts as a stop
             container = self._inventory.inspect(container_id)
-            if container is not None and sent not in (None, _SIGKILL, str(container.stop_signal)):
+            interrupted = container and container.auto_remove and sent == _SIGINT  # Ctrl-C on `docker run`
+            if container and not interrupted and sent not in (None, _SIGKILL, str(container.stop_signal)):
                 return
         if self._engine.remembers(event):
             self._resolve_doubts(shutdown=False)  # a burst had displaced their events, or a request failed
