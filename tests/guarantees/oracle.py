@@ -273,7 +273,7 @@ class Oracle:
             if (name := page["summary"].partition(" is down, 0 of")[0]) in names:
                 since = at - self._lag_s - PROBES_S
                 unseen = self._kinds(name, since, at) & {"engine_outage", "lost_route", "store_outage", "plane_outage"}
-                steady = len(self._runs_between(name, since, at)) == 1 and any(self._ready_between(name, at, at))
+                steady = len(self._runs_between(name, since, at + 1)) == 1 and any(self._ready_between(name, at, at))
                 self._require(not steady or unseen, "false_status", name, f"serves, and is paged: {page['summary']}")
         for at, message in self.world.messages:
             if message["summary"].startswith("Resolved") and (name := message["service"]) in names:

@@ -47,6 +47,8 @@ class Container:
             self.state, self.process.paused = "paused" if paused else "running", paused
             if self.health:
                 self.health.status, self.health.due = "unhealthy", self.engine.now() + 10
+            if not paused:
+                self.emit("unpause")
 
     def tick(self, now):
         if self.state == "restarting" and now >= self.finished_at + self.delay_s:

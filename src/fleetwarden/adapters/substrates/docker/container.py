@@ -209,6 +209,10 @@ class Container(Record):
     def exit_description(self) -> str:
         return f"exited with code {self.exit_code}" + (" (out of memory)" if self.oom_killed else "")
 
+    def failed_before(self, at: Micros) -> bool:
+        """Whether it runs, and is unhealthy only by probes before that time."""
+        return (self.state, self.health) == ("running", "unhealthy") and 0 < (self.probed or (0, 0))[1] < at
+
     def status(
         self, cause: ExitCause, *, job: bool, secrets: Callable[[], Mapping[str, str] | None] = dict
     ) -> tuple[InstanceStatus, str]:

@@ -132,6 +132,9 @@ class Endpoint:
         starting_since, history = self._starting_since(container), self.state.history(container.id)
         if looping := status is not InstanceStatus.UNKNOWN and self._is_between_crashes(container):
             status, detail = InstanceStatus.DOWN, f"crash loop: exited with code {history.exit_code}"
+        elif status is InstanceStatus.DOWN and container.failed_before(history.unpaused_at):
+            status, detail = InstanceStatus.STARTING, "not probed since its pause"
+            self.inventory.invalidate(container.id)  # no event announces another failure
         if container.auto_remove and container.alive and not (declared or container.interactive):
             self.state.advance(container.id, "auto_removed_run", container.started_at)
         if starting_since is not None and not on_request_only:

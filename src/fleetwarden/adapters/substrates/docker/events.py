@@ -25,7 +25,7 @@ __all__ = ["EventWatcher"]
 
 log = structlog.get_logger(__name__)
 RECONNECT_S = 1.0
-_ACTIONS = ("start", "kill", "stop", "die", "destroy", "update", "health_status")
+_ACTIONS = ("start", "kill", "stop", "die", "destroy", "update", "unpause", "health_status")
 _SIGINT, _SIGKILL = "2", "9"
 
 
@@ -117,8 +117,8 @@ class EventWatcher:
             self._signalled(container_id, event)
         elif action == "die" and at > history.died_at:
             self._exited(container_id, at, attributes)
-        elif action == "start":
-            self._state.advance(container_id, "started_at", at)
+        elif action in ("start", "unpause"):
+            self._state.advance(container_id, "started_at" if action == "start" else "unpaused_at", at)
         elif action == "health_status: healthy":
             self._state.advance(container_id, "healthy_run", at)
         if action == "health_status: unhealthy" or (action == "die" and at > history.died_at):

@@ -44,6 +44,7 @@ class History(msgspec.Struct, frozen=True, omit_defaults=True):
     recovering_since: Micros = -1  # within a run that has been healthy
     hooked_key: str = ""  # of the rollout that has run its post_start hook
     started_at: Micros = -1
+    unpaused_at: Micros = -1
     runs: tuple[Micros, ...] = ()  # the lengths of the last ones that have ended, the latest first
     exit_code: int = 0  # of the latest of them; the engine clears it with the next start
     auto_removed_run: Micros = -1  # the start time of a run at whose end the engine removes it
