@@ -241,9 +241,7 @@ def test_a_crash_loop_whose_runs_reset_dockers_backoff_is_paged(shape):
 
 
 def test_a_swarm_crash_loop_without_a_health_check_is_never_shown_as_recovered():
-    story = single(
-        SWARM, replace(WEB, probed_by=""), (3, "failing_starts", FOREVER, "times_out"), needs_approval=("restart",)
-    )
+    story = single(SWARM, replace(WEB, probed_by=""), (3, "failing_starts", FOREVER, "times_out"))
     result = outcome(story)
     assert (len(result.pages), result.service["status"]) == (1, "down")
 
@@ -297,3 +295,9 @@ def test_a_worker_that_exits_with_0_by_design_is_not_reported(probed_by):
             world.begin(story.events[0])
             world.wait(25)
         assert world.messages == []
+
+
+def test_a_migration_that_crashes_while_its_database_restarts_is_not_taken_back():
+    fault = Event(20, "recovery", "db", 0, 45), Event(21, "failing_starts", "web", 45)
+    result = outcome(Story(COMPOSE, (DB, APP), (Event(3, "release", "web", 0, "migrates"), *fault)))
+    assert (result.serving, result.actions) == (["migrates"], ["deploy"])

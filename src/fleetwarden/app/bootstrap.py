@@ -192,8 +192,6 @@ class Plane:
             slow_s=settings.fleet_reconciler_interval,
             published=published_elsewhere(self.neighbours.host) if self.neighbours is not None else None,
         )
-        if isinstance(self.configuration, SelectedConfiguration):
-            self.configuration.observed = self.sightings.last
         self.acting = frozenset(name for name, actuator in served.items() if not actuator.simulates)
         self._build_controllers()
         self._build_views()
@@ -357,6 +355,8 @@ class Plane:
         self.messages = self.remedies.telling.views
         self.events = self.remedies.events.operations
         self._build_worker()
+        if isinstance(self.configuration, SelectedConfiguration):
+            self.configuration.observed = self.sightings.last
         self.checkpoints = CheckpointFile(settings.fleet_data_dir)
         self.sealer = Sealer(store, self.checkpoints)
         self.loop: Loop = Loop(

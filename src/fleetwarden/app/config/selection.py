@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Mapping
+import re
+from collections.abc import Callable, Collection, Mapping
 from threading import Lock, Thread
 from typing import NamedTuple
 
@@ -24,6 +25,7 @@ from fleetwarden.ports.system import Clock
 
 __all__ = ["SelectedConfiguration"]
 
+_GENERATED_NAME = re.compile(r"[a-z]+_[a-z]+\d?")
 VANISHED_KEPT = 86_400 * SECOND
 POLL_S = 5.0
 WAIT_S = 1.0  # a slower query finishes in the background, so that it cannot delay a policy reload
@@ -125,11 +127,14 @@ class SelectedConfiguration:
             needs = {"depends_on": entry["depends_on"]} if "depends_on" in entry else {}
             entries[workload] = {"name": name, substrate: block, **needs}
             entries[workload] |= {LABELS: dict(found.labels[name])} if found.labels.get(name) else {}
-        entries = self._vanished(key_of(selector), found.origin) | entries
+        entries = self._vanished(key_of(selector), found.origin, entries) | entries
         return Listing(selector=key_of(selector), origin=found.origin, host=self._host, entries=entries)
 
-    def _vanished(self, selector: str, origin: str) -> dict[str, dict[str, JsonValue]]:
-        """The entries of workloads that their own crash may have removed. They stay, and with them their incidents."""
+    def _vanished(self, selector: str, origin: str, found: Collection[str]) -> dict[str, dict[str, JsonValue]]:
+        """The entries of workloads that their own crash may have removed. They stay, and with them their incidents.
+
+        One without a name of its own comes back as another, so a newcomer is taken for its successor.
+        """
         catalog, since = self._results.catalog, self._clock.now() - VANISHED_KEPT
         ephemeral = (seen for seen in self.observed().values() if seen.ephemeral)
         names = {seen.name for seen in ephemeral if (seen.since or seen.observed_at) > since}
@@ -139,6 +144,7 @@ class SelectedConfiguration:
             if (listing.selector, listing.origin) == (selector, origin)
             for workload, entry in listing.entries.items()
             if workload in catalog.names and catalog.names[workload].name in names
+            if listing.entries.keys() >= set(found) or not _GENERATED_NAME.fullmatch(entry["name"])
         }
 
     def _merge(self, declared: Configuration) -> Configuration:

@@ -255,7 +255,12 @@ class _Replacement:
             situation.block, has_volume=view.has_volume, needs_volume=view.needs_volume, release=rollout.release
         )
         new = replica.new
-        if new is not None and new.crashes > (CRASHES_TOLERATED if self._allowance_s and new.checked else 0):
+        spared = bool(self._allowance_s) and new is not None and new.checked and new.crashes > 0
+        if spared and situation.outage:  # it may have begun a migration, and crashes for want of its dependency
+            self._rollout = replace(self._rollout, excused_at=situation.now)
+        if new is not None and spared and situation.now < self._rollout.excused_at + 2 * RECOVERY:  # with its backoff
+            new = replace(new, never_ready=new.life is not Life.READY)
+        elif new is not None and new.crashes > (CRASHES_TOLERATED if spared else 0):
             new = replace(new, life=Life.UNHEALTHY, detail="it crashed", never_ready=False, unreachable=False)
         self._replica, self._view, self._situation = replace(replica, new=new), view, situation
         # The old copy of such a release runs again only by an approved rollback.

@@ -89,6 +89,8 @@ class Endpoint:
             for spec in labels.specs_of(entry.name, entry.labels or {}):
                 if (group := groups.get(spec.selector)) is not None and (container := self.inventory.details(entry)):
                     group.append(container)
+                    if container.auto_remove and container.alive and not (container.interactive or spec in self._jobs):
+                        self.state.advance(container.id, "auto_removed_run", container.started_at)
         if probe_at is not None and self.probe(list(groups.values()), probe_at):
             groups = {selector: list(map(self.checks.applied_to, group)) for selector, group in groups.items()}
         acting |= self._in_action()
@@ -135,8 +137,6 @@ class Endpoint:
         elif status is InstanceStatus.DOWN and container.failed_before(history.unpaused_at):
             status, detail = InstanceStatus.STARTING, "not probed since its pause"
             self.inventory.invalidate(container.id)  # no event announces another failure
-        if container.auto_remove and container.alive and not (declared or container.interactive):
-            self.state.advance(container.id, "auto_removed_run", container.started_at)
         if starting_since is not None and not on_request_only:
             on_request_only = self._restart_was_futile(container)
         if acting:

@@ -23,10 +23,11 @@ _LOG = re.compile(
 
 def is_recovering(engine: Engine, container: Container) -> bool:
     """By its failed probe or, since many probes are quiet, by the last line of its log."""
-    server = "PGDATA" in container.env or _SERVER.search(container.version)
-    if server and _PROBE.search(container.probe_output):
-        return True
     try:
-        return bool(_LOG.search(engine.read(f"/containers/{container.id}/logs", stdout=1, stderr=1, tail=1)[-2000:]))
+        line = engine.read(f"/containers/{container.id}/logs", stdout=1, stderr=1, tail=1)[-2000:]
     except EngineError:  # some logging drivers cannot be read
-        return False
+        line = b""
+    server = "PGDATA" in container.env or _SERVER.search(container.version)
+    return b"shutting down" not in line and bool(
+        _LOG.search(line) or (server and _PROBE.search(container.probe_output))
+    )

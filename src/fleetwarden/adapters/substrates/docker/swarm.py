@@ -182,9 +182,12 @@ class SwarmService:
 
     def _with_crash_loop(self, replica: ObservedInstance, at: Micros) -> ObservedInstance:
         """Without a health check, a task that is likely to end like the last ones only looks ready."""
-        if replica.restarts < CRASH_LOOP_RESTARTS or replica.status is not InstanceStatus.UP or self._check:
+        task, *earlier = self.slots[replica.id]
+        last = [each for each in earlier if each["Status"]["State"] != "shutdown"][:CRASH_LOOP_RESTARTS]
+        if len(last) < CRASH_LOOP_RESTARTS or replica.status is not InstanceStatus.UP or self._check:
             return replica
-        last = self.slots[replica.id][1 : CRASH_LOOP_RESTARTS + 1]
+        if any(template_digest(each["Spec"]) != template_digest(task["Spec"]) for each in last):
+            return replica
         errors, typical = [each["Status"].get("Err", "") for each in last], median(map(_lifetime, last))
         crashed = all("non-zero exit" in error and "unhealthy" not in error for error in errors)
         if not crashed or typical >= CRASH_LOOP_UPTIME or outlasts(at - (replica.started_at or 0), typical / SECOND):
