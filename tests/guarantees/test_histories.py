@@ -11,7 +11,7 @@ from tests.guarantees.story import KINDS, generate, shrink
 
 IN_CI = 200
 # Rare overlaps, valid while the generator's draws are unchanged.
-REGRESSIONS = (221, 329, 2483, 10017, 10212, 10230, 10278, 30062, 30160, 30255, 30558, 30653, 30655, 31897)
+REGRESSIONS = (221, 329, 2483, 10017, 10212, 10230, 10278, 30062, 30160, 30255, 30558, 30653, 30655, 31897, 32405)
 
 
 @pytest.mark.parametrize(

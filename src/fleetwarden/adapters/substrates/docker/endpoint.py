@@ -36,7 +36,7 @@ from fleetwarden.ports.system import Clock
 
 __all__ = ["Endpoint"]
 
-ROLLING_S = 5.0
+ROLLING_S = 15.0
 EVENT_LAG_S = 60.0
 PROBE_OVERLAP: Micros = 2 * SECOND  # a probe that began just before a stop signal may fail because of it
 COMPOSE_UP: Micros = 300 * SECOND
@@ -306,8 +306,10 @@ class Endpoint:
     def awaits_compose(self, container: Container) -> bool:
         """Whether `compose up` has stopped it for the sake of a container that it has just created and is starting."""
         since = max(container.started_at, self.clock.now() - COMPOSE_UP)
-        new = (each for each in self._project_of(container) if each.created_at > since)
-        return any(each.state == "created" or each.health == "starting" for each in new)
+        new = (
+            each for each in self._project_of(container) if each.created_at > since and labels.ACTION not in each.labels
+        )
+        return container.state != "paused" and any(each.state == "created" or each.health == "starting" for each in new)
 
     def _abandoned(self, container: Container) -> bool:
         """Whether `compose up` has created it, and has ended or has nothing left to wait for."""
