@@ -14,7 +14,7 @@ rbac:
   # It is off by default, since an administrator of only a namespace could not install it.
   readNodes: false
   # With mode act, read Secrets, so that their values are masked in the logs of the pods that use them.
-  # Without it, those logs are withheld.
+  # Without it, those logs are withheld from messages and incidents.
   readSecrets: false
 
 # The contents of fleet.yml, policy.yml and so on, as text (--set-file config.fleet=fleet.yml) or as YAML.

@@ -22,7 +22,8 @@ class InstanceEvidence(Record):
     """Snapshot of one replica.
 
     `ended` describes the process exit ("" while running). `lines` is the log tail, oldest first; `cut` means that it
-    was truncated.
+    was truncated. If some secrets cannot be read, `lines` says so, and `partly_masked` has the tail. That is shown on
+    request, and never stored or sent.
     """
 
     id: str
@@ -33,6 +34,7 @@ class InstanceEvidence(Record):
     ended: str = ""
     lines: tuple[str, ...] = ()
     cut: bool = False
+    partly_masked: tuple[str, ...] = ()
 
 
 @runtime_checkable

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 import structlog
+from msgspec.structs import replace
 
 from fleetwarden.domain.actions import Kind, OutboxRecord
 from fleetwarden.domain.errors import FleetError, Refused
@@ -77,7 +78,7 @@ class CaptureCollector:
                 f"the output of {service.name} is unavailable: its substrate provides no logs", code="no_output"
             )
         found = source.capture(service, None, lines_max=lines_max, bytes_max=BYTES_MAX * lines_max // LINES_MAX)
-        return _body(service, found, lines_max)
+        return _body(service, [replace(each, lines=each.partly_masked or each.lines) for each in found], lines_max)
 
 
 def _body(service: Service, found: Sequence[InstanceEvidence], lines_max: int = LINES_MAX) -> Mapping[str, JsonValue]:
@@ -96,7 +97,8 @@ def _clean(
 ) -> dict[str, JsonValue]:
     """Redact a replica's log from the end, stopping at the size limit."""
     lines, cut = redacted_tail(evidence.lines, environment, lines_max, bytes_max)
-    return {**plain(evidence), "ended": redact(evidence.ended), "lines": list(lines), "cut": evidence.cut or cut}
+    fields = {name: value for name, value in plain(evidence).items() if name != "partly_masked"}
+    return {**fields, "ended": redact(evidence.ended), "lines": list(lines), "cut": evidence.cut or cut}
 
 
 def keep(tx: Tx, action_seq: int, body: Mapping[str, JsonValue] | None) -> None:

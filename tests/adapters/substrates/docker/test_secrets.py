@@ -5,6 +5,7 @@ import json
 import pytest
 
 from fleetwarden.adapters.substrates.docker.container import WITHHELD
+from fleetwarden.controllers.observation.capture import CaptureCollector
 from fleetwarden.domain.redaction import withheld
 from tests.acceptance.cli.world import eventually
 from tests.docker_rig import IMAGE
@@ -50,6 +51,10 @@ def test_the_output_of_a_swarm_service_with_secrets_needs_a_label(bench, rig):
         )
         service = bench.service(docker={"swarm": "web"})
         assert output(bench, service) == [withheld()]
+        captures = CaptureCollector({"docker": bench.substrate.evidence})
+        assert captures.last_lines(service)["instances"][0]["lines"] == ["up ***"]
+        [stored] = captures.of_replica(service, "web.1")
+        assert "up ***" not in str(stored)
         rig.docker("service", "update", "--detach", "--label-add=fleetwarden.output=true", "web")
         assert output(bench, service) == ["up ***"]
     finally:

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 from functools import partial
+from typing import NamedTuple
 
-from fleetwarden.adapters.substrates.docker.container import WITHHELD, Container
+from fleetwarden.adapters.substrates.docker.container import WITHHELD, Container, environment_of
 from fleetwarden.adapters.substrates.docker.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.engine import EngineError
 from fleetwarden.adapters.substrates.docker.secrets import container_variables, task_variables
@@ -16,6 +17,14 @@ from fleetwarden.domain.redaction import redacted_tail, withheld
 from fleetwarden.ports.evidence import READ_BYTES_MAX, InstanceEvidence
 
 __all__ = ["Capture"]
+
+
+class _Tail(NamedTuple):
+    """See `InstanceEvidence`."""
+
+    lines: tuple[str, ...] = ()
+    cut: bool = False
+    partly_masked: tuple[str, ...] = ()
 
 
 class Capture:
@@ -29,7 +38,7 @@ class Capture:
         for replica in self._endpoint.replicas_of(spec, observed=self._only is not None):
             if self._only is None or replica.name in self._only:
                 container = replica.container
-                lines, cut = self.tail(container)
+                lines, cut, partly_masked = self.tail(container)
                 yield InstanceEvidence(
                     id=replica.name,
                     status=replica.status.value,
@@ -38,6 +47,7 @@ class Capture:
                     ended=container.exit_description if container.state in ("exited", "restarting") else "",
                     lines=lines,
                     cut=cut,
+                    partly_masked=partly_masked,
                 )
 
     def tasks(self, spec: DockerSpec) -> Iterator[InstanceEvidence]:
@@ -48,7 +58,10 @@ class Capture:
                     down = instance.status is InstanceStatus.DOWN
                     task = service.exits(name)[0] if down else tasks[0]
                     path, variables = f"/tasks/{task['ID']}", partial(task_variables, task["Spec"], service.labels)
-                    lines, cut = self._tail(path, variables, withheld()) if container_of(task) else ((), False)
+                    env = environment_of(task["Spec"].get("ContainerSpec", {}))
+                    lines, cut, partly_masked = (
+                        self._tail(path, variables, env, withheld()) if container_of(task) else _Tail()
+                    )
                     yield InstanceEvidence(
                         id=name,
                         status=instance.status.value,
@@ -57,16 +70,16 @@ class Capture:
                         ended=instance.detail if down else "",
                         lines=lines,
                         cut=cut,
+                        partly_masked=partly_masked,
                     )
 
-    def tail(self, container: Container) -> tuple[tuple[str, ...], bool]:
-        """The last lines with secrets masked, and whether there are more."""
+    def tail(self, container: Container) -> _Tail:
         variables = partial(container_variables, self._endpoint.engine, self._endpoint.compose, container)
-        return self._tail(f"/containers/{container.id}", variables, WITHHELD)
+        return self._tail(f"/containers/{container.id}", variables, container.env, WITHHELD)
 
     def _tail(
-        self, path: str, variables: Callable[[], Mapping[str, str] | None], instead: str
-    ) -> tuple[tuple[str, ...], bool]:
+        self, path: str, variables: Callable[[], Mapping[str, str] | None], env: Mapping[str, str], instead: str
+    ) -> _Tail:
         try:
             output = _unframe(self._endpoint.engine.read(f"{path}/logs", stdout=1, stderr=1, tail=self._lines_max + 1))
         except EngineError:  # some logging drivers cannot be read
@@ -74,10 +87,9 @@ class Capture:
         truncated = len(output) > READ_BYTES_MAX
         # A partial first line is dropped: a secret that is cut in two would not be recognised.
         lines = output[-READ_BYTES_MAX:].decode(errors="replace").splitlines()[1 if truncated else 0 :]
-        if (env := variables() if lines else {}) is None:
-            return (instead,), False
-        kept, cut = redacted_tail(lines, env, self._lines_max, self._bytes_max)
-        return kept, truncated or cut
+        known = variables() if lines else {}
+        kept, cut = redacted_tail(lines, known or env, self._lines_max, self._bytes_max)
+        return _Tail((instead,), truncated or cut, kept) if known is None else _Tail(kept, truncated or cut)
 
 
 def _unframe(output: bytes) -> bytes:

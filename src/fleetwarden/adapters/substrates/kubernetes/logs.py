@@ -59,7 +59,7 @@ class PodLogs:
         containers = (*pod.spec.init_containers, *pod.spec.containers)
         env = {variable.name: variable.value for found in containers if found.name == name for variable in found.env}
         known = secrets.of(pod) if lines else {}
-        kept, cut = ((WITHHELD,), False) if known is None else redacted_tail(lines, env | known, lines_max, bytes_max)
+        kept, cut = redacted_tail(lines, env | (known or {}), lines_max, bytes_max)
         observed = replica(pod, workload, main)
         return InstanceEvidence(
             id=observed.id,
@@ -67,6 +67,7 @@ class PodLogs:
             version=observed.version,
             started_at=observed.started_at,
             ended=ended,
-            lines=kept,
+            lines=(WITHHELD,) if known is None else kept,
+            partly_masked=kept if known is None else (),
             cut=truncated or cut,
         )
