@@ -36,6 +36,13 @@ def _crashes_after_migration(events):
 
 KNOWN = (
     KnownFailure(
+        "a stop or pause by hand cancels a rollout",
+        "unsettled",
+        r"runs (\d)-[^(]*, (?!\1)\d-[^(]*$",
+        lambda events: _releases(1)(events) and any(event.kind in ("stop", "pause") for event in events),
+        single(COMPOSE, Shape("web", 3, released_by="hand", pause_s=600), (3, "release", 0, "good"), (40, "stop", 30)),
+    ),
+    KnownFailure(
         "a rollback can restore a release that never passed its watch",
         "worse_than_twin",
         "after a return to a bad release",

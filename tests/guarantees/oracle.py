@@ -27,6 +27,7 @@ RULES = {
     "needless_page": 1,
     "killed_start": 2,
     "killed_serving": 2,
+    "undone_stop": 2,
     "worse_than_twin": 2,
     "unsettled": 3,
     "slow_recovery": 3,
@@ -206,6 +207,7 @@ class Oracle:
             self._lines.append((_time(each["at"]), f"-> {text}, {each['detail']}"))
         incidents = self._open_incidents()
         self._check_interruptions(actions)
+        self._check_stops(actions)
         self._check_messages()
         self._check_watches()
         for shape in self._services:
@@ -243,6 +245,12 @@ class Oracle:
             blind = "lost_route" in self._kinds(shape.needs, stop.at - self._lag_s, stop.at)
             repaired = repaired and not (blind and not all(self._ready_between(shape.needs, stop.at - PAGE_S, stop.at)))
             self._require(not repaired, "killed_serving", shape.name, f"was restarted at {stop.at - self._began:.0f} s")
+
+    def _check_stops(self, actions):
+        for each in (each for each in actions if each["kind"] == "start_service" and each["started_at"]):
+            at = _time(each["started_at"])
+            stopped = self._kinds(each["target"], at, at) & {"stop", "pause"}
+            self._require(not stopped, "undone_stop", each["target"], f"was started at {at - self._began:.0f} s")
 
     def _longest_run_s(self, stop):
         """Of the earlier runs of its build."""

@@ -11,7 +11,24 @@ from tests.guarantees.story import KINDS, generate, shrink
 
 IN_CI = 200
 # Rare overlaps, valid while the generator's draws are unchanged.
-REGRESSIONS = (221, 329, 2483, 10017, 10212, 10230, 10278, 30062, 30160, 30255, 30558, 30653, 30655, 31897, 32405)
+REGRESSIONS = (
+    221,
+    329,
+    2483,
+    10017,
+    10212,
+    10230,
+    10278,
+    30062,
+    30160,
+    30255,
+    30558,
+    30653,
+    30655,
+    31897,
+    32405,
+    32707,
+)
 
 
 @pytest.mark.parametrize(

@@ -414,8 +414,10 @@ def record_baseline(tx: Tx, record: OutboxRecord, to: OutboxState, outcome: Outc
     called = to is OutboxState.SUCCEEDED or (to is OutboxState.FAILED and outcome.code != "not_called")
     if not called or outcome.evidence.get("written") is False or request.dry_run or executed_externally(request):
         return
+    before = tx.baselines.of(request.target)
     if to is OutboxState.SUCCEEDED and not settled_by:
-        before = tx.baselines.of(request.target)
         tx.baselines.put(left_by(before, request.target, request.kind, request.params, tx.now()))
     else:
-        tx.baselines.put(Baseline(service=request.target, at=tx.now()))
+        # A stop by hand may be what ended a rollout, and is drift all the same.
+        stopped = before.stopped if before is not None and record.rollout is not None else None
+        tx.baselines.put(Baseline(service=request.target, stopped=stopped, at=tx.now()))
