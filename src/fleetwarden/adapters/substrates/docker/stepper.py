@@ -167,8 +167,10 @@ class _Steps:
                 reason = f"{replica.name} was stopped or recreated outside fleetwarden, as by docker compose up"
                 return Halt(code=SUPERSEDED, reason=reason)
         for replica in (each for each in targets if each.name == self._rollout.replica):
+            new = replica.newest
+            starts = self._is_own_run(new) and new.alive and not new.serving  # a halt would stop it
             for container in filter(None, (replica.container, replica.leftover)):
-                awaited = container.state == "paused" and self._is_own_run(container)
+                awaited = container.state == "paused" and starts
                 if self._endpoint.replica(container).stopped_by_other and not awaited:
                     return Halt(
                         code="target_changed", reason=f"{replica.name} was stopped or paused outside fleetwarden"

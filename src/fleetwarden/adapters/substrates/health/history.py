@@ -50,7 +50,9 @@ class ProbeHistory(msgspec.Struct, frozen=True):
         since = self.since if probed.ok == (not self.failures) else at
         if probed.ok:
             return ProbeHistory(was_well=True, failures=0, detail=probed.detail, at=at, passed=check, since=since)
-        return ProbeHistory(self.was_well, failures=self.failures + 1, detail=probed.detail, at=at, since=since)
+        # A pass from before it went out of reach is too old to outweigh this failure.
+        undecided = self.unreachable and self.was_well and check is not None and self.failures + 1 < check.failures
+        return ProbeHistory(self.was_well, self.failures + 1, probed.detail, at, since=since, unreachable=undecided)
 
 
 def judge(check: HealthCheck, memory: ProbeHistory, age_s: float) -> tuple[InstanceStatus, str]:
