@@ -29,7 +29,7 @@ class History:
             if self.oracle.is_at_rest():
                 break
         for _ in range(QUIET_S // 170):
-            self._wait(170 * self.oracle.is_releasing())
+            self._wait(170 * self.oracle.is_settling())
         self.oracle.check_settled()
         self._begin(restart := Event(0, "plane_outage", lasts_s=1))
         self._end(restart)

@@ -176,13 +176,14 @@ class Oracle:
         pending = ("/incidents?state=open", "/watches?state=running", "/actions?state=running")
         return calm and not any(self.world.get(path)["items"] for path in pending)
 
-    def is_releasing(self):
-        """Whether a release that had to wait for others is under way or being watched, with nothing wrong."""
+    def is_settling(self):
+        """Whether a release that had to wait for others is under way, or a service has only just recovered."""
         running = (
             each for path in ("actions", "watches") for each in self.world.get(f"/{path}?state=running")["items"]
         )
         releases = any(each["kind"] == "deploy_service" and not each.get("paused") for each in running)
-        return releases and not self._open_incidents()
+        recovered = any(self._is_as_declared(each) and not self._is_as_declared(each, 60) for each in self._services)
+        return (releases or recovered) and not self._open_incidents()
 
     def check_settled(self):
         incidents = self._open_incidents()

@@ -12,22 +12,8 @@ from tests.guarantees.story import KINDS, generate, shrink
 IN_CI = 200
 # Rare overlaps, valid while the generator's draws are unchanged.
 REGRESSIONS = (
-    221,
-    329,
-    2483,
-    10017,
-    10212,
-    10230,
-    10278,
-    30062,
-    30160,
-    30255,
-    30558,
-    30653,
-    30655,
-    31897,
-    32405,
-    32707,
+    (221, 329, 2483, 10017, 10212, 10230, 10278, 30062, 30160),
+    (30255, 30558, 30653, 30655, 31897, 32405, 32707, 33190, 33364),
 )
 
 
@@ -35,7 +21,7 @@ REGRESSIONS = (
     "seeds",
     [
         range(4),
-        pytest.param(REGRESSIONS, marks=pytest.mark.slow),
+        *(pytest.param(seeds, marks=pytest.mark.slow) for seeds in REGRESSIONS),
         *(pytest.param(range(first, first + 14), marks=pytest.mark.slow) for first in range(4, IN_CI, 14)),
         *(pytest.param(range(first, first + 50), marks=pytest.mark.deep) for first in range(IN_CI, 1000, 50)),
     ],

@@ -10,10 +10,11 @@ from itertools import count
 
 from tests.guarantees.history import History
 from tests.guarantees.known_failures import cause_of
-from tests.guarantees.soak.stories import shortest_s, story_of
+from tests.guarantees.soak.stories import story_of
 from tests.guarantees.soak.world import RealWorld
 from tests.trial.waiting import INTERRUPTED
 
+START_S = 120  # of a story's fleets
 TRACE_S = 20
 
 
@@ -76,7 +77,7 @@ def soak(site, folder, options):
         outcomes = Counter()
         while not INTERRUPTED.is_set() and not outcomes["error"]:
             story = story_of(seed, options.platform)
-            if outcomes and time.time() + shortest_s(story) > deadline:
+            if outcomes and time.time() + START_S > deadline:
                 break
             outcomes[Play(seed, story, folder / str(seed), deadline).run(site)] += 1
             seed = next(later_seeds)

@@ -2,8 +2,7 @@
 
 from dataclasses import replace
 
-from tests.guarantees.history import QUIET_S
-from tests.guarantees.story import BYSTANDER, COMPOSE, FOREVER, KINDS, Shape, generate
+from tests.guarantees.story import BYSTANDER, COMPOSE, KINDS, Shape, generate
 
 STACK = (
     Shape("db", volume=True),
@@ -12,7 +11,6 @@ STACK = (
     Shape("worker", probed_by=""),
     Shape(BYSTANDER),
 )
-OVERHEAD_S = 240  # the fleet's start, and the least wait for it to settle
 
 
 def on_stack(story):
@@ -25,8 +23,3 @@ def on_stack(story):
 def story_of(seed, platform):
     story = generate(seed, platform, kinds=[kind for kind in KINDS if kind != "replay"])
     return on_stack(story) if platform == COMPOSE else story
-
-
-def shortest_s(story):
-    ends = (event.at + (event.lasts_s if event.lasts_s < FOREVER else 0) for event in story.events)
-    return max(ends, default=0) + OVERHEAD_S + QUIET_S
