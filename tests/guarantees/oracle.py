@@ -273,7 +273,7 @@ class Oracle:
         names = {shape.name for shape in self._services}
         for at, page in self._pages():
             suspects = {page["service"]} & names or names
-            if page["service"] in names and not all(self._ready_between(page["service"], at - self._lag_s, at)):
+            if page["service"] in names and not all(self._ready_between(page["service"], at - self._lag_s, at + 2)):
                 suspects |= names.intersection(re.findall(r"\w+", page["summary"]))  # those that fail with it
             justified = "the limit is" in page["text"] or any(
                 self._is_worth_a_page(self.story.shape(name), at) for name in suspects

@@ -45,6 +45,7 @@ def a_migration_has_no_allowance(patch):
 
 def a_pause_counts_as_a_failed_probe(patch):
     patch(container, "_is_unpaused", lambda *_: False)
+    patch(container.Container, "failed_before", lambda *_: False)
 
 
 def a_lost_route_counts_as_a_failed_probe(patch):
