@@ -1,6 +1,7 @@
 """The shipped program starts what an engine restart has stopped, and reports what it must not run again."""
 
 import json
+import signal
 
 import pytest
 
@@ -76,12 +77,16 @@ def test_a_selected_container_that_its_crash_removes_has_an_incident_until_it_ru
     run("stopped")
     world.write("fleet.yml", "version: 1\ndiscover: [{from: docker, selector: managed, mode: live}]")
     world.write("policy.yml", POLICY)
-    world.up()
+    plane = world.up()
     world.wait_until_up("web", "stopped")
     rig.crash("web")
     rig.docker("stop", "stopped")
     eventually(lambda: [each["name"] for each in world.ask("/services")["items"]] == ["web"])
     eventually(lambda: "--rm" in causes(world).get("web", ""))
+    plane.ends(signal.SIGTERM)
+    world.up()
+    await_passes(world)
+    assert [each["name"] for each in world.ask("/services")["items"]] == ["web"]
     assert (list(causes(world)), actions(world)) == (["web"], [])
     run("web")
     world.wait_until_up("web")

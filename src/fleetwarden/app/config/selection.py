@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Callable, Collection, Mapping
+from contextlib import suppress
 from threading import Lock, Thread
 from typing import NamedTuple
 
@@ -16,7 +17,7 @@ from fleetwarden.app.plugins.substrates import providers
 from fleetwarden.controllers.cluster.catalog import StoredCatalog
 from fleetwarden.domain.errors import FleetError, Problem
 from fleetwarden.domain.fleet import ObservedService, Selector
-from fleetwarden.domain.identifiers import SECOND, JsonValue, digest
+from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, digest
 from fleetwarden.domain.registry.catalog import Catalog, Listing, key_of, selected_by, updated
 from fleetwarden.domain.registry.selectors import LABELS, with_selected
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
@@ -67,6 +68,11 @@ class SelectedConfiguration:
         self._selected: set[str] = set()
         self._changed = False
         self.observed: Callable[[], Mapping[str, ObservedService]] = dict
+        self._failed: Mapping[str, Micros] = {}  # since when, of the services that were failing at the start
+        if store is not None and self._stored is not None and (selectors := self._merged.fleet.selectors):
+            with suppress(FleetError):
+                self._results = self._results._replace(catalog=self._stored.update(selectors, ()))
+                self._failed = {name: each.since for name, each in store.read(lambda tx: tx.faults.all()).items()}
         self._query()
 
     def current(self) -> Configuration:
@@ -135,9 +141,9 @@ class SelectedConfiguration:
 
         One without a name of its own comes back as another, so a newcomer is taken for its successor.
         """
-        catalog, since = self._results.catalog, self._clock.now() - VANISHED_KEPT
-        ephemeral = (seen for seen in self.observed().values() if seen.ephemeral)
-        names = {seen.name for seen in ephemeral if (seen.since or seen.observed_at) > since}
+        catalog, since, observed = self._results.catalog, self._clock.now() - VANISHED_KEPT, self.observed()
+        names = {seen.name for seen in observed.values() if seen.ephemeral and (seen.since or seen.observed_at) > since}
+        names |= {name for name, at in self._failed.items() if name not in observed and at > since}
         return {
             workload: dict(entry)
             for listing in catalog.listings

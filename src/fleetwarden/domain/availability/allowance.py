@@ -12,6 +12,7 @@ from collections.abc import Collection, Iterable, Mapping
 from msgspec.structs import replace
 
 from fleetwarden.domain.actions import OutboxRecord, Revision
+from fleetwarden.domain.availability.crash_loops import outlasts
 from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService, Service, ServiceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.specs.rollout import ALLOWANCE_S_MAX, RolloutBlock
@@ -22,7 +23,6 @@ __all__ = [
     "allowance_s",
     "keeps_crashing",
     "names_database",
-    "outlasts",
     "with_allowance",
 ]
 
@@ -38,11 +38,6 @@ _DATABASE_URL = re.compile(r"(?i)(jdbc:)?(postgres|mysql|mariadb|mongodb|mssql|s
 def names_database(environment: Mapping[str, str]) -> bool:
     """Whether it is configured with a database. Swarm and Kubernetes declare no dependencies, and one may be remote."""
     return any(_DATABASE_NAME.search(name) or _DATABASE_URL.match(value) for name, value in environment.items())
-
-
-def outlasts(age: Micros, crashed_after_s: float | None) -> bool:
-    """Whether a run has got clearly further than those that crashed, as once the database that they lacked is up."""
-    return crashed_after_s is not None and age > (1.5 * crashed_after_s + 2) * SECOND
 
 
 def keeps_crashing(replica: ObservedInstance, now: Micros) -> bool:

@@ -16,6 +16,7 @@ import msgspec
 from fleetwarden.adapters.substrates.docker import configuration, labels
 from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.availability.allowance import names_database
+from fleetwarden.domain.availability.crash_loops import RUNS_JUDGED, EndedRun
 from fleetwarden.domain.fleet import Inactive, InstanceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.records import Record
@@ -37,9 +38,6 @@ __all__ = [
 
 STOP_TIMEOUT_S = 10  # the engine's default
 UNFINISHED = "interrupted action"  # begins the detail of a replica that one left behind
-CRASH_LOOP_RESTARTS = 3
-CRASH_LOOP_UPTIME: Micros = 200 * SECOND  # shorter runs make three restarts in ten minutes
-RECYCLED_AFTER: Micros = 10 * SECOND  # a later exit with 0 may be by design, and the engine restarts it at once
 JOB_RUN_MAX: Micros = 3600 * SECOND
 PROBE_OUTPUT_MAX = 160
 WITHHELD = withheld("allow GET /containers/ID/archive")
@@ -79,7 +77,7 @@ class Container(Record):
     started_at: Micros
     finished_at: Micros
     restart_count: int
-    restarts: bool  # it has a restart policy
+    restart_policy: str  # "" if it has none
     retries_max: int  # of the restart policy `on-failure:N`; otherwise 0
     stop_signal: int
     stop_timeout_s: int
@@ -108,7 +106,7 @@ class Container(Record):
     @classmethod
     def from_inspection(cls, body: Mapping[str, Any]) -> Self:
         state, config = body["State"], body["Config"]
-        health = state.get("Health") or {}
+        health, policy = state.get("Health") or {}, body["HostConfig"].get("RestartPolicy") or {}
         found = config.get("Labels") or {}
         timeout, number = (
             found.get(labels.AUTOHEAL_TIMEOUT, str(config.get("StopTimeout"))),
@@ -145,8 +143,8 @@ class Container(Record):
             started_at=micros(state["StartedAt"]),
             finished_at=micros(state["FinishedAt"]),
             restart_count=body["RestartCount"],
-            restarts=(body["HostConfig"].get("RestartPolicy") or {}).get("Name", "") not in ("", "no"),
-            retries_max=(body["HostConfig"].get("RestartPolicy") or {}).get("MaximumRetryCount", 0),
+            restart_policy="" if policy.get("Name") == "no" else policy.get("Name", ""),
+            retries_max=policy.get("MaximumRetryCount", 0),
             stop_signal=_signal_number(config.get("StopSignal") or "TERM"),
             stop_timeout_s=int(timeout) if timeout.isdecimal() or timeout == "-1" else STOP_TIMEOUT_S,
             startup_s=_startup_s(check) if health else 0,
@@ -174,6 +172,10 @@ class Container(Record):
         return self.revision.version
 
     @property
+    def restarts(self) -> bool:
+        return bool(self.restart_policy)
+
+    @property
     def alive(self) -> bool:
         return self.state in ("running", "paused", "restarting")
 
@@ -198,7 +200,17 @@ class Container(Record):
     def ended_like_a_job(self) -> bool:
         """Whether it ended after a short run, with no restart policy, health check or label that makes it a server."""
         server = self.restarts or self.health or self.labels.get(labels.JOB) == "false"
-        return self.state == "exited" and not server and self.finished_at - self.started_at < JOB_RUN_MAX
+        return self.state == "exited" and not server and self.run_length < JOB_RUN_MAX
+
+    @property
+    def run_length(self) -> Micros:
+        """Of its last run, once that has ended."""
+        return self.finished_at - self.started_at
+
+    @property
+    def restarts_endlessly(self) -> bool:
+        """Whether its restart policy has acted repeatedly, and sets no limit."""
+        return self.restart_count > RUNS_JUDGED and not self.retries_max
 
     @property
     def identity(self) -> str:
@@ -231,8 +243,7 @@ class Container(Record):
             detail = self.probe_output[:PROBE_OUTPUT_MAX] if self.probed_by_plane else ""
             return _UNDECIDED.get(self.health, InstanceStatus.UP), detail
         if self.state == "restarting":
-            short = self.finished_at - self.started_at < (CRASH_LOOP_UPTIME if self.exit_code else RECYCLED_AFTER)
-            if short and self.restart_count > CRASH_LOOP_RESTARTS and not self.retries_max:
+            if self.restarts_endlessly and EndedRun(length=self.run_length, clean=not self.exit_code).crashed_early:
                 return InstanceStatus.DOWN, f"crash loop: {self.exit_description}"
             return InstanceStatus.STARTING, f"{self.exit_description}; its restart policy is restarting it"
         if self.start_error and (self.state == "created" or cause in (ExitCause.EXITED, ExitCause.INTERRUPTED)):

@@ -5,19 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from statistics import median
 from threading import Lock
 
 from fleetwarden.adapters.substrates.docker import followers, labels
 from fleetwarden.adapters.substrates.docker.checks import ExternalChecks
 from fleetwarden.adapters.substrates.docker.compose_files import ComposeFiles
-from fleetwarden.adapters.substrates.docker.container import (
-    CRASH_LOOP_RESTARTS,
-    CRASH_LOOP_UPTIME,
-    UNFINISHED,
-    Container,
-    ExitCause,
-)
+from fleetwarden.adapters.substrates.docker.container import UNFINISHED, Container, ExitCause
 from fleetwarden.adapters.substrates.docker.engine import Engine
 from fleetwarden.adapters.substrates.docker.events import EventWatcher
 from fleetwarden.adapters.substrates.docker.inventory import Inventory, Listed, jobs_among
@@ -27,7 +20,7 @@ from fleetwarden.adapters.substrates.docker.secrets import container_variables
 from fleetwarden.adapters.substrates.docker.served import ServedRevisions
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec
 from fleetwarden.adapters.substrates.docker.state import EndpointState
-from fleetwarden.domain.availability.allowance import outlasts
+from fleetwarden.domain.availability.crash_loops import is_crash_loop, typical_s
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.fleet import Inactive, InstanceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros
@@ -90,7 +83,10 @@ class Endpoint:
                 if (group := groups.get(spec.selector)) is not None and (container := self.inventory.details(entry)):
                     group.append(container)
                     if container.auto_remove and container.alive and not (container.interactive or spec in self._jobs):
-                        self.state.advance(container.id, "auto_removed_run", container.started_at)
+                        self.state.expect_removal(container, spec.selector)
+        for container_id in self._kept_until:
+            if groups.get(self.state.history(container_id).auto_removed_as[0]) == []:
+                self.state.record_removal(container_id, self.clock.now())
         if probe_at is not None and self.probe(list(groups.values()), probe_at):
             groups = {selector: list(map(self.checks.applied_to, group)) for selector, group in groups.items()}
         acting |= self._in_action()
@@ -132,7 +128,10 @@ class Endpoint:
         lost, cannot_start = followers.shared_namespaces(container, self._owners(container))
         on_request_only, restart_due = container.on_request_only(cause, job=job), ""
         starting_since, history = self._starting_since(container), self.state.history(container.id)
-        if looping := status is not InstanceStatus.UNKNOWN and self._is_between_crashes(container):
+        earlier = history.ended_runs(checked=bool(container.health))[: container.restart_count]
+        unproven = container.state == "running" and container.health != "healthy" and container.restarts_endlessly
+        age = self.clock.now() - container.started_at
+        if looping := unproven and status is not InstanceStatus.UNKNOWN and is_crash_loop(earlier, age):
             status, detail = InstanceStatus.DOWN, f"crash loop: exited with code {history.exit_code}"
         elif status is InstanceStatus.DOWN and container.failed_before(history.unpaused_at):
             status, detail = InstanceStatus.STARTING, "not probed since its pause"
@@ -171,23 +170,8 @@ class Endpoint:
             inactive=inactive,
             starting_since=None if lost or looping else starting_since,
             crash_looping=(looping or container.state == "restarting") and leftover is None,
-            crashed_after_s=median(runs) / SECOND if (runs := history.runs[: container.restart_count]) else None,
+            crashed_after_s=typical_s(earlier),
         )
-
-    def _is_between_crashes(self, container: Container) -> bool:
-        """Whether this run is likely to end like the last ones. After a run of 10 s the engine restarts it at once.
-
-        A worker may exit with 0 by design.
-        """
-        if container.restart_count <= CRASH_LOOP_RESTARTS or container.state != "running" or container.retries_max:
-            return False
-        history = self.state.history(container.id)
-        if len(history.runs) < CRASH_LOOP_RESTARTS or max(history.runs) >= CRASH_LOOP_UPTIME:
-            return False
-        worked = not container.health or history.healthy_run > history.died_at - history.runs[0] - SECOND
-        if container.health == "healthy" or (worked and not history.exit_code):
-            return False
-        return not outlasts(self.clock.now() - container.started_at, median(history.runs) / SECOND)
 
     def needs_volume(self, container: Container) -> bool:
         """Whether it names a database, or a Compose service that it depends on, also indirectly, may hold data."""

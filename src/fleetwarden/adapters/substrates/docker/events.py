@@ -19,7 +19,7 @@ import structlog
 from fleetwarden.adapters.substrates.docker.engine import STREAM_IDLE_S, Engine, EngineError, Json
 from fleetwarden.adapters.substrates.docker.inventory import Inventory
 from fleetwarden.adapters.substrates.docker.labels import SWARM_SERVICE, specs_of
-from fleetwarden.adapters.substrates.docker.state import EndpointState, Vanished
+from fleetwarden.adapters.substrates.docker.state import EndpointState
 
 __all__ = ["EventWatcher"]
 
@@ -116,7 +116,7 @@ class EventWatcher:
         elif action in ("kill", "stop") and (at > history.signalled_at or history.by_shutdown):
             self._signalled(container_id, event)
         elif action == "die" and at > history.died_at:
-            self._exited(container_id, at, attributes)
+            self._state.record_exit(container_id, at, int(attributes.get("exitCode", 0)))
         elif action in ("start", "unpause"):
             self._state.advance(container_id, "started_at" if action == "start" else "unpaused_at", at)
         elif action == "health_status: healthy":
@@ -125,14 +125,6 @@ class EventWatcher:
             for spec in specs_of(attributes.get("name", ""), attributes):
                 if spec.selector in self._services:
                     self._on_change(self._services[spec.selector])
-
-    def _exited(self, container_id: str, at: int, attributes: Mapping[str, str]) -> None:
-        history, code = self._state.history(container_id), int(attributes.get("exitCode", 0))
-        run, name = history.auto_removed_run, attributes.get("name", "")
-        asked = history.own_run == run or (history.signalled_at >= run and not history.by_shutdown)
-        for spec in specs_of(name, attributes) if 0 <= run < at and not asked else ():
-            self._state.record_vanished(spec.selector, Vanished(name, at, code))
-        self._state.record_exit(container_id, at, code)
 
     def _signalled(self, container_id: str, event: Json) -> None:
         """Record a stop.  Any other signal, such as one that reloads or rotates logs, says nothing about an exit."""

@@ -109,10 +109,11 @@ def _awaits_start(replica: Replica) -> bool:
 def observe_vanished(service: Service, container: Vanished, at: Micros) -> ObservedService:
     """Nothing is left to restart, so only a person can help."""
     failed = container.exit_code != 0
+    how = "ended unobserved" if container.exit_code is None else f"exited with code {container.exit_code}"
     replica = ObservedInstance(
         id=container.name,
         status=InstanceStatus.DOWN if failed else InstanceStatus.UNKNOWN,
-        detail=f"exited with code {container.exit_code} and was removed, since it was run with --rm; run it again",
+        detail=f"{how} and was removed, since it was run with --rm; run it again",
         version=service.version,
         incurable=failed,
         inactive=None if failed else Inactive.PRESUMED_JOB,

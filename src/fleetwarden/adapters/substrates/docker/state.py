@@ -16,8 +16,9 @@ import msgspec
 import structlog
 
 from fleetwarden.adapters.substrates.docker.configuration import image_in
-from fleetwarden.adapters.substrates.docker.container import CRASH_LOOP_RESTARTS, Container, ExitCause
+from fleetwarden.adapters.substrates.docker.container import Container, ExitCause
 from fleetwarden.domain.actions import Revision
+from fleetwarden.domain.availability.crash_loops import RUNS_JUDGED, EndedRun
 from fleetwarden.domain.identifiers import SECOND, Micros
 
 __all__ = ["EndpointState", "Vanished"]
@@ -48,6 +49,19 @@ class History(msgspec.Struct, frozen=True, omit_defaults=True):
     runs: tuple[Micros, ...] = ()  # the lengths of the last ones that have ended, the latest first
     exit_code: int = 0  # of the latest of them; the engine clears it with the next start
     auto_removed_run: Micros = -1  # the start time of a run at whose end the engine removes it
+    auto_removed_as: tuple[str, str] = ("", "")  # its selector and name, for then
+
+    @property
+    def stop_was_requested(self) -> bool:
+        """Of the run at whose end the engine removes it."""
+        run = self.auto_removed_run
+        return self.own_run == run or (self.signalled_at >= run and not self.by_shutdown)
+
+    def ended_runs(self, *, checked: bool) -> list[EndedRun]:
+        """The latest first. Only its exit code is known. `checked`: the container has a health check."""
+        was_ready = not checked or self.healthy_run > self.died_at - sum(self.runs[:1]) - SECOND
+        clean = was_ready and not self.exit_code
+        return [EndedRun(length=length, clean=clean and not index) for index, length in enumerate(self.runs)]
 
 
 class Vanished(msgspec.Struct, frozen=True):
@@ -55,7 +69,7 @@ class Vanished(msgspec.Struct, frozen=True):
 
     name: str
     at: Micros
-    exit_code: int
+    exit_code: int | None = None  # unknown if no event showed its end, as in a reboot
 
 
 class _Served(msgspec.Struct, frozen=True):
@@ -109,9 +123,26 @@ class EndpointState:
                 self._dirty = True
 
     def record_exit(self, container_id: str, at: Micros, exit_code: int) -> None:
-        history = self.history(container_id)
-        runs = (at - history.started_at, *history.runs) if history.died_at < history.started_at <= at else ()
-        self.update(container_id, died_at=at, runs=runs[:CRASH_LOOP_RESTARTS], exit_code=exit_code)
+        with self._lock:
+            history = self.history(container_id)
+            if 0 <= history.auto_removed_run < at:
+                selector, name = history.auto_removed_as
+                self.record_vanished(selector, None if history.stop_was_requested else Vanished(name, at, exit_code))
+            runs = (at - history.started_at, *history.runs) if history.died_at < history.started_at <= at else ()
+            self.update(container_id, died_at=at, runs=runs[:RUNS_JUDGED], exit_code=exit_code)
+
+    def expect_removal(self, container: Container, selector: str) -> None:
+        """Remember a running container that the engine will remove when it ends."""
+        if self.history(container.id).auto_removed_run < container.started_at:
+            self.update(container.id, auto_removed_run=container.started_at, auto_removed_as=(selector, container.name))
+
+    def record_removal(self, container_id: str, now: Micros) -> None:
+        """It is gone, without a successor. Unless an event has explained that, or does so later, it has vanished."""
+        with self._lock:
+            history = self.history(container_id)
+            (selector, name), run = history.auto_removed_as, history.auto_removed_run
+            if history.died_at < run and not history.stop_was_requested and not self.vanished(selector):
+                self.record_vanished(selector, Vanished(name, now))
 
     def vanished(self, selector: str) -> Vanished | None:
         return self._content.vanished.get(selector)

@@ -4,14 +4,12 @@ from __future__ import annotations
 
 import json
 from collections.abc import Collection, Mapping, Sequence
-from statistics import median
+from itertools import takewhile
 
 from msgspec.structs import replace
 
 from fleetwarden.adapters.substrates.docker import labels
 from fleetwarden.adapters.substrates.docker.container import (
-    CRASH_LOOP_RESTARTS,
-    CRASH_LOOP_UPTIME,
     JOB_RUN_MAX,
     deployed_as,
     environment_of,
@@ -23,7 +21,8 @@ from fleetwarden.adapters.substrates.docker.engine import Engine, Json
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec
 from fleetwarden.adapters.substrates.status import roll_up
 from fleetwarden.domain.actions import Kind
-from fleetwarden.domain.availability.allowance import names_database, outlasts
+from fleetwarden.domain.availability.allowance import names_database
+from fleetwarden.domain.availability.crash_loops import EndedRun, is_crash_loop, typical_s
 from fleetwarden.domain.fleet import (
     Inactive,
     InstanceStatus,
@@ -33,7 +32,7 @@ from fleetwarden.domain.fleet import (
     Service,
     ServiceStatus,
 )
-from fleetwarden.domain.identifiers import SECOND, Micros, digest
+from fleetwarden.domain.identifiers import Micros, digest
 from fleetwarden.domain.redaction import redact
 
 __all__ = ["FAILED", "SwarmService", "container_of", "image_of", "read_services", "template_digest"]
@@ -128,7 +127,7 @@ class SwarmService:
         return delay_s >= PERIOD_MIN_S and not self._is_server
 
     def _ended_like_a_job(self, task: Json, *, halted: bool) -> bool:
-        brief = self._restarts_on == "on-failure" and not halted and _lifetime(task) < JOB_RUN_MAX
+        brief = self._restarts_on == "on-failure" and not halted and _run(task).length < JOB_RUN_MAX
         return not self._is_server and bool(self.on_request_only or self._is_periodic or brief)
 
     def exits(self, name: str) -> list[Json]:
@@ -144,7 +143,7 @@ class SwarmService:
         halted = self.update_state == "paused" and template_digest(task["Spec"]) == self.template
         exits = self.exits(name)
         # One exit with 0 may be a restart by hand. A task that Swarm stops as unhealthy may also exit with 0.
-        failing = halted or (bool(exits[1:]) and _lifetime(exits[0]) < CRASH_LOOP_UPTIME)
+        failing = halted or (bool(exits[1:]) and _run(exits[0]).is_short)
         ended = [past for past in tasks[:2] if past in exits and (failing or past["Status"]["State"] in FAILED)]
         waits = task["DesiredState"] == "ready" and (self.is_job or self._is_periodic)  # for its next run
         inactive, last = None, tasks[:2][-1] if waits else task
@@ -172,7 +171,7 @@ class SwarmService:
             started_at=micros(task["CreatedAt"]),
             identity=task["ID"],
             restarts=len(exits),
-            crashed_after_s=median(map(_lifetime, exits)) / SECOND if exits else None,
+            crashed_after_s=typical_s(list(map(_run, exits))),
             inactive=inactive,
             starting_since=micros(task["Status"]["Timestamp"]) if state == "starting" else None,
             start_period_s=start_period_s(self._check) if self._check else 0,
@@ -183,16 +182,14 @@ class SwarmService:
     def _with_crash_loop(self, replica: ObservedInstance, at: Micros) -> ObservedInstance:
         """Without a health check, a task that is likely to end like the last ones only looks ready."""
         task, *earlier = self.slots[replica.id]
-        last = [each for each in earlier if each["Status"]["State"] != "shutdown"][:CRASH_LOOP_RESTARTS]
-        if len(last) < CRASH_LOOP_RESTARTS or replica.status is not InstanceStatus.UP or self._check:
+        if replica.status is not InstanceStatus.UP or self._check:
             return replica
-        if any(template_digest(each["Spec"]) != template_digest(task["Spec"]) for each in last):
+        unasked = (each for each in earlier if each["Status"]["State"] != "shutdown")
+        crashed = list(takewhile(lambda each: _has_crashed(each) and _is_like(each, task), unasked))
+        if not is_crash_loop(list(map(_run, crashed)), at - (replica.started_at or 0)):
             return replica
-        errors, typical = [each["Status"].get("Err", "") for each in last], median(map(_lifetime, last))
-        crashed = all("non-zero exit" in error and "unhealthy" not in error for error in errors)
-        if not crashed or typical >= CRASH_LOOP_UPTIME or outlasts(at - (replica.started_at or 0), typical / SECOND):
-            return replica
-        return replace(replica, status=InstanceStatus.DOWN, incurable=True, detail=redact(f"crash loop: {errors[0]}"))
+        detail = redact(f"crash loop: {crashed[0]['Status']['Err']}")
+        return replace(replica, status=InstanceStatus.DOWN, incurable=True, detail=detail)
 
     def observe(self, service: Service, at: Micros, failing_since: Micros) -> ObservedService:
         instances = tuple(self._with_crash_loop(self.instance(name), at) for name in self.slots)
@@ -259,8 +256,18 @@ class SwarmService:
         return {name: slots[name] for name in sorted(current[: self.replicas], key=lambda name: (len(name), name))}
 
 
-def _lifetime(ended: Json) -> Micros:
-    return micros(ended["Status"]["Timestamp"]) - micros(ended["CreatedAt"])
+def _run(ended: Json) -> EndedRun:
+    return EndedRun(length=micros(ended["Status"]["Timestamp"]) - micros(ended["CreatedAt"]))
+
+
+def _has_crashed(task: Json) -> bool:
+    """One that was stopped as unhealthy has a health check from its image."""
+    error = task["Status"].get("Err", "")
+    return "non-zero exit" in error and "unhealthy" not in error
+
+
+def _is_like(task: Json, other: Json) -> bool:
+    return template_digest(task["Spec"]) == template_digest(other["Spec"])
 
 
 def _wanted(task: Json) -> bool:

@@ -1,0 +1,49 @@
+"""Whether a replica that its platform keeps restarting is in a crash loop. Pure.
+
+Such a replica may look ready in every run. So a run counts as down until it has outlasted those before it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from statistics import median
+
+from fleetwarden.domain.identifiers import SECOND, Micros
+from fleetwarden.domain.records import Record
+
+__all__ = ["RUNS_JUDGED", "EndedRun", "is_crash_loop", "outlasts", "typical_s"]
+
+RUNS_JUDGED = 3
+SHORT_RUN: Micros = 200 * SECOND  # shorter ones make three restarts in ten minutes
+RECYCLED_AFTER: Micros = 10 * SECOND  # a worker that has served and exits with 0 after this long may do so by design
+
+
+class EndedRun(Record):
+    """A run that ended unasked. `clean`: with exit code 0, after it had been ready or where nothing checks that."""
+
+    length: Micros
+    clean: bool = False
+
+    @property
+    def is_short(self) -> bool:
+        return self.length < SHORT_RUN
+
+    @property
+    def crashed_early(self) -> bool:
+        return self.length < (RECYCLED_AFTER if self.clean else SHORT_RUN)
+
+
+def typical_s(runs: Sequence[EndedRun]) -> float | None:
+    return median(run.length for run in runs) / SECOND if runs else None
+
+
+def outlasts(age: Micros, crashed_after_s: float | None) -> bool:
+    """Whether a run has got clearly further than those that crashed, as once the database that they lacked is up."""
+    return crashed_after_s is not None and age > (1.5 * crashed_after_s + 2) * SECOND
+
+
+def is_crash_loop(earlier: Sequence[EndedRun], age: Micros) -> bool:
+    """`earlier` has the runs directly before this one, the latest first. A passed health check overrules the result."""
+    last = earlier[:RUNS_JUDGED]
+    repeated = len(last) == RUNS_JUDGED and last[0].crashed_early and all(run.is_short for run in last)
+    return repeated and not outlasts(age, typical_s(last))
