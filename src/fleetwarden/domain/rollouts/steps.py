@@ -75,6 +75,7 @@ class Copy(Record):
     busy: bool = False
     never_ready: bool = False  # it lives, and has not passed its health check since it started
     unreachable: bool = False  # by its health check, as while it is paused
+    returned: bool = False  # the platform has started it again since this rollout stopped it, as in a reboot
     crashes: int = 0  # after which the platform has restarted the awaited copy
 
 
@@ -362,6 +363,9 @@ class _Replacement:
 
     def _retire(self, copy: Copy, *, new: bool) -> Step | None:
         drain, stop, sweep, kill = (Step(verb=verb, new=new) for verb in (Verb.DRAIN, Verb.STOP, Verb.SWEEP, Verb.KILL))
+        if copy.returned and not copy.busy:  # this run gets its own time to stop
+            earlier = {name: at for name, at in self._rollout.done_at.items() if name not in (stop.name, kill.name)}
+            self._rollout = replace(self._rollout, done_at=earlier)
         done_at, which = self._rollout.done_at, "its new copy" if new else "its old copy"
         if stop.name not in done_at:
             if drain.name not in done_at:

@@ -77,12 +77,15 @@ def test_the_revert_of_a_failed_recreate(bench, rig, proxy, volumes):
         assert (rig.inspect(".Config.Image", "web-web-1"), rig.volumes()) == ([IMAGE], volumes)
 
 
+@pytest.mark.parametrize("policy", ["unless-stopped", pytest.param("always", marks=pytest.mark.deep)])
 def test_a_reboot_between_the_stop_and_the_start_of_a_deploy_restores_the_service_without_the_plane(
-    bench, rig, volumes, monkeypatch
+    bench, rig, monkeypatch, policy
 ):
     def die(*_):
         raise SystemExit
 
+    compose(rig, "up", "--detach", "--wait", restart=policy)
+    rig.docker("exec", "web-web-1", "touch", "/own/data")
     monkeypatch.setattr(stepper._Steps, "_start", die)
     with pytest.raises(SystemExit):
         bench.act(Kind.DEPLOY, bench.service(), version=NEXT_IMAGE)
@@ -92,6 +95,10 @@ def test_a_reboot_between_the_stop_and_the_start_of_a_deploy_restores_the_servic
     rig.script("start-engine")
     eventually(lambda: rig.docker("ps", "--format={{.Image}}") == IMAGE)
     assert rig.docker("exec", "web-web-1", "ls", "/own") == "data"
+    monkeypatch.undo()
+    with closing(DockerBench(bench.folder, rig)) as second:
+        assert second.act(Kind.RESTART, second.service()).ok
+    assert (rig.names(), rig.inspect(".HostConfig.RestartPolicy.Name", "web-web-1")) == (["web-web-1"], [policy])
 
 
 def test_a_scale(bench, rig, proxy, volumes):

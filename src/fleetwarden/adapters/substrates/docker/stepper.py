@@ -25,7 +25,8 @@ from fleetwarden.adapters.substrates.docker.replicas import Replica as Found
 from fleetwarden.adapters.substrates.docker.self_target import check_not_self
 from fleetwarden.adapters.substrates.docker.spec import spec_of
 from fleetwarden.domain.actions import Kind, Outcome
-from fleetwarden.domain.availability.allowance import CRASHES_TOLERATED, outlasts
+from fleetwarden.domain.availability.allowance import CRASHES_TOLERATED
+from fleetwarden.domain.availability.crash_loops import outlasts
 from fleetwarden.domain.errors import NotCalled, Refused
 from fleetwarden.domain.redaction import LAST_OUTPUT
 from fleetwarden.domain.rollout_state import Halt, Rollout, Verb
@@ -266,6 +267,7 @@ class _Steps:
             unreachable=container.state == "paused" or (container.alive and container.health == "unreachable"),
             drains=drains or hook,
             busy=self._background.running(self._key, container.id),
+            returned=self._restarted(container),
         )
 
     def _awaited(self, container: Container) -> Copy:
@@ -341,8 +343,11 @@ class _Steps:
 
     def _stop(self, container: Container, *, in_place: bool, at_once: bool) -> None:
         self.operation.note(self._background.failure(self._key, container.id))  # of its pre_stop hook
-        if self._rollout.start_first and not in_place and container.labels.get(labels.ACTION) != self._key:
-            self._suspend_restarts(container)
+        if not in_place and container.labels.get(labels.ACTION) != self._key:
+            if self._rollout.start_first:
+                self._suspend_restarts(container)
+            elif container.restart_policy == "unless-stopped":  # only `always` outlasts a stop and a reboot
+                self._set_restart_policy(container, "always")
         ending = replace(container, stop_timeout_s=0) if at_once else container
         verb = "restart" if in_place else "stop"
         self._in_background(container.id, lambda operation: operation.end_run(ending, ExitCause.INTERRUPTED, verb))
@@ -350,10 +355,14 @@ class _Steps:
     def _suspend_restarts(self, old: Container) -> None:
         """Under `always`, an engine restart would run it beside the new container, on the same volumes.
 
-        Until that one starts, the policy stays, so that a reboot restores the service even without the plane.
+        Until that one starts, it has that policy, so that a reboot restores the service even without the plane.
         """
         if old.restarts:
-            self.operation.write(f"/containers/{old.id}/update", {"RestartPolicy": {"Name": "no"}})
+            self._set_restart_policy(old, "no")
+
+    def _set_restart_policy(self, old: Container, name: str) -> None:
+        """A revert takes the declared one from the new container."""
+        self.operation.write(f"/containers/{old.id}/update", {"RestartPolicy": {"Name": name}})
 
     def _start(self, old: Container | None, new: Container | None) -> None:
         if new is None:
