@@ -36,6 +36,7 @@ __all__ = [
     "HealthKind",
     "Inactive",
     "InstanceStatus",
+    "InvalidEntry",
     "Mode",
     "ObservedInstance",
     "ObservedService",
@@ -351,6 +352,13 @@ class Selector(Record):
     settings: Mapping[str, JsonValue] = {}
 
 
+class InvalidEntry(Record):
+    """What can still be read of a rejected entry whose service is live and should run."""
+
+    group: str
+    problem: str
+
+
 class FleetIndex:
     """Reverse lookups over a registry, so that work on one service does not scan the others."""
 
@@ -388,6 +396,7 @@ class Fleet(Record, dict=True):
     catalogue: Catalogue = Catalogue()  # the scaling contract of all elastic services
     unit_problems: Mapping[str, str] = {}  # contract violations by service
     contract: Declared = Declared()  # the part of the catalogue that the file declares
+    invalid: Mapping[str, InvalidEntry] = {}  # those of `rejected` that should be managed
 
     @cached_property
     def index(self) -> FleetIndex:

@@ -644,3 +644,19 @@ def test_a_group_says_how_many_of_its_services_must_stay_healthy() -> None:
     found = fleet("version: 1\ngroups: {web: {min_healthy: 2}, db: {}}\nservices:\n- {name: a, group: web}\n")
     assert found.problems == ()
     assert found.min_healthy == {"web": 2}
+
+
+@pytest.mark.parametrize(
+    ("keys", "managed"),
+    [
+        ("group: live", True),
+        ("mode: lvie", True),
+        ("mode: observe", False),
+        ("group: trial", False),
+        ("desired: stopped", False),
+    ],
+)
+def test_an_invalid_entry_counts_as_unobserved_only_if_its_service_should_be_managed(keys, managed):
+    groups = "groups: {live: {}, trial: {mode: dry_run}}"
+    found = fleet(f"version: 1\n{groups}\nservices: [{{name: web, replcias: 2, {keys}}}]")
+    assert (found.rejected, "web" in found.invalid) == (("web",), managed)

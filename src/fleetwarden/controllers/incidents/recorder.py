@@ -22,8 +22,8 @@ from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.availability.judgement import Availability, failed_replicas, has_failed, judge
 from fleetwarden.domain.availability.outages import OUTAGE_MIN, Shortage, continued
 from fleetwarden.domain.blocks import Block, Cause
-from fleetwarden.domain.fleet import Mode, ObservedService, Service, ServiceStatus
-from fleetwarden.domain.incidents.faults import Delays, assess, ended, is_unobserved
+from fleetwarden.domain.fleet import InvalidEntry, Mode, ObservedService, Service, ServiceStatus
+from fleetwarden.domain.incidents.faults import Delays, assess, assess_invalid, ended, is_unobserved
 from fleetwarden.domain.incidents.model import Fault, Output
 from fleetwarden.domain.sharding import covered_by
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
@@ -88,11 +88,15 @@ class FaultRecorder:
             self._store.transact("service_faults", partial(_write, fence, changed, taken))
         return len(changed)
 
+    def _invalid(self, files: Configuration) -> Mapping[str, InvalidEntry]:
+        """The services that the plane would repair if their entries were valid."""
+        return files.fleet.invalid if self._acting and self._statuses is not None else {}
+
     def _follow_shortages(
         self, files: Configuration, seen: Mapping[str, ObservedService], statuses: Mapping[str, ReconcileStatus]
     ) -> list[str]:
         """Judge the live services that are not simply up, and return those whose shortage may be overdue."""
-        current: dict[str, ObservedService | None] = {}
+        current: dict[str, ObservedService | None] = dict.fromkeys(self._invalid(files))
         for name, status in statuses.items():
             observed = seen.get(name)
             if status.block is None and (observed is None or observed.status is ServiceStatus.UP):
@@ -107,8 +111,9 @@ class FaultRecorder:
         if not current:
             self._shortages = {}
             return []
-        now, fleet = self._store.read(lambda tx: (tx.now(), effective_configuration(tx, files, list(current)).fleet))
-        judged = {name: judge(fleet.services[name], observed) for name, observed in current.items()}
+        declared = [name for name in current if name in files.fleet.services]
+        now, fleet = self._store.read(lambda tx: (tx.now(), effective_configuration(tx, files, declared).fleet))
+        judged = {name: judge(fleet.services.get(name), observed) for name, observed in current.items()}
         after = {name: continued(self._shortages.get(name), judged[name], current[name], now) for name in current}
         self._shortages = {name: shortage for name, shortage in after.items() if shortage is not None}
         jobs = {(name, seen[name].uid) for name, found in judged.items() if found is Availability.PRESUMED_JOB}
@@ -133,6 +138,8 @@ class FaultRecorder:
             name: ended(known[name], f"{name} is no longer declared", tx.now()) if name in known else None
             for name in removed
         }
+        for name in (invalid := self._invalid(files)).keys() & names:
+            after[name] = assess_invalid(known.get(name), name, invalid[name], self._shortages[name], self._delays)
         declared = [name for name in names if name in fleet.services]
         if statuses is None:
             blocks: dict[str, Block | None] = dict.fromkeys(declared)

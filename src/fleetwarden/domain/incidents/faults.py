@@ -15,6 +15,7 @@ from fleetwarden.domain.blocks import Block, Cause
 from fleetwarden.domain.fleet import (
     Inactive,
     InstanceStatus,
+    InvalidEntry,
     Mode,
     ObservedInstance,
     ObservedService,
@@ -39,6 +40,7 @@ __all__ = [
     "FailedRelease",
     "Situation",
     "assess",
+    "assess_invalid",
     "ended",
     "is_repair",
     "is_unobserved",
@@ -52,6 +54,7 @@ VERDICT_MAX: Micros = 45 * SECOND  # a failing release waits at least this long 
 STUCK_MIN: Micros = 30 * SECOND  # the restart of a younger run is not offered
 RELAPSE = "relapse"  # the code of an escalation that only reports a crash
 REPEATED_FAILURE = "repeated_failure"
+REGISTRY = "registry"  # stands for the observer of services whose entries are invalid
 TEXT_MAX = 500
 _APPROVALS = (Cause.APPROVAL, Cause.WINDOW, Cause.LIMIT)
 _FREEZES = (Cause.FREEZE, Cause.FREEZE_FILE, Cause.RESTORED)
@@ -146,6 +149,29 @@ def is_unobserved(service: Service, observed: ObservedService | None, block: Blo
 def assess(known: Fault | None, situation: Situation, delays: Delays) -> Fault | None:
     """The service's fault after this observation, or None if it has none."""
     return _with_shortage(_reported(known, situation, delays), situation, delays)
+
+
+def assess_invalid(known: Fault | None, name: str, entry: InvalidEntry, gap: Shortage, delays: Delays) -> Fault | None:
+    """The fault of a service that cannot be observed, because its entry is rejected."""
+    if known is not None and known.healthy_since is not None:  # this is another failure, with its own page
+        return None
+    fault = known or _gap(name, gap.since, delays)
+    due = min(fault.since, gap.since) + max(delays.outage, OUTAGE_MIN)
+    return replace(
+        fault,
+        title=f"{name} has an invalid entry, so it is neither observed nor repaired",
+        group=entry.group,
+        observer=REGISTRY,
+        cause=clipped(entry.problem, TEXT_MAX),
+        opens_at=min(fault.opens_at, due),
+        notify_at=min(fault.notify_at or due, due),
+        critical=True,
+        overdue=gap.seen_at >= due,
+        steps=(remedies.correct_entry(name),),
+        progress="",
+        blocked_by="",
+        waits_for="",
+    )
 
 
 def _with_shortage(fault: Fault | None, situation: Situation, delays: Delays) -> Fault | None:
@@ -249,22 +275,17 @@ def _is_unobserved(situation: Situation) -> bool:
     return is_unobserved(situation.service, situation.observed, situation.block)
 
 
+def _gap(name: str, now: Micros, delays: Delays) -> Fault:
+    due = now + max(delays.outage, OUTAGE_MIN)
+    return Fault(service=name, since=now, kind=IncidentKind.UNOBSERVED, title="", opens_at=due, notify_at=due)
+
+
 def _unobserved(known: Fault | None, situation: Situation, delays: Delays) -> Fault:
     service, observed = situation.service, situation.observed
     detail = "" if observed is None else observed.detail
     block = situation.block or Block(cause=Cause.UNOBSERVED, reason=detail, service=service.name)
-    if known is None:
-        due = situation.now + max(delays.outage, OUTAGE_MIN)
-        known = Fault(
-            service=service.name,
-            since=situation.now,
-            kind=IncidentKind.UNOBSERVED,
-            title="",
-            opens_at=due,
-            notify_at=due,
-        )
     return replace(
-        known,
+        known or _gap(service.name, situation.now, delays),
         title=f"{service.name} cannot be observed, so it is not repaired",
         group=service.group,
         managed=service.mode is not Mode.OBSERVE,

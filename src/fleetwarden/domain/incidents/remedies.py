@@ -15,6 +15,7 @@ __all__ = [
     "approve_all",
     "clear_breaker",
     "clear_quarantine",
+    "correct_entry",
     "for_block",
     "inspect",
     "restart",
@@ -105,6 +106,10 @@ def clear_quarantine(service: str, version: str) -> NextStep:
 def clear_breaker() -> NextStep:
     label = "Once the cause is fixed, clear the circuit breaker"
     return NextStep(action=Remedy.CLEAR_BREAKER, label=label, command="fleetwarden storm clear --reason …")
+
+
+def correct_entry(service: str) -> NextStep:
+    return NextStep(action=Remedy.INSPECT, label="Correct its entry", command="fleetwarden status", service=service)
 
 
 def inspect(service: str, label: str = "Read its logs") -> NextStep:

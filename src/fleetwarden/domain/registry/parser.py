@@ -18,7 +18,7 @@ from fleetwarden.domain.parsing.values import close, described, is_version_1, qu
 from fleetwarden.domain.reconciliation.dependencies import refuse_cycles, refuse_unknown
 from fleetwarden.domain.registry.contract import contract_of
 from fleetwarden.domain.registry.selectors import read_selectors
-from fleetwarden.domain.registry.service import Entry, Group, build_service, read_entry
+from fleetwarden.domain.registry.service import Entry, Group, build_service, invalid_entry, read_entry
 from fleetwarden.domain.registry.substrates import SubstrateParser
 
 __all__ = ["failed_fleet", "read_fleet"]
@@ -83,7 +83,8 @@ def read_fleet(
         del services_by_name[name]
     for entry in entries:
         found.problems += entry.said_by(entry.findings.problems)
-    rejected = dict.fromkeys(e.name for e in entries if e.findings.problems and name_problem(e.name) is None)
+    rejected = {e.name: e for e in entries if e.findings.problems and name_problem(e.name) is None}
+    invalid = {name: invalid_entry(entry, by_name.get(name), groups) for name, entry in rejected.items()}
     contract = read_declared(found, keys)
     catalogue, unit_problems = contract_of(found, keys, services_by_name, contract)
     return Fleet(
@@ -98,6 +99,7 @@ def read_fleet(
         catalogue=catalogue,
         unit_problems=unit_problems,
         contract=contract,
+        invalid={name: entry for name, entry in invalid.items() if entry is not None},
     )
 
 

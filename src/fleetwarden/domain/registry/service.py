@@ -17,6 +17,7 @@ from fleetwarden.domain.fleet import (
     INJECTED,
     Capabilities,
     DesiredState,
+    InvalidEntry,
     Mode,
     ScalingBlock,
     ScalingError,
@@ -33,7 +34,7 @@ from fleetwarden.domain.specs.follow import FollowBlock, read_follow
 from fleetwarden.domain.specs.rollout import RolloutBlock, read_rollout
 from fleetwarden.domain.specs.watch import read_watch
 
-__all__ = ["OVERRIDABLE", "Entry", "Group", "build_service", "read_entry", "version_of"]
+__all__ = ["OVERRIDABLE", "Entry", "Group", "build_service", "invalid_entry", "read_entry", "version_of"]
 
 OVERRIDABLE = ("replicas", "desired", "version", "scaling")
 DECLARED = ("name", "group", "owner", "mode", "depends_on", *OVERRIDABLE, "unit", "match", "watch", "rollout", "follow")
@@ -186,6 +187,15 @@ def build_service(
     )
     service = service.with_controller_mode(delegated_to) if delegated_to else service
     return service if spec is None else service.with_spec(spec), (*warnings, *findings.warnings)
+
+
+def invalid_entry(entry: Entry, layer: Entry | None, groups: Mapping[str, Group]) -> InvalidEntry | None:
+    """Describe a rejected entry, unless it says that its service is not live or should be stopped."""
+    keys = {**entry.keys, **(layer.keys if layer is not None else {})}
+    group, mode = _group_and_mode(Findings(), keys, groups)
+    if mode is not Mode.LIVE or ("desired" in keys and keys["desired"].value == DesiredState.STOPPED):
+        return None
+    return InvalidEntry(group=group if group in groups else "", problem=str(min(entry.findings.problems)))
 
 
 def _overridable(findings: Findings, layers: Iterable[Entry], replicas_max: int) -> int | None:
