@@ -19,7 +19,16 @@ from fleetwarden.domain.fleet import (
     ServiceStatus,
 )
 
-__all__ = ["RULES", "Availability", "failed_replicas", "has_failed", "is_healthy", "is_stopped_by_hand", "judge"]
+__all__ = [
+    "RULES",
+    "Availability",
+    "failed_replicas",
+    "has_failed",
+    "is_healthy",
+    "is_stopped_by_hand",
+    "is_stopping",
+    "judge",
+]
 
 
 class Availability(StrEnum):
@@ -110,7 +119,8 @@ def _all(seen: ObservedService, *reasons: Inactive) -> bool:
     return not seen.ready and bool(seen.instances) and all(each.inactive in reasons for each in seen.instances)
 
 
-def _is_stopping(seen: ObservedService) -> bool:
+def is_stopping(seen: ObservedService) -> bool:
+    """Whether a person has stopped every replica, and one has yet to exit."""
     return _all(seen, Inactive.STOPPING, Inactive.STOPPED) and not _all(seen, Inactive.STOPPED)
 
 
@@ -124,7 +134,7 @@ RULES: tuple[tuple[Availability, Callable[[Service | None, ObservedService], obj
     (Availability.STOPPED, lambda service, seen: service and _is_stopped(service, seen)),
     (Availability.REMOVED, lambda _, seen: seen.missing),
     (Availability.STOPPED_BY_HAND, lambda service, seen: service and is_stopped_by_hand(service, seen)),
-    (Availability.STOPPED_BY_HAND, lambda service, seen: service and _is_stopping(seen)),
+    (Availability.STOPPED_BY_HAND, lambda service, seen: service and is_stopping(seen)),
     (Availability.SCALED_TO_ZERO, lambda service, seen: service and _is_scaled_to_zero(service, seen)),
     (Availability.COMPLETED, lambda _, seen: _all(seen, Inactive.COMPLETED)),
     (Availability.SERVING, lambda _, seen: seen.status is ServiceStatus.UP and seen.presence is Presence.STARTED),

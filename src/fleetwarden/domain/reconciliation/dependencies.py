@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 
 from fleetwarden.domain.actions import ActionRequest, Kind, OutboxRecord
-from fleetwarden.domain.availability.judgement import Availability, judge
+from fleetwarden.domain.availability.judgement import Availability, is_stopping, judge
 from fleetwarden.domain.blocks import Block, Cause
 from fleetwarden.domain.fleet import (
     DesiredState,
@@ -180,7 +180,8 @@ def outage_among(service: Service, seen: Mapping[str, ObservedService]) -> str:
     """Names a dependency that has replicas and none ready, which would explain a failure of the service, or ""."""
     for observed in (seen[name] for name in service.depends_on if name in seen):
         availability, doubtful = judge(None, observed), any(each.check_unproven for each in observed.instances)
-        if observed.total and availability.is_outage and availability.is_known and not (observed.ready or doubtful):
+        down = availability.is_outage and (availability.is_known or is_stopping(observed))
+        if observed.total and down and not (observed.ready or doubtful):
             return f"its dependency {observed.name} is down"
     return ""
 
@@ -270,7 +271,11 @@ def _unavailable_reason(
     if not (found := judge(None, observed)).is_known:
         since = observed.observed_at - START_MAX
         starting = any(each.starting_since and each.starting_since > since for each in observed.instances)
-        return "which has not been seen ready since it started" if starting else None
+        reasons = {
+            "which is being stopped": is_stopping(observed),
+            "which has not been seen ready since it started": starting,
+        }
+        return next(filter(reasons.get, reasons), None)
     if availability is Availability.STOPPED:
         return f"which is declared stopped ({service.source})" if service.source else "which is declared stopped"
     if service.replicas == 0:  # deliberately scaled to zero

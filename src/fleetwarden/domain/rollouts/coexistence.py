@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from fleetwarden.domain.actions import ActionRequest, Kind, OutboxRecord
-from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService, ServiceStatus
+from fleetwarden.domain.fleet import Inactive, InstanceStatus, ObservedInstance, ObservedService, ServiceStatus
 
 __all__ = ["in_rollout", "may_proceed", "supersedes"]
 
@@ -43,7 +43,7 @@ def in_rollout(observed: ObservedService, running: OutboxRecord) -> ObservedServ
     """The observation without the failures that are only the intermediate states of a replacement."""
     assert running.rollout is not None
     name, observed = running.rollout.replica, replace(observed, stepping=running.rollout.release)
-    if not any(each.id == name for each in observed.instances):
+    if not any(each.id == name and each.inactive is not Inactive.STOPPING for each in observed.instances):
         return observed
 
     def replaced(replica: ObservedInstance) -> ObservedInstance:
