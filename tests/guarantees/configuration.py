@@ -14,13 +14,14 @@ SETTINGS = {
 }
 
 
-def entry(story, shape, version, **substrate):
+def entry(story, shape, version, *, mistyped=False, **substrate):
     """A service of fleet.yml, with this substrate block."""
     scaling = {"min": shape.replicas, "max": 6, "signal": "jobs", "target": JOBS_PER_REPLICA}
     optional = {
         "replicas": story.platform == PROCESS and shape.replicas,
         "version": shape.released_by == "file" and version,
         "follow": shape.released_by == "follow" and {"track": "digest", "interval_s": 60},
+        "replcias": mistyped and shape.replicas,
         "depends_on": shape.needs and [shape.needs],
         "rollout": dict(shape.rollout) | ({"steps": [1], "pause_s": shape.pause_s} if shape.pause_s else {}),
         "scaling": shape.autoscaled and scaling | {"scale_up_step": 6, "cooldown_up_s": 15},

@@ -39,7 +39,7 @@ KNOWN = (
         "a stop or pause by hand cancels a rollout",
         "unsettled",
         r"runs (\d)-[^(]*, (?!\1)\d-[^(]*$",
-        lambda events: _releases(1)(events) and any(event.kind in ("stop", "pause") for event in events),
+        lambda events: _releases(1)(events) and any(event.kinds & {"stop", "stop_one", "pause"} for event in events),
         single(COMPOSE, Shape("web", 3, released_by="hand", pause_s=600), (3, "release", 0, "good"), (40, "stop", 30)),
     ),
     KnownFailure(
@@ -115,7 +115,7 @@ KNOWN = (
 
 def cause_of(story, finding):
     """The known failure behind a finding, or ""."""
-    needed = [each.needs for each in story.shapes if each.name == finding.service and finding.rule == "worse_than_twin"]
+    needed = story.dependencies(finding.service) if finding.rule == "worse_than_twin" else ()
     events = [event for event in story.events if event.service in (finding.service, *needed, "")]
     matching = (each for each in KNOWN if each.rule == finding.rule and re.search(each.pattern, finding.text))
     return next((each.cause for each in matching if each.fits(events)), "")

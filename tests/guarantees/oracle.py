@@ -20,6 +20,8 @@ PAGE_S, FROZEN_PAGE_S, ALLOWANCE_S, WATCH_S = 60, 300, 900, 300
 PROBES_S = 20  # the plane's own check fails at the second probe
 BACK_WITHIN_S = {20: 60, 3: 360}  # after a fault of a minute, by the restarts allowed in an hour
 DELIBERATE = {"stop", "pause", "remove"}
+HARMLESS = {"pause", "stop_one", "recycling", "load", "vote", "freeze", "prune", "plane_outage", "registry_outage"}
+UNOBSERVABLE = {"engine_outage", "lost_route", "invalid_entry"}
 RELEASES = {"release", "outside_release", "edit", "revert"}
 RULES = {
     "silent_outage": 1,
@@ -82,6 +84,15 @@ class Oracle:
         if event in self._periods:
             self._periods[event] = self._periods[event][0], self.world.now()
             self._lines.append((self.world.now(), f"== end of {event.kind} {event.service}"))
+        if event.kind == "power_cut":
+            self._check_reboot(*self._periods[event])
+
+    def _check_reboot(self, first, last):
+        """A replica that the plane had stopped returns without the plane, if its twin does."""
+        for name in {stop.service for stop in self.world.interruptions if stop.at >= first and stop.phase == "serving"}:
+            twin = any(run.ready and last - run.started_at > PAGE_S for run in self.world.runs(name, twin=True))
+            returned = any(self._runs_between(name, last - 120, last))
+            self._require(returned or not twin, "worse_than_twin", name, "stays down after a reboot")
 
     @property
     def plane_works(self):
@@ -91,7 +102,11 @@ class Oracle:
         """The kinds of its own and the fleet's events that last now, or that overlap with this period."""
         since = self.world.now() + 0.001 if since is None else since
         overlapping = (event for event, (first, last) in self._periods.items() if first <= until and last >= since)
-        return {event.kind for event in overlapping if event.service in (name, "")}
+        return {kind for event in overlapping if event.service in (name, "") for kind in event.kinds}
+
+    def _kinds_needed(self, name, *period):
+        """Those of its dependencies."""
+        return {kind for each in self.story.dependencies(name) for kind in self._kinds(each, *period)}
 
     def _runs_between(self, name, since, until=math.inf):
         states = self._states[name]
@@ -123,7 +138,7 @@ class Oracle:
 
     def _follow_outage(self, shape, runs):
         now, kinds = self.world.now(), self._kinds(shape.name)
-        serves = any(run.ready for run in runs) and not kinds & {"engine_outage", "lost_route"}
+        serves = any(run.ready for run in runs) and not kinds & UNOBSERVABLE
         outages = (period for event, period in self._periods.items() if event.kind == "engine_outage")
         last_seen = {kind for first, last in outages if last > now for kind in self._kinds(shape.name, first, first)}
         if serves or (kinds | last_seen) & DELIBERATE or not self.plane_works:
@@ -163,7 +178,10 @@ class Oracle:
 
     def _is_as_declared(self, shape, for_s=0):
         states = self._runs_between(shape.name, self.world.now() - for_s)
-        ready = len(states[0]) >= shape.replicas and all(run.ready for run in states[0])
+        stopped = "stop_one" in self._kinds(shape.name)
+        if "recycling" in self._kinds(shape.name, self.world.now() - for_s - 30):  # its runs are new, and as good
+            states = list({tuple((run.build, run.ready) for run in runs): runs for runs in states}.values())
+        ready = len(states[0]) >= shape.replicas - stopped and all(run.ready for run in states[0])
         return len(states) == 1 and ready and len({run.build for run in states[0]}) == 1
 
     def _needed(self, shape):
@@ -243,7 +261,7 @@ class Oracle:
             killed = stop.phase == "starting" and protected and visible and age_s < ALLOWANCE_S
             self._require(not killed, "killed_start", shape.name, f"{stop.build.tag} was stopped after {age_s:.0f} s")
             repaired = stop.phase == "serving" and {each["kind"] for each in recent} == {"restart_service"}
-            blind = "lost_route" in self._kinds(shape.needs, stop.at - self._lag_s, stop.at)
+            blind = self._kinds_needed(shape.name, stop.at - self._lag_s, stop.at) & UNOBSERVABLE
             repaired = repaired and not (blind and not all(self._ready_between(shape.needs, stop.at - PAGE_S, stop.at)))
             self._require(not repaired, "killed_serving", shape.name, f"was restarted at {stop.at - self._began:.0f} s")
 
@@ -265,7 +283,7 @@ class Oracle:
 
     def _check_messages(self):
         for event, (first, last) in self._periods.items():
-            if event.kind == "store_outage" and last - first > PAGE_S + self._lag_s:
+            if "store_outage" in event.kinds and last - first > PAGE_S + self._lag_s:
                 paged = any(first < at <= first + PAGE_S + self._lag_s for at, _ in self._pages())
                 self._require(
                     paged or "plane_outage" in self._kinds("", first, last), "silent_store", "", "has no page"
@@ -281,7 +299,7 @@ class Oracle:
             self._require(justified, "needless_page", page["service"], page["summary"])
             if (name := page["summary"].partition(" is down, 0 of")[0]) in names:
                 since = at - self._lag_s - PROBES_S
-                unseen = self._kinds(name, since, at) & {"engine_outage", "lost_route", "store_outage", "plane_outage"}
+                unseen = self._kinds(name, since, at) & {*UNOBSERVABLE, "store_outage", "plane_outage"}
                 steady = len(self._runs_between(name, since, at + 1)) == 1 and any(self._ready_between(name, at, at))
                 self._require(not steady or unseen, "false_status", name, f"serves, and is paged: {page['summary']}")
         for at, message in self.world.messages:
@@ -293,16 +311,12 @@ class Oracle:
                 )
 
     def _is_worth_a_page(self, shape, at):
-        kinds = self._kinds(shape.name, 0, at) | self._kinds(shape.needs, 0, at)
+        kinds = self._kinds(shape.name, 0, at) | self._kinds_needed(shape.name, 0, at)
         events = [each for each in self.story.events_of(shape.name) if self._periods.get(each, (at,))[0] < at]
         asks = self.story.needs_approval or ("reversible", False) in shape.rollout
         if asks or not (len(events) == 1 and kinds == {"release"}):
             drift = shape.autoscaled and "pause" in kinds  # the plane owns its count
-            return (
-                drift
-                or bool(kinds - {"pause", "load", "vote", "freeze", "prune", "plane_outage", "registry_outage"})
-                or ("pause" in self._kinds(shape.needs, 0, at))
-            )
+            return drift or bool(kinds - HARMLESS) or "pause" in self._kinds_needed(shape.name, 0, at)
         # One release, and nothing hinders its rollback: only an outage of about a minute is worth a page.
         first = next((when for when, runs in self._states[shape.name] if not any(run.ready for run in runs)), math.inf)
         return at - first >= PAGE_S - self._lag_s or not self._is_as_declared(shape)
@@ -322,7 +336,7 @@ class Oracle:
                 )
 
     def _check_quiet(self, shape, actions):
-        if shape.name in self._settled and (not shape.needs or shape.needs in self._settled):
+        if set(self._settled) >= {shape.name, *self.story.dependencies(shape.name)}:
             later = [
                 each["kind"]
                 for each in actions
@@ -372,6 +386,8 @@ class Oracle:
         ]
         if down and twin and not kinds & DELIBERATE:
             self._compare_with_twin(shape, twin, actions)
+        if "invalid_entry" in kinds:  # the API has no such service
+            return
         status, steady = self.world.get(f"/services/{name}")["status"], self._is_as_declared(shape, WATCH_S + 60)
         self._require(not (down and status == "up") or kinds & DELIBERATE, "false_status", name, "is shown as up")
         if steady and "lost_route" not in kinds and len(self.world.runs(name)) >= self._needed(shape):
@@ -381,11 +397,15 @@ class Oracle:
 
     def _compare_with_twin(self, shape, twin, actions):
         """It is down, and its twin serves. The twin obeys no policy, and each release restarts it."""
-        names, frozen = [each for each in (shape.name, shape.needs) if each], "freeze" in self._kinds("")
+        names = [shape.name, *self.story.dependencies(shape.name)]
+        frozen = any(self._kinds(name) & {"freeze", "invalid_entry"} for name in names)
         behind, asks = any(map(self._is_behind_twin, names)), self.story.needs_approval
         last = [each for each in self.story.events if each.service in names and each.kind not in ("vote", "rollout")]
         restarted = last and last[-1].kind == "revert"
-        held = (behind and (frozen or "deploy" in asks)) or (restarted and (frozen or "restart" in asks))
+        newest = max(run.build.number for _, runs in self._states[shape.name] for run in runs)
+        missed = "registry_outage" in self._kinds("", 0) and all(run.build.number < newest for run in twin)
+        cures = {"deploy": behind, "restart": restarted, "rollback": missed}
+        held = any(needed and (frozen or kind in asks) for kind, needed in cures.items())
         # How many old tasks a failing update spares depends on its timing.
         chance = self.story.platform == SWARM and not behind
         chance = chance and all(each["source"] == "operator" for each in actions if each["target"] in names)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from dataclasses import dataclass, fields, replace
+from functools import partial
 from random import Random
 
 PROCESS, COMPOSE, SWARM, KUBERNETES = "process", "compose", "swarm", "kubernetes"
@@ -39,6 +40,7 @@ class Shape:
     pause_s: int = 0  # of a release, after its first replica
     autoscaled: bool = False  # one replica for ten jobs, up to six
     job: bool = False  # declared so; it exits with 0 after 20 s
+    auto_remove: bool = False  # the engine removes it when it ends
     rollout: tuple[tuple[str, object], ...] = ()  # further keys of its block
 
     __repr__ = _brief
@@ -56,6 +58,11 @@ class Event:
 
     __repr__ = _brief
 
+    @property
+    def kinds(self):
+        """Its own, and the one of which that is a special case."""
+        return {self.kind, KINDS[self.kind].like or self.kind}
+
 
 @dataclass(frozen=True, repr=False)
 class Story:
@@ -70,12 +77,17 @@ class Story:
     def shape(self, name):
         return next(shape for shape in self.shapes if shape.name == name)
 
+    def dependencies(self, name):
+        """Also the indirect ones."""
+        needs = self.shape(name).needs
+        return [needs, *self.dependencies(needs)] if needs else []
+
     def may_hold_data(self, shape):
-        return shape.volume or bool(shape.needs and self.may_hold_data(self.shape(shape.needs)))
+        return any(self.shape(name).volume for name in (shape.name, *self.dependencies(shape.name)))
 
     def events_of(self, name):
-        """Those of the service, of its dependency and of the whole fleet."""
-        return [event for event in self.events if event.service in (name, self.shape(name).needs, "")]
+        """Those of the service, of its dependencies and of the whole fleet."""
+        return [event for event in self.events if event.service in (name, *self.dependencies(name), "")]
 
 
 @dataclass(frozen=True)
@@ -86,11 +98,12 @@ class Kind:
     values: tuple[int | str, ...] = (0,)
     platforms: tuple[str, ...] = (PROCESS, COMPOSE, SWARM, KUBERNETES)
     fleet_wide: bool = False
+    like: str = ""  # the kind of which it is a special case
 
 
 _ENGINES = (COMPOSE, SWARM, KUBERNETES)
 _RELEASES = ("good", "migrates", *BUILDS)
-KINDS = {
+COMMON = {
     "crash": Kind("one replica exits with this code", 2, values=(0, 1, 137)),
     "crash_all": Kind("every replica exits with this code", 3, values=(0, 1, 137)),
     "hang": Kind("one replica stops responding until it is restarted", 2),
@@ -118,6 +131,27 @@ KINDS = {
     "engine_outage": Kind("the platform's API is unreachable", 0.7, (20, 150), platforms=_ENGINES, fleet_wide=True),
     "registry_outage": Kind("no image can be pulled", 0.7, (200, FOREVER), platforms=_ENGINES, fleet_wide=True),
 }
+_compose = partial(Kind, platforms=(COMPOSE,))
+# These have random draws of their own, so another one leaves the common events of every seed as they are.
+RARE = {
+    "invalid_entry": Kind("its entry in fleet.yml has a mistyped key", 1, (40, 200, FOREVER)),
+    "damaged_store": Kind("a table of the store cannot be read", 0.5, (10, 150), fleet_wide=True, like="store_outage"),
+    "power_cut": _compose(
+        "the host reboots after the plane's next stop, or after 70 s; the plane returns late",
+        4,
+        (200,),
+        fleet_wide=True,
+        like="plane_outage",
+    ),
+    "failed_start": _compose("a person restarts it, and the engine cannot start it", 2, (60, 400, FOREVER)),
+    "slow_stop": _compose("a person stops it, and it takes 80 s to exit", 2, (200, FOREVER), like="stop"),
+    "stop_one": _compose("a person stops its last replica", 4, (200, FOREVER)),
+    "lost_address": _compose("its containers have no IP address", 3, (200, FOREVER), like="lost_route"),
+    "recycling": _compose("it exits with 0 every 25 s by design", 4, (400, FOREVER)),
+    "crash_removed": _compose("the container that runs with --rm crashes", 1, (FOREVER,)),
+}
+KINDS = COMMON | RARE
+RARE_SHARE = 0.12  # of the common events, which a rare one follows
 
 
 def generate(seed, platform=None, *, span_s=600, kinds=KINDS):
@@ -133,11 +167,13 @@ def generate(seed, platform=None, *, span_s=600, kinds=KINDS):
     )
     targets = [shape for shape in story.shapes if shape.name != BYSTANDER and not shape.job]
     at, shape = 0, random.choice(targets)
+    if RARE.keys() <= set(kinds) and Random(f"pooler {seed}").random() < 0.15:
+        story = _with_pooler(story)
     for _ in range(random.randint(1, max(1, span_s // 100))):
         if (at := at + random.choice((3, 17, 34, 71, 143, 347))) > span_s:
             break
         shape = shape if random.random() < 0.65 else random.choice(targets)  # faults that overlap matter most
-        possible = [kind for kind in kinds if _is_possible(story, shape, kind, at)]
+        possible = [kind for kind in kinds if kind in COMMON and _is_possible(story, shape, kind, at)]
         [name] = random.choices(possible, [KINDS[kind].weight for kind in possible])
         kind = KINDS[name]
         value = random.choice([each for each in kind.values if _is_possible(story, shape, each, at)])
@@ -147,7 +183,27 @@ def generate(seed, platform=None, *, span_s=600, kinds=KINDS):
             name = "replay"
         event = Event(at, name, "" if kind.fleet_wide else shape.name, random.choice(kind.lasts_s), value)
         story = replace(story, events=(*story.events, event))
+        if (rare := Random(f"rare {seed} {at}")).random() < RARE_SHARE:
+            story = _with_rare_event(story, shape, at, [kind for kind in kinds if kind in RARE], rare)
     return story
+
+
+def _with_pooler(story):
+    shapes = [replace(each, needs="pooler") if each.needs else each for each in story.shapes]
+    if shapes == list(story.shapes):
+        return story
+    return replace(story, shapes=(shapes[0], Shape("pooler", needs="db"), *shapes[1:]))
+
+
+def _with_rare_event(story, shape, at, kinds, random):
+    if not (possible := [kind for kind in kinds if _is_possible(story, shape, kind, at)]):
+        return story
+    [name] = random.choices(possible, [RARE[kind].weight for kind in possible])
+    if name == "crash_removed":
+        shape = Shape("runner", probed_by="", restart_policy=False, released_by="hand", auto_remove=True)
+        story = replace(story, shapes=(*story.shapes, shape))
+    event = Event(at, name, "" if RARE[name].fleet_wide else shape.name, random.choice(RARE[name].lasts_s))
+    return replace(story, events=(*story.events, event))
 
 
 def single(platform, shape, *events, **policy):
@@ -189,10 +245,10 @@ def _with_order(shapes, platform, random):
 def _is_possible(story, shape, what, at):
     """Whether a kind of event, or a build, makes sense for this service now."""
     own = [event for event in story.events if event.service in (shape.name, "")]
-    active = {event.kind for event in own if event.at + event.lasts_s >= at}
+    active = {kind for event in own if event.at + event.lasts_s >= at for kind in event.kinds}
     if what in KINDS:
         absent = active & {"pause", "stop", "remove"} and not KINDS[what].fleet_wide
-        if story.platform not in KINDS[what].platforms or what in active or absent:
+        if story.platform not in KINDS[what].platforms or active & {what, KINDS[what].like} or absent:
             return what == "vote"
     released = any(event.kind == "release" for event in own)
     return {
@@ -201,8 +257,16 @@ def _is_possible(story, shape, what, at):
         "recovery": shape.volume,
         "migrates": story.may_hold_data(shape),
         "lost_route": shape.probed_by == "plane",
+        "lost_address": shape.probed_by == "plane",
         "load": shape.autoscaled,
         "stop": not shape.autoscaled,
+        "slow_stop": not shape.autoscaled,
+        "stop_one": shape.replicas > 1 and not shape.autoscaled,
+        "recycling": shape.restart_policy and not shape.probed_by,
+        "crash_removed": not any(each.auto_remove for each in story.shapes),
+        "damaged_store": "plane_outage" not in active,  # no plane starts on it
+        "plane_outage": "damaged_store" not in active,
+        "power_cut": "damaged_store" not in active,
         "outside_release": shape.released_by == "hand",
         "edit": shape.released_by == "hand",
         "revert": released and shape.released_by == "file",

@@ -301,3 +301,37 @@ def test_a_migration_that_crashes_while_its_database_restarts_is_not_taken_back(
     fault = Event(20, "recovery", "db", 0, 45), Event(21, "failing_starts", "web", 45)
     result = outcome(Story(COMPOSE, (DB, APP), (Event(3, "release", "web", 0, "migrates"), *fault)))
     assert (result.serving, result.actions) == (["migrates"], ["deploy"])
+
+
+def test_an_invalid_entry_pages_with_its_error_until_it_is_corrected():
+    result = outcome(single(PROCESS, WEB, (3, "invalid_entry", 200)))
+    [page] = result.pages
+    assert "web has an invalid entry" in page
+    assert "did you mean 'replicas'" in page
+    assert result.messages[-1]["summary"].startswith("Resolved: web is observed again")
+
+
+def test_an_entry_that_is_corrected_within_a_minute_does_not_page():
+    assert outcome(single(PROCESS, WEB, (3, "invalid_entry", 40))).pages == []
+
+
+def test_a_deploy_goes_on_after_a_reboot_and_gives_the_old_container_its_time_to_stop(monkeypatch):
+    timeouts, stop = [], Compose.post_containers_stop
+    monkeypatch.setattr(
+        Compose, "post_containers_stop", lambda *given: (timeouts.append(given[3]["t"]), stop(*given))[1]
+    )
+    result = outcome(single(COMPOSE, DB, (3, "release", 0, "good"), (3, "power_cut", 200)))
+    assert (result.serving, result.watches, timeouts) == (["good"], ["success"], [90, 90])
+
+
+def test_a_container_that_a_reboot_removes_is_paged():
+    [page] = outcome(single(COMPOSE, replace(WEB, restart_policy=False, auto_remove=True), (3, "power_cut", 200))).pages
+    assert "ended unobserved and was removed" in page
+
+
+def test_a_slow_stop_by_hand_in_a_deploy_is_no_outage():
+    assert outcome(single(COMPOSE, DB, (3, "release", 0, "mute"), (12, "slow_stop", FOREVER))).pages == []
+
+
+def test_a_dependant_is_left_alone_while_its_database_is_stopping():
+    assert outcome(Story(COMPOSE, (DB, APP), (Event(3, "slow_stop", "db", 200),))).actions == []

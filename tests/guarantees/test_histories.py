@@ -7,10 +7,10 @@ import pytest
 
 from tests.guarantees.known_failures import KNOWN, cause_of
 from tests.guarantees.simulated.world import play
-from tests.guarantees.story import KINDS, generate, shrink
+from tests.guarantees.story import COMMON, KINDS, generate, shrink
 
 IN_CI = 200
-# Rare overlaps, valid while the generator's draws are unchanged.
+# Rare overlaps of common events, valid while the generator's draws for those are unchanged.
 REGRESSIONS = (
     (221, 329, 2483, 10017, 10212, 10230, 10278, 30062, 30160),
     (30255, 30558, 30653, 30655, 31897, 32405, 32707, 33190, 33364),
@@ -29,7 +29,7 @@ REGRESSIONS = (
 )
 def test_the_guarantees_hold(seeds):
     for seed in seeds:
-        findings, trace = play(story := generate(seed))
+        findings, trace = play(story := generate(seed, kinds=COMMON if seeds in REGRESSIONS else KINDS))
         unknown = [str(each) for each in findings if not cause_of(story, each)]
         assert not unknown, f"{trace}\nshrink it: python -m tests.guarantees {seed}"
 

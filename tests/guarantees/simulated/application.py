@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from tests.guarantees.world import Build, Interruption
 
-BOOT_S, MIGRATION_S = 2, 100
+BOOT_S, MIGRATION_S, RECYCLED_AFTER_S = 2, 100, 25
 EXITS = {"crash": (1, 1), "times_out": (15, 1), "late": (40, 1), "quits": (20, 0)}  # seconds, and exit code
 NEVER_SERVE = ("crash", "times_out", "mute")
 
@@ -22,6 +22,7 @@ class Process:
     code: int = 0
     paused: bool = False
     replays: bool = False
+    recycles: bool = False
 
     @property
     def alive(self):
@@ -37,6 +38,10 @@ class Process:
         if self.alive:
             self.ends_at, self.code = self.application.now(), code
 
+    def recycle(self):
+        if math.isinf(self.ends_at):
+            self.ends_at, self.recycles = self.application.now() + RECYCLED_AFTER_S, True
+
     def hang(self):
         self.application.note_progress()
         self.ready_at, self.replays = math.inf, False
@@ -46,7 +51,7 @@ class Process:
         application, now = self.application, self.application.now()
         if self.alive:
             orphaned = application.needed is not None and "remove" in application.needed.faults
-            failed = math.isinf(self.ready_at) or math.isfinite(self.ends_at) or orphaned
+            failed = math.isinf(self.ready_at) or (math.isfinite(self.ends_at) and not self.recycles) or orphaned
             phase = "failed" if failed else "serving" if self.ready_at <= now else "starting"
             application.log.append(Interruption(now, application.shape.name, phase, self.build, self.started_at))
         self.exit(0)
@@ -75,12 +80,14 @@ class Application:
         ready_at = math.inf if behaviour in NEVER_SERVE else now + BOOT_S + self.work_s
         lives_s, code = EXITS.get(behaviour, (math.inf, 0))
         self.processes.append(Process(self, build, now, ready_at, now + lives_s, code))
+        if "recycling" in self.faults:
+            self.processes[-1].recycle()
         return self.processes[-1]
 
     def begin(self, event):
         self.note_progress()
         if event.lasts_s:
-            self.faults.add(event.kind)
+            self.faults |= event.kinds
         for process in self.processes[: 1 if event.kind in ("crash", "hang") else None]:
             if event.kind == "hang":
                 process.hang()
@@ -88,7 +95,9 @@ class Application:
                 process.ready_at, process.replays, self.work_s = self.now() + event.value, True, event.value
             elif event.kind in ("crash", "crash_all"):
                 process.exit(event.value)
-            elif event.kind in ("failing_starts", "recovery"):
+            elif event.kind == "recycling":
+                process.recycle()
+            elif event.kind in ("failing_starts", "recovery", "crash_removed"):
                 process.exit(137)
         if event.kind == "failing_starts":
             self.failure = event.value or "crash"

@@ -6,6 +6,7 @@ from tests.guarantees.simulated.engine import Engine, Health, health_check, refe
 from tests.guarantees.world import Run
 
 LABEL = "com.docker.compose."
+SLOW_STOP_S = 80
 
 
 class Container:
@@ -17,13 +18,26 @@ class Container:
         self.config["Hostname"] = self.id[:12]
         self.service = self.config["Labels"][f"{LABEL}service"]
         self.state, self.process, self.health = "created", None, None
+        self.error, self.stopped = "", False  # of its last start; by a request, which suspends its restart policy
         self.created_at, self.finished_at, self.restarts, self.delay_s = engine.now(), 0, 0, 0
 
     def emit(self, action, **more):
         actor = {"ID": self.id, "Attributes": {**self.config["Labels"], "name": self.name, **more}}
         self.engine.events.append({"Action": action, "Actor": actor, "timeNano": round(self.engine.now() * 1e6) * 1000})
 
+    @property
+    def faults(self):
+        return self.engine.applications[self.service].faults
+
+    @property
+    def policy(self):
+        return self.host["RestartPolicy"]["Name"]
+
     def start(self, *, by_policy=False):
+        self.stopped, self.error = False, "driver failed: port is already allocated" * ("failed_start" in self.faults)
+        if self.error:
+            self.state = "created" if self.process is None else "exited"
+            return
         self.restarts, self.delay_s = (self.restarts + 1, self.delay_s) if by_policy else (0, 0)
         self.state, self.process = "running", self.engine.launch(self.image, self.config["Env"])
         if self.config.get("Healthcheck"):
@@ -37,13 +51,33 @@ class Container:
             self._ended()
         elif self.state != "restarting":
             return
-        self.state = "exited"
+        self.state, self.stopped = "exited", True
         self.emit("stop")
         self.engine.take_time()
 
+    def stop_slowly(self):
+        if self.state != "running" or not self.process.alive:
+            self.stop()
+            return
+        self.emit("kill", signal="15")
+        self.process.hang()
+        self.process.ends_at, self.process.code, self.stopped = self.engine.now() + SLOW_STOP_S, 0, True
+
+    def reboot(self):
+        if self.state in ("running", "paused"):
+            self.process.exit(255)
+            self._ended()
+        if self.state != "created":
+            self.state = "exited"
+            if self.policy == "always" or (self.policy == "unless-stopped" and not self.stopped):
+                self.engine.take_time()
+                self.start()
+
     def set_paused(self, paused):
         """The engine reports a paused container as unhealthy, until the first probe after its pause."""
-        if self.state == ("running" if paused else "paused"):
+        if self.state == "exited" and self.process.paused and not paused:  # a reboot has ended it
+            self.start()
+        elif self.state == ("running" if paused else "paused"):
             self.state, self.process.paused = "paused" if paused else "running", paused
             if self.health:
                 self.health.status, self.health.due = "unhealthy", self.engine.now() + 10
@@ -55,7 +89,9 @@ class Container:
             self.start(by_policy=True)
         elif self.state == "running" and now >= self.process.ends_at:
             self._ended()
-            self.state = "exited" if self.host["RestartPolicy"]["Name"] == "no" else "restarting"
+            self.state = "exited" if self.policy == "no" or self.stopped else "restarting"
+            if self.stopped:
+                self.emit("stop")
             self.delay_s = 0.1 if now - self.process.started_at >= 10 else min(60, self.delay_s * 2 or 0.1)
             if self.state == "restarting" and self.delay_s < 0.2:  # too brief to be observed
                 self.engine.take_time()
@@ -68,6 +104,9 @@ class Container:
         if self.health:
             self.health.status = "unhealthy"
         self.emit("die", exitCode=str(self.process.code))
+        if self.host["AutoRemove"]:
+            self.emit("destroy")
+            self.engine.containers.remove(self)
 
     @property
     def ready(self):
@@ -77,7 +116,7 @@ class Container:
 
     @property
     def networks(self):
-        address = self.address if self.state in ("running", "paused") else ""
+        address = self.address if self.state in ("running", "paused") and "lost_address" not in self.faults else ""
         return {"Networks": {"shop_default": {"IPAddress": address, "NetworkID": "1", "Aliases": None}}}
 
     def listed(self):
@@ -99,6 +138,7 @@ class Container:
             "Running": self.state in ("running", "paused", "restarting"),
             "Paused": self.state == "paused",
             "OOMKilled": False,
+            "Error": self.error,
             "ExitCode": self.process.code if self.state in ("exited", "restarting") else 0,
             "StartedAt": timestamp(self.process and self.process.started_at),
             "FinishedAt": timestamp(self.finished_at),
@@ -143,8 +183,13 @@ class Compose(Engine):
 
     def tick(self):
         now = self.now()
-        for container in self.containers:
+        for container in list(self.containers):
             container.tick(now)
+
+    def reboot(self):
+        for container in list(self.containers):
+            container.reboot()
+        self.events, self.powered, self.loses_power_at_stop = [], True, False
 
     def runs(self, name):
         alive = (each for each in self.of(name) if each.state in ("running", "paused") and each.process.alive)
@@ -170,10 +215,11 @@ class Compose(Engine):
                 "Image": image,
                 "Env": self.environment(shape),
                 "Healthcheck": health_check(shape),
+                "StopTimeout": SLOW_STOP_S + 10,
                 "Labels": {LABEL + key: value for key, value in labels.items()}
                 | ({"fleetwarden.job": "true"} if shape.job else {}),
                 "HostConfig": {
-                    "AutoRemove": False,
+                    "AutoRemove": shape.auto_remove,
                     "ReadonlyRootfs": True,
                     "NetworkMode": "shop_default",
                     "Binds": [f"{shape.name}:/data"] if shape.volume else [],
@@ -194,7 +240,30 @@ class Compose(Engine):
 
     def end_stop(self, shape):
         for container in self.of(shape.name):
-            self.post_containers_start(container.id)
+            if container.state in ("created", "exited"):
+                container.start()
+
+    end_slow_stop = end_stop
+
+    def begin_slow_stop(self, shape):
+        for container in self.of(shape.name):
+            container.stop_slowly()
+
+    def _last_replica(self, shape):
+        return [each for each in self.of(shape.name) if each.name == f"shop-{shape.name}-{shape.replicas}"]
+
+    def begin_stop_one(self, shape):
+        for container in self._last_replica(shape):
+            container.stop()
+
+    def end_stop_one(self, shape):
+        for container in self._last_replica(shape):
+            if container.state == "exited" and "stop" not in container.faults:
+                container.start()
+
+    def begin_failed_start(self, shape):
+        self.begin_stop(shape)
+        self.end_stop(shape)
 
     def begin_pause(self, shape):
         for container in self.of(shape.name):
@@ -235,12 +304,15 @@ class Compose(Engine):
     def post_containers_start(self, name, *_):
         if (container := self._named(name)).state in ("created", "exited"):
             container.start()
+            if container.error:
+                raise refusal(500, container.error)
 
     def post_containers_stop(self, name, *_):
         self._named(name).stop(by_plane=True)
+        self.powered = not self.loses_power_at_stop
 
     def post_containers_restart(self, name, *_):
-        self.post_containers_stop(name)
+        self._named(name).stop(by_plane=True)
         self.post_containers_start(name)
 
     def post_containers_unpause(self, name, *_):

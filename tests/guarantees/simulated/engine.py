@@ -97,10 +97,11 @@ class Engine:
     def __init__(self, now, applications, registry):
         self.now, self.applications, self.registry = now, applications, registry
         self.images, self.tags, self.events, self.reachable = set(), {}, [], True
+        self.powered, self.loses_power_at_stop = True, False
         self.serial, self.declared = count(1), dict.fromkeys(applications, Build())
 
     def request(self, method, path, body, query):
-        if not self.reachable:
+        if not (self.reachable and self.powered):
             raise refusal(None, "cannot reach Docker: connection refused")
         verbs = "json|logs|create|start|stop|restart|unpause|rename|update|tag"
         collection, name, verb = re.fullmatch(rf"/(\w+)(?:/(.+?))??(?:/({verbs}))?", path).groups()

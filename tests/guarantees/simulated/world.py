@@ -5,10 +5,12 @@ from __future__ import annotations
 import io
 import os
 import shutil
+import sqlite3
 import tempfile
-from contextlib import ExitStack, redirect_stderr, redirect_stdout
+from contextlib import ExitStack, closing, redirect_stderr, redirect_stdout
 from functools import cache
 from pathlib import Path
+from threading import Event
 from unittest.mock import patch
 
 from starlette.testclient import TestClient
@@ -76,7 +78,8 @@ class SimulatedWorld(ExitStack):
         self.messages, self.interruptions, self.registry, self.plane = [], [], Registry(), None
         self.managed, self.twin = self._platform(self.interruptions), self._platform([])
         self._transport, self._writable, self._busy_until = Transport(self.managed), True, 0
-        self._declared = {shape.name: Build() for shape in story.shapes}
+        self._power_cut_at = None  # unless the plane stops a container before
+        self._declared, self._due = {shape.name: Build() for shape in story.shapes}, {}
         self.folder = Path(tempfile.mkdtemp(dir=_MEMORY))
         self.callback(shutil.rmtree, self.folder)
         self.logs = self.enter_context(capture_logs([format_exc_info]))
@@ -124,9 +127,11 @@ class SimulatedWorld(ExitStack):
         def entry(shape):
             build = self._declared[shape.name]
             version = build.tag if self.story.platform == PROCESS else reference_of(shape, build)
-            return configuration.entry(self.story, shape, version, **self.managed.block(shape))
+            mistyped = "invalid_entry" in self.managed.applications[shape.name].faults
+            return configuration.entry(self.story, shape, version, mistyped=mistyped, **self.managed.block(shape))
 
         configuration.write(self.folder, self.story, list(map(entry, self.story.shapes)), "http://127.0.0.1:9/")
+        self._due["configuration"] = 0
 
     def _start_plane(self):
         actuator = PROCESS if self.story.platform == PROCESS else "docker"
@@ -139,7 +144,7 @@ class SimulatedWorld(ExitStack):
         self._turns = []
         self.plane._rollouts._runner, self.plane._rollouts._patient = self._turns.append, False
         fleet = self.plane.configuration.current().fleet
-        assert len(fleet.services) == len(self.story.shapes), fleet.problems
+        assert len(fleet.services) + len(fleet.rejected) == len(self.story.shapes), fleet.problems
         passes = self.plane.loop._subscriptions
         self._intervals = {name: passes[name].interval_s for name in ORDER if name in passes}
         self._intervals |= {
@@ -178,12 +183,23 @@ class SimulatedWorld(ExitStack):
             self._transport.deliver()
             if self.plane is not None:
                 self._run_passes(periodic=self.now() >= end - 0.0001)
+            if self._power_cut_at is not None and (self.now() >= self._power_cut_at or not self.managed.powered):
+                self._cut_power()
+
+    def _cut_power(self):
+        """The plane shuts down without its engine, so it completes nothing."""
+        self._power_cut_at, self.managed.powered = None, False
+        self._stop_plane()
+        self.managed.reboot()
+        self.twin.reboot()
 
     def _run_passes(self, *, periodic):
         now = self.now()
         due = {name for name, at in self._due.items() if at <= now} if periodic else set()
         self._due |= {name: now + self._intervals[name] - 2 for name in due}
         for _ in range(3):
+            if not (due or any(map(Event.is_set, self._woken.values()))):
+                break
             for name, woken in self._woken.items():
                 if name in due or woken.is_set():
                     woken.clear()
@@ -207,7 +223,7 @@ class SimulatedWorld(ExitStack):
     def end(self, event):
         shape = self.story.shape(event.service) if event.service else None
         for platform in (self.managed, self.twin) if shape else ():
-            platform.applications[shape.name].faults.discard(event.kind)
+            platform.applications[shape.name].faults -= event.kinds
         self._stage("end", event, shape)
 
     def _stage(self, edge, event, shape):
@@ -215,6 +231,16 @@ class SimulatedWorld(ExitStack):
         match event.kind:
             case "plane_outage":
                 self._start_plane() if over else self._stop_plane()
+            case "power_cut" if over:
+                self._start_plane()
+            case "power_cut":
+                self._power_cut_at, self.managed.loses_power_at_stop = self.now() + 70, True
+            case "invalid_entry":
+                self._configure()
+            case "damaged_store":
+                old, new = ("damaged", "service_faults") if over else ("service_faults", "damaged")
+                with closing(sqlite3.connect(self.folder / "fleet.db")) as store:
+                    store.execute(f"alter table {old} rename to {new}")
             case "store_outage":
                 self._writable = over
             case "engine_outage":
@@ -233,7 +259,6 @@ class SimulatedWorld(ExitStack):
         elif shape.released_by == "file":
             self._declared[shape.name] = build
             self._configure()
-            self._due["configuration"] = 0
         elif shape.released_by == "hand" and self.plane is not None:
             self.managed.declared[shape.name] = build
             self.command("deploy", shape.name, reference_of(shape, build), "--reason", "a story")

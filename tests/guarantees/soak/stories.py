@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from tests.guarantees.story import BYSTANDER, COMPOSE, KINDS, Shape, generate
+from tests.guarantees.story import BYSTANDER, COMMON, COMPOSE, Shape, generate
 
 STACK = (
     Shape("db", volume=True),
@@ -21,5 +21,5 @@ def on_stack(story):
 
 
 def story_of(seed, platform):
-    story = generate(seed, platform, kinds=[kind for kind in KINDS if kind != "replay"])
+    story = generate(seed, platform, kinds=[*(kind for kind in COMMON if kind != "replay"), "invalid_entry"])
     return on_stack(story) if platform == COMPOSE else story

@@ -90,7 +90,8 @@ class RealWorld(ExitStack):
     def _configure(self):
         def entry(shape):
             version = self.managed.version(shape, self._declared[shape.name])
-            return configuration.entry(self.story, shape, version, **self.managed.block(shape))
+            mistyped = "invalid_entry" in self.managed.control.faults[shape.name]
+            return configuration.entry(self.story, shape, version, mistyped=mistyped, **self.managed.block(shape))
 
         configuration.write(self.plane.config, self.story, list(map(entry, self.story.shapes)), self._webhook.url)
 
@@ -124,7 +125,8 @@ class RealWorld(ExitStack):
         if not self._outages and self.now() > self._pushed_at + PUSH_S:
             self._pushed_at = self.now()
             for name, jobs in self._jobs.items():
-                self.plane.push(jobs, name)
+                if "invalid_entry" not in self.managed.control.faults[name]:
+                    self.plane.push(jobs, name)
         self._changed.wait(min(POLL_S, until - self.now()))
         self._changed.clear()
         self.managed.observe()
@@ -146,6 +148,8 @@ class RealWorld(ExitStack):
         self._set_link(event, connected=False)
         self.twin.begin(event)
         self.managed.begin(event)
+        if event.kind == "invalid_entry":
+            self._configure()
 
     def end(self, event):
         if event.kind == "store_outage":
@@ -156,6 +160,8 @@ class RealWorld(ExitStack):
         self._set_link(event, connected=True)
         self.twin.end(event)
         self.managed.end(event)
+        if event.kind == "invalid_entry":
+            self._configure()
 
     def _set_link(self, event, *, connected):
         if link := {"engine_outage": self.managed.engine, "registry_outage": self._registry}.get(event.kind):
