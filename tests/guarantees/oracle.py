@@ -145,7 +145,7 @@ class Oracle:
             self._outages.pop(shape.name, None)
             return
         outage = self._outages.setdefault(shape.name, Outage(now, now + PAGE_S))
-        if runs and shape.probed_by and not outage.started:
+        if runs and shape.probed_by and (not outage.started or now <= outage.since + OBSERVATION_S):
             newest = max(run.started_at for run in runs)
             known = (run for _, each in self._states[shape.name] for run in each if run.started_at == newest)
             outage.started = not any(run.ready for run in known)  # else its restart is the first start

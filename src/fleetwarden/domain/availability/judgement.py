@@ -107,7 +107,8 @@ def is_stopped_by_hand(service: Service, seen: ObservedService) -> bool:
 def _is_stopped(service: Service, seen: ObservedService) -> bool:
     """A stop that is only tolerated as drift is over once a replica has been started again."""
     tolerated = service.held and service.state_wish is not None and not service.state_wish.person
-    return service.desired is DesiredState.STOPPED and not (tolerated and (seen.existing or failed_replicas(seen)))
+    ran = seen.existing or failed_replicas(seen) or _all(seen, Inactive.UNEXPLAINED_EXIT)
+    return service.desired is DesiredState.STOPPED and not (tolerated and ran)
 
 
 def _is_scaled_to_zero(service: Service, seen: ObservedService) -> bool:
