@@ -34,6 +34,13 @@ def pidfds(request) -> bool:
     return request.param
 
 
+def test_a_python_without_pidfds_polls(heard, monkeypatch):
+    monkeypatch.delattr(os, "pidfd_open", raising=False)
+    with closing(ExitWatcher(heard)) as exits:
+        exits.watch(process := child("sh", "-c", "exit 7"), "web", 0)
+        eventually(lambda: heard.ended == [ProcessExit("web", 0, process, "exited with code 7")])
+
+
 @pytest.fixture
 def heard() -> Heard:
     return Heard()

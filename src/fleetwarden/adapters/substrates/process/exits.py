@@ -183,7 +183,7 @@ class ExitWatcher:
             return None
         try:
             pidfd = os.pidfd_open(process.pid)
-        except OSError:
+        except (OSError, AttributeError):  # portable builds of Python, such as conda-forge's, lack the call
             return None
         with contextlib.suppress(FleetError):
             stat = stat_of(process.pid)
