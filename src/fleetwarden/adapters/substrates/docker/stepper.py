@@ -347,7 +347,8 @@ class _Steps:
             if self._rollout.start_first:
                 self._suspend_restarts(container)
             elif container.restart_policy == "unless-stopped":  # only `always` outlasts a stop and a reboot
-                self._set_restart_policy(container, "always")
+                with suppress(Refused):  # the deploy does not depend on it
+                    self._set_restart_policy(container, "always")
         ending = replace(container, stop_timeout_s=0) if at_once else container
         verb = "restart" if in_place else "stop"
         self._in_background(container.id, lambda operation: operation.end_run(ending, ExitCause.INTERRUPTED, verb))
