@@ -85,6 +85,11 @@ def rig_program(name: str) -> Path | None:
     return _on_path(name) if static else None
 
 
+def podman_usable() -> bool:
+    """Whether this machine allows scripts/rigs/podman.sh, which also needs a mounted cgroup2 hierarchy."""
+    return rigs_usable() and " cgroup2 " in Path("/proc/self/mounts").read_text()
+
+
 def kubernetes_cluster() -> Path | None:
     """The kubeconfig of a cluster that was set aside for tests, or containerd where the rig can start one."""
     if kubeconfig := os.environ.get("FLEETWARDEN_TEST_KUBECONFIG"):
@@ -256,6 +261,15 @@ COMPONENTS = {
             elsewhere="the same programs on PATH; the private engine always needs root, cgroup v1 and micromamba",
             find=lambda: rig_program("dockerd"),
             usable=rigs_usable,
+        ),
+        Component(
+            name="podman",
+            used_for="the Docker tests on a private Podman",
+            packages=("mmdebstrap",),
+            elsewhere="not available; its rig needs Debian, root, a mounted cgroup2 hierarchy and micromamba",
+            find=lambda: _on_path("mmdebstrap") if podman_usable() else None,
+            usable=podman_usable,
+            deep=True,
         ),
         Component(
             name="kubernetes",

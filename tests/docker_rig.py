@@ -8,12 +8,44 @@ import tempfile
 import uuid
 from contextlib import contextmanager
 from pathlib import Path
+from typing import NamedTuple
 
 from tests.acceptance.cli.world import eventually
 
 ROOT = Path(__file__).resolve().parents[1]
 TOOLS = os.environ.get("RIG_TOOLS", f"{sys.prefix}/rig-tools")
-SCRIPT = ROOT / "scripts" / "rigs" / "docker.sh"
+
+
+class Configuration(NamedTuple):
+    """`engine` is podman, or like the other two a setting of scripts/rigs/docker.sh."""
+
+    engine: str
+    store: str = ""
+    compose: str = ""
+
+
+CONFIGURATIONS = {
+    "containerd": Configuration("forky", "containerd"),
+    "overlay2": Configuration("system", "overlay2"),
+    "compose2": Configuration("trixie", "overlay2", "2"),
+    "podman": Configuration("podman"),
+}
+DEFAULT = "overlay2"
+
+
+def configuration_named(text):
+    if text not in CONFIGURATIONS and text.count(",") != 2:
+        expected = f"{', '.join(CONFIGURATIONS)} or ENGINE,STORE,COMPOSE"
+        raise ValueError(f"invalid FLEETWARDEN_TEST_DOCKER: {text}; expected {expected}")
+    chosen = CONFIGURATIONS.get(text) or Configuration(*text.split(","))
+    if chosen.engine == "podman" and chosen.store:
+        raise ValueError(f"invalid FLEETWARDEN_TEST_DOCKER: {text}; Podman has one store, so leave that empty")
+    return chosen
+
+
+CONFIGURATION = configuration_named(os.environ.get("FLEETWARDEN_TEST_DOCKER") or DEFAULT)
+PODMAN = CONFIGURATION.engine == "podman"
+SCRIPT = ROOT / "scripts" / "rigs" / ("podman.sh" if PODMAN else "docker.sh")
 IMAGE, NEXT_IMAGE = "localhost/busybox:1", "localhost/busybox:2"
 # The image writes index.html when it starts: deleting the file breaks the service until the next restart.
 # /tmp/broken survives a restart.
@@ -32,9 +64,10 @@ class Rig:
         self.address = f"unix://{folder}/state/docker.sock"
         self.client = {"DOCKER_CONFIG": f"{folder}/state/client"}  # where the docker CLI finds Compose
 
-    def script(self, verb, *words, stdin=""):
-        env = {"RIG_TOOLS": TOOLS, **os.environ}
-        command = [SCRIPT, verb, self.folder, *words]
+    def script(self, verb, *words, stdin="", script=SCRIPT):
+        settings = {f"RIG_{name.upper()}": value for name, value in CONFIGURATION._asdict().items()}
+        env = {**os.environ, "RIG_TOOLS": TOOLS, **settings}
+        command = [script, verb, self.folder, *words]
         done = subprocess.run(command, env=env, input=stdin, capture_output=True, text=True, timeout=600, check=False)
         assert done.returncode == 0, (words, done.stdout, done.stderr)
         return done.stdout.strip()
@@ -47,6 +80,19 @@ class Rig:
 
     def docker(self, *words, stdin=""):
         return self.script("run", "docker", *words, stdin=stdin)
+
+    @contextmanager
+    def compose_version(self, version):
+        """Within this block, the rig has another Compose."""
+        plugin = Path(self.client["DOCKER_CONFIG"], "cli-plugins/docker-compose")
+        before, other = plugin.readlink(), self.script("compose", version, script=SCRIPT.with_name("docker.sh"))
+        plugin.unlink()
+        plugin.symlink_to(other)
+        try:
+            yield
+        finally:
+            plugin.unlink()
+            plugin.symlink_to(before)
 
     def compose(self, project=None, *, replicas=3, probe=True, **fields):
         """Bring up the service `web` of a project; returns the project's name and its containers' names."""

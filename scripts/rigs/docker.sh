@@ -3,21 +3,25 @@
 # It has its own network, mount, pid and cgroup namespaces and no route out; `run` reaches its published ports.
 # No image is pulled: localhost/busybox:1 and :2 are built here, serve their version on port 8080 and exit 0 on SIGTERM.
 # Needs root, cgroup v1, micromamba and the packages that scripts/components.py lists for docker.
-# RIG_TOOLS=FOLDER shares the Compose binary between rigs. RIG_SUITE=trixie runs the dockerd of that Debian release.
-USAGE="up DIR | down DIR | run DIR COMMAND... | stop-engine DIR | start-engine DIR"
+#   RIG_ENGINE   system (the installed dockerd, the default), or the Debian release to take it from, such as forky
+#   RIG_STORE    the image store: overlay2 (the default) or containerd
+#   RIG_COMPOSE  a Compose version on conda-forge, such as 2 or 2.26.1 (default: the newest)
+#   RIG_TOOLS    a folder in which rigs share these downloads
+USAGE="up DIR | down DIR | run DIR COMMAND... | stop-engine DIR | start-engine DIR | compose DIR VERSION"
 set -euo pipefail
 die() { echo "${0##*/}: $*" >&2; exit 1; }
 [ $# -ge 2 ] || die "usage: $USAGE"
 [ "$(id -u)" = 0 ] || die "needs root"
 VERB=$1 D=$(realpath -m "$2"); shift 2
 TOOLS=$(realpath -m "${RIG_TOOLS:-$D/tools}/$(basename "$0" .sh)") S=$D/state FIRST=
+ENGINE=${RIG_ENGINE:-system} STORE=${RIG_STORE:-overlay2}
 NAME=rig-$(printf %s "$D" | sha256sum | cut -c1-10)
 CONTROLLERS="cpu cpuacct cpuset memory devices freezer blkio pids name=systemd"
 
 await() { local end=$((SECONDS + 240)); until "$@" >/dev/null 2>&1; do ((SECONDS < end)) || die "timed out: $* (see $D/log)"; sleep 0.3; done; }
 alive() { [ -s "$S/pid" ] && grep -qs "/$NAME" "/proc/$(<"$S/pid")/cgroup"; }
 join() { local g; while read -r g; do echo $BASHPID >"$g/cgroup.procs"; done <"$S/cgroups"; }
-inside() { (join; exec setsid -w nsenter -t "$(<"$S/pid")" -m -n -p -u -i -C env -i PATH="$FIRST$TOOLS/bin:/usr/sbin:/usr/bin" "$@"); }
+inside() { (join; exec setsid -w nsenter -t "$(<"$S/pid")" -m -n -p -u -i -C env -i PATH="$FIRST/usr/sbin:/usr/bin" "$@"); }
 daemon() { inside setsid -f "$@" </dev/null >>"$D/log/$1.log" 2>&1; }
 
 # Own network, mounts, pids, host name and cgroups (below the caller's, so its limits still hold).
@@ -69,25 +73,39 @@ down() {
 
 start_engine() { FIRST=$S/engine/usr/sbin: daemon dockerd --config-file "$S/daemon.json"; await docker version; }
 
-# dockerd of a later Debian release, unpacked beside the rig's state; nothing is installed from that release.
-newer_engine() (
-  mkdir -p "$S"/engine/{lists/partial,none}; cd "$S/engine"
-  mirror=$(apt-get indextargets --no-release-info --format '$(REPO_URI)' 'Release: bookworm' | sed -n 1p)
-  echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $mirror $RIG_SUITE main" >sources.list
+# dockerd of a later Debian release, unpacked into TOOLS; nothing is installed from that release.
+download_engine() (
+  rm -rf "$TOOLS/part"; mkdir -p "$TOOLS"/part/{lists/partial,none}; cd "$TOOLS/part"
+  . /etc/os-release
+  mirror=$(apt-get indextargets --no-release-info --format '$(REPO_URI)' "Release: $VERSION_CODENAME" | sed -n 1p)
+  echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $mirror $ENGINE main" >sources.list
   set -- -qq -o Dir::Etc::sourcelist="$PWD/sources.list" -o Dir::Etc::sourceparts="$PWD/none" -o Dir::State::lists="$PWD/lists" -o Dir::Cache="$PWD"
-  apt-get "$@" update; apt-get "$@" download docker.io; dpkg-deb -x docker.io_*.deb .
-  usr/sbin/dockerd --version
+  apt-get "$@" update; apt-get "$@" download docker.io; dpkg-deb -x docker.io_*.deb files
+  files/usr/sbin/dockerd --version; mv files "$TOOLS/engine-$ENGINE"; rm -r "$TOOLS/part"
 )
 
+# Print the path of this version of Compose, or of the newest.
+compose() {
+  local folder=$TOOLS/compose-${1:-newest}
+  mkdir -p "$TOOLS"
+  (flock 9; [ -x "$folder/bin/docker-compose" ] || micromamba create -q -y -p "$folder" -c conda-forge "docker-compose${1:+=$1}" >&2) 9>"$TOOLS.lock" || exit
+  echo "$folder/bin/docker-compose"
+}
+
 up() {
+  case $STORE in
+    overlay2) store='"storage-driver": "overlay2"' driver=overlay2 ;;
+    containerd) store='"features": {"containerd-snapshotter": true}' driver=overlayfs ;;
+    *) die "invalid RIG_STORE: $STORE; expected overlay2 or containerd" ;;
+  esac
   prepare
-  mkdir -p "${TOOLS%/*}"
-  (flock 9; [ -x "$TOOLS/bin/docker-compose" ] || micromamba create -q -y -p "$TOOLS" -c conda-forge docker-compose) 9>"$TOOLS.lock"
-  [ -z "${RIG_SUITE:-}" ] || newer_engine
+  plugin=$(compose "${RIG_COMPOSE:-}")
+  (flock 9; [ "$ENGINE" = system ] || [ -d "$TOOLS/engine-$ENGINE" ] || download_engine) 9>"$TOOLS.lock"
+  [ "$ENGINE" = system ] || ln -s "$TOOLS/engine-$ENGINE" "$S/engine"
   SECONDS=0
   isolate
   mkdir -p "$S"/{bin,client/cli-plugins}
-  ln -s /usr/bin/docker "$S/bin/"; ln -s "$TOOLS/bin/docker-compose" "$S/client/cli-plugins/"
+  ln -s /usr/bin/docker "$S/bin/"; ln -s "$plugin" "$S/client/cli-plugins/"
   cat >"$D/env" <<END
 unset DOCKER_CONTEXT DOCKER_TLS_VERIFY DOCKER_CERT_PATH DOCKER_API_VERSION
 export DOCKER_HOST=unix://$S/docker.sock DOCKER_CONFIG=$S/client PATH=$S/bin:"\$PATH"
@@ -98,12 +116,13 @@ version = 2
 disabled_plugins = ["io.containerd.grpc.v1.cri", "io.containerd.internal.v1.opt"]
 END
   cat >"$S/daemon.json" <<END
-{"hosts": ["$DOCKER_HOST"], "containerd": "/run/containerd/containerd.sock", "storage-driver": "overlay2",
+{"hosts": ["$DOCKER_HOST"], "containerd": "/run/containerd/containerd.sock", $store,
  "exec-opts": ["native.cgroupdriver=cgroupfs"], "dns": ["127.0.0.1"]}
 END
   inside sh -ec 'mount -t tmpfs tmpfs /etc/docker; : >/run/resolv.conf; mount --bind /run/resolv.conf /etc/resolv.conf'
   daemon containerd --config "$S/containerd.toml"; await inside test -S /run/containerd/containerd.sock
   start_engine
+  [ "$(docker info --format '{{.Driver}}')" = $driver ] || die "this engine has no $STORE image store; choose a newer RIG_ENGINE"
   rootfs "$S/image"
   for v in 1 2; do
     tar -C "$S/image" -c . | docker import -c "ENV PATH=/bin VERSION=$v" \
@@ -116,6 +135,7 @@ END
 
 case $VERB in
   up | down) $VERB ;;
+  compose) compose "$@" ;;
   run) alive || die "not up"; . "$D/env"; exec nsenter -t "$(<"$S/pid")" -n "$@" ;;
   stop-engine) alive || die "not up"; inside sh -c 'kill "$(cat /run/docker.pid)"'; await inside test ! -e /run/docker.pid ;;
   start-engine) alive || die "not up"; . "$D/env"; start_engine ;;

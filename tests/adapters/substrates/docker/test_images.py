@@ -1,4 +1,4 @@
-"""Images whose record the engine has dropped, and images for another platform, in both of Docker's image stores."""
+"""Images whose record the engine has dropped, and images for another platform."""
 
 import gzip
 import hashlib
@@ -11,7 +11,6 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from pathlib import Path
 
 import pytest
 
@@ -19,7 +18,7 @@ from fleetwarden.domain.actions import Kind
 from tests.adapters.substrates.docker.benches import DockerBench
 from tests.adapters.substrates.docker.test_compose_files import up
 from tests.adapters.substrates.docker.test_containers import succeeds
-from tests.docker_rig import IMAGE, NEXT_IMAGE, private_engine
+from tests.docker_rig import CONFIGURATION, NEXT_IMAGE
 from tests.trial.network import enter
 
 pytestmark = [pytest.mark.needs("docker"), pytest.mark.deep]
@@ -110,36 +109,6 @@ def registry_of(rig):
             registry.shutdown()
 
 
-@pytest.fixture(scope="module")
-def containerd_engine():
-    """An engine with the containerd image store, which Debian 12's is too old for."""
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("RIG_SUITE", "forky")
-        with private_engine() as rig:
-            patch.undo()
-            images, file = f"{rig.folder}/images.tar", Path(rig.folder, "state/daemon.json")
-            rig.docker("save", f"--output={images}", IMAGE, NEXT_IMAGE)
-            rig.script("stop-engine")
-            settings = {"storage-driver": "overlayfs", "features": {"containerd-snapshotter": True}}
-            file.write_text(json.dumps(json.loads(file.read_text()) | settings))
-            rig.script("start-engine")
-            assert "io.containerd.snapshotter" in rig.docker("info")
-            rig.docker("load", f"--input={images}")
-            yield rig
-
-
-@pytest.fixture
-def store():
-    return "containerd"
-
-
-@pytest.fixture
-def rig(request, store):
-    engine = request.getfixturevalue("containerd_engine" if store == "containerd" else "docker_engine")
-    yield engine
-    engine.clear()
-
-
 @pytest.fixture
 def bench(tmp_path, rig):
     with closing(DockerBench(tmp_path, rig)) as made:
@@ -161,8 +130,10 @@ def up_and_rebuild(bench, folder, **web):
     assert_record_dropped(rig)
 
 
-def assert_record_dropped(rig):
-    [image] = rig.inspect(".Image", "web-web-1")
+def assert_record_dropped(rig, name="web-web-1"):
+    if CONFIGURATION.store != "containerd":
+        pytest.skip("only the containerd image store drops the record of an image that is in use")
+    [image] = rig.inspect(".Image", name)
     assert image not in rig.docker("images", "--all", "--quiet", "--no-trunc")
 
 
@@ -203,14 +174,12 @@ def test_the_rollback_image_survives_a_rebuild_of_its_tag(bench, rig, tmp_path):
     assert rig.version("web-web-1") == "stable"
 
 
-@pytest.mark.parametrize("store", ["classic", "containerd"])
 def test_a_deploy_pulls_and_creates_for_the_platform_of_the_service(bench, rig, registry, tmp_path):
     up(rig, tmp_path, {"image": registry.publish("1"), "platform": f"linux/{FOREIGN}"})
     succeeds(bench.act(Kind.DEPLOY, bench.service(), version=registry.publish("2")))
     assert rig.version("web-web-1") == f"2-{FOREIGN}"
 
 
-@pytest.mark.parametrize("store", ["classic", "containerd"])
 def test_a_scale_up_keeps_the_platform_of_the_service(bench, rig, registry, tmp_path):
     up(rig, tmp_path, {"image": (image := registry.publish("1")), "platform": f"linux/{FOREIGN}"})
     rig.docker("pull", image)  # the engine now has it for its own platform too
@@ -219,7 +188,6 @@ def test_a_scale_up_keeps_the_platform_of_the_service(bench, rig, registry, tmp_
     assert rig.docker("exec", "web-web-2", "sh", "-c", "echo /built-for-*") == f"/built-for-{FOREIGN}"
 
 
-@pytest.mark.parametrize("store", ["classic", "containerd"])
 def test_a_deploy_keeps_the_platform_if_the_engine_has_the_tag_for_its_own(bench, rig, registry, tmp_path):
     up(rig, tmp_path, {"image": registry.publish("1"), "platform": f"linux/{FOREIGN}"})
     rig.docker("pull", image := registry.publish("2"))

@@ -1,0 +1,155 @@
+"""Behaviour that must not depend on the engine, its image store or the version of Compose."""
+
+import gzip
+import json
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from fleetwarden.domain.actions import Kind
+from tests import registries
+from tests.adapters.substrates.docker.benches import DockerBench, container
+from tests.adapters.substrates.docker.test_compose_files import HOOKED, read, up
+from tests.adapters.substrates.docker.test_containers import succeeds
+from tests.adapters.substrates.docker.test_images import assert_record_dropped
+from tests.docker_rig import CONFIGURATION, NEXT_IMAGE
+from tests.registries import login_file, real_registry
+
+pytestmark = pytest.mark.needs("docker")
+APP = "localhost/app:latest"
+
+
+@pytest.fixture
+def registry(rig, tmp_path):
+    with real_registry(tmp_path / "registry", rig.folder) as running:
+        login_file(Path(rig.client["DOCKER_CONFIG"]), running.host)
+        running.shop = f"{running.host}/shop"
+        yield running
+
+
+def build(rig, version):
+    return rig.build(APP, f'ENV VERSION={version} TOKEN=baked-{version}\nCMD ["sh", "-c", "sleep 600 # {version}"]')
+
+
+def runs(rig, name="app"):
+    """The versions of its variables and of its command."""
+    return rig.version(name), rig.inspect(".Config.Cmd", name)[-1].rstrip("]")
+
+
+def test_a_deploy_of_a_rebuilt_tag_follows_the_new_defaults_after_a_restart_of_the_plane(bench, rig, tmp_path):
+    service = container(bench, "--env=GIVEN=kept", image=build(rig, "old"))
+    bench.see(service)
+    bench.close()
+    build(rig, "new")
+    with closing(DockerBench(tmp_path, rig)) as restarted:
+        assert restarted.see(service).unconfirmed == ""
+        succeeds(restarted.act(Kind.DEPLOY, service, version=APP))
+    assert (runs(rig), rig.docker("exec", "app", "sh", "-c", "echo $GIVEN")) == (("new", "new"), "kept")
+    stored = [file.read_text() for file in tmp_path.rglob("*.json")]
+    assert stored
+    assert "baked-" not in "".join(stored)
+
+
+def test_a_deploy_requires_approval_if_the_old_defaults_were_never_seen(bench, rig):
+    service = container(bench, image=build(rig, "old"))
+    build(rig, "new")
+    assert_record_dropped(rig, "app")
+    observed = bench.see(service)
+    assert "would keep the old image's command and variables" in observed.unconfirmed
+    assert "follows the new image" not in str(observed.side_effects)
+    outcome = bench.act(Kind.DEPLOY, service, version=APP)
+    assert (outcome.ok, "kept the old image's command and variables" in outcome.detail) == (True, True)
+
+
+@pytest.mark.needs("registry")
+def test_an_image_that_is_inspected_without_its_defaults_requires_approval(bench, rig, registry, monkeypatch):
+    """The containerd store skips a layer that it has unpacked from another blob, and then omits the configuration."""
+    registry.push("base", "1", "1")
+    rig.docker("pull", f"{registry.host}/base:1")
+    compress = gzip.compress
+    monkeypatch.setattr(registries.gzip, "compress", lambda data, *_, **__: compress(data, 2, mtime=1))
+    registry.push("shop", "1", "1")
+    service = container(bench, image=f"{registry.shop}:1")
+    if "VERSION" in rig.docker("inspect", f"{registry.shop}:1"):
+        pytest.skip("this engine reports the image's configuration")
+    assert "would keep the old image's command and variables" in bench.see(service).unconfirmed
+
+
+@pytest.mark.needs("registry")
+def test_a_deploy_pulls_a_tag_that_has_moved_since_the_engine_pulled_it(bench, rig, registry):
+    registry.push("shop", "old", "old")
+    registry.push("shop", "new", "stale")
+    rig.docker("pull", f"{registry.shop}:new")
+    registry.push("shop", "new", "fresh")
+    service = container(bench, image=f"{registry.shop}:old")
+    succeeds(bench.act(Kind.DEPLOY, service, version=f"{registry.shop}:new"))
+    assert rig.version("app") == "fresh"
+
+
+@pytest.mark.needs("registry")
+def test_a_deploy_keeps_a_running_local_build_of_a_published_tag(bench, rig, registry):
+    registry.push("shop", "stable", "published")
+    service = container(bench, image=rig.build(f"{registry.shop}:stable", "ENV VERSION=hotfix"))
+    outcome = bench.act(Kind.DEPLOY, service, version=f"{registry.shop}:stable")
+    assert (outcome.ok, "not checked" in outcome.detail, rig.version("app")) == (True, False, "hotfix")
+
+
+@pytest.mark.needs("registry")
+@pytest.mark.parametrize("compose", ["", pytest.param("2.40.1", marks=pytest.mark.deep)])
+def test_compose_up_keeps_the_replacements_of_a_multi_platform_image(bench, rig, registry, tmp_path, compose):
+    old, new = (f"{registry.shop}:{tag}" for tag in "12")
+    for tag in "12":
+        registry.push("shop", tag, tag)
+    with rig.compose_version(compose or CONFIGURATION.compose):
+        rig.docker("pull", old)
+        up(rig, tmp_path, {"image": old})
+        for kind, image in ((Kind.DEPLOY, new), (Kind.ROLLBACK, old)):
+            succeeds(bench.act(kind, bench.service(), version=image))
+            before = rig.inspect(".Id", "web-web-1")
+            up(rig, tmp_path, {"image": image})
+            assert rig.inspect(".Id", "web-web-1") == before
+
+
+@pytest.mark.parametrize("compose", ["", "2.40.1", *(pytest.param(each, marks=pytest.mark.deep) for each in ("2.26.1", "5.1.4"))])
+def test_a_service_with_an_env_file_counts_as_unchanged(bench, rig, tmp_path, compose):
+    (tmp_path / "app.env").write_text("A='$1 <é>'\n")
+    web = {"env_file": "app.env", "depends_on": ["other"], "scale": 1, "deploy": {"replicas": 1}, **HOOKED}
+    other = {"other": {"image": NEXT_IMAGE, "network_mode": "none"}}
+    with rig.compose_version(compose or CONFIGURATION.compose):
+        up(rig, tmp_path, web, services=other)
+        assert bench.see(bench.service()).unconfirmed == ""
+        succeeds(bench.act(Kind.DEPLOY, bench.service(), version=NEXT_IMAGE))
+        assert read(rig, "web-web-1", "/tmp/hooked") == ["2"]
+        before = rig.inspect(".Id", "web-web-1")
+        up(rig, tmp_path, web | {"image": NEXT_IMAGE}, services=other)
+        assert rig.inspect(".Id", "web-web-1") == before
+
+
+def test_an_edited_env_file_counts_as_a_change_and_a_restart_reports_the_skipped_hook(bench, rig, tmp_path):
+    (tmp_path / "app.env").write_text("A=1\n")
+    up(rig, tmp_path, {"env_file": "app.env", **HOOKED})
+    (tmp_path / "app.env").write_text("A=2\n")
+    observed = bench.see(bench.service())
+    assert "have changed since it was created" in observed.unconfirmed
+    assert "hooks are skipped (post_start)" in str(observed.side_effects[Kind.RESTART])
+    for params in ({}, {"replica": "web-web-1"}):
+        outcome = bench.act(Kind.RESTART, bench.service(), **params)
+        assert (outcome.ok, "hooks are skipped (post_start)" in outcome.detail) == (True, True)
+
+
+def test_a_file_that_uses_pwd_counts_as_unchanged(bench, rig, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("PWD", str(tmp_path))
+    up(rig, tmp_path, {"environment": {"FOLDER": "${PWD}/data"}})
+    monkeypatch.undo()
+    assert f"FOLDER={tmp_path}/data" in json.loads(rig.docker("inspect", "web-web-1"))[0]["Config"]["Env"]
+    assert bench.see(bench.service()).unconfirmed == ""
+
+
+def test_a_bind_mount_counts_as_unchanged_after_an_upgrade_of_compose(bench, rig, tmp_path):
+    mounts = ["/tmp:/short:ro", {"type": "bind", "source": "/tmp", "target": "/long", "read_only": True}]
+    with rig.compose_version("2.40.1"):
+        up(rig, tmp_path, {"volumes": mounts})
+    with rig.compose_version(""):
+        assert bench.see(bench.service()).unconfirmed == ""
