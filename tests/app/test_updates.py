@@ -33,12 +33,15 @@ class Containers(FakeSubstrate):
 
     def __init__(self, clock):
         super().__init__(clock, "docker")
-        self.pulled, self.built_at = {}, 0
+        self.pulled, self.built_at, self.unproven = {}, 0, False
 
     def _seen(self, service, at):
         seen = super()._seen(service, at)
         digests = tuple(filter(None, [digest_in(seen.version) or self.pulled.get(seen.version)]))
-        return replace(seen, image=RunningImage(digests=digests, platforms=("linux/amd64",), built_at=self.built_at))
+        image = RunningImage(
+            digests=digests, platforms=("linux/amd64",), built_at=self.built_at, unproven=self.unproven
+        )
+        return replace(seen, image=image)
 
 
 class Fleet(Site):
@@ -550,3 +553,28 @@ def test_an_image_change_needs_a_verified_release_is_recorded_first_and_ends_at_
     fleet.push("3")
     fleet.run(24)
     assert ([cleanup.run() for _ in range(2)], recorded()[6:]) == ([1, 0], ["started", "done"])
+
+
+def test_an_image_of_unproven_origin_is_held_unless_the_registry_has_it(fleet):
+    fleet.substrate.unproven = True
+    fleet.start()
+    pushed, fleet.substrate.pulled[f"{fleet.image}:latest"] = fleet.substrate.pulled.copy(), f"sha256:{'a' * 64}"
+    newer = fleet.push("second")
+    fleet.run(12)
+    assert (fleet.state()[0], fleet.deployed()) == ("held", [])
+    assert "built or loaded locally" in fleet.state()[1]
+    assert newer in fleet.updates()["web"]["command"]
+    fleet.substrate.pulled = pushed
+    fleet.run(12)
+    assert fleet.deployed(newer) == ["web"]
+
+
+def test_a_proven_origin_outlasts_a_restart_and_the_deletion_of_the_image(fleet):
+    fleet.substrate.unproven = True
+    fleet.start()
+    fleet.run()
+    fleet.restart()
+    del fleet.registry.objects[fleet.substrate.pulled[f"{fleet.image}:latest"]]
+    newer = fleet.push("second")
+    fleet.run(12)
+    assert fleet.deployed(newer) == ["web"]

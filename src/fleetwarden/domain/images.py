@@ -56,13 +56,15 @@ class Reference(Record):
 class RunningImage(Record):
     """The digests under which a workload's image came from its repository, and the platforms that it has to run on.
 
-    An image that was built or loaded locally has no digest. A platform is `OS/ARCHITECTURE[/VARIANT]`.
+    An image that was built or loaded locally has no digest. With `unproven`, the substrate does not know its origin:
+    its digests, if it has any, count only once the registry has them. A platform is `OS/ARCHITECTURE[/VARIANT]`.
     `built_at` is its own date in microseconds, or 0 where the substrate does not know it.
     """
 
     digests: tuple[str, ...] = ()
     platforms: tuple[str, ...] = ()
     built_at: int = 0
+    unproven: bool = False
 
 
 @lru_cache(maxsize=4_096)

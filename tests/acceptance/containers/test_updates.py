@@ -11,7 +11,7 @@ import yaml
 
 from tests.acceptance.cli.world import eventually
 from tests.acceptance.containers.test_revisions import finished
-from tests.docker_rig import ROOT
+from tests.docker_rig import CONFIGURATION, ROOT
 from tests.registries import SERVES, login_file, real_registry
 from tests.trial.arms import proxied
 from tests.trial.load import Load
@@ -35,13 +35,13 @@ def registry(world, rig, tmp_path):
         yield running
 
 
-def manage(world, tier="auto", source="docker", **selector):
+def manage(world, tier="auto", source="docker", state="current", **selector):
     discover = [{"from": source, "selector": "fleetwarden.follow", "watch": WATCH, **selector}]
     world.write("fleet.yml", json.dumps({"version": 1, "discover": discover}))
     rules = [{"kind": "deploy_service", "target": "*", "tier": tier}]
     world.write("policy.yml", json.dumps({"version": 1, "defaults": {"tier": "auto", **LIMITS}, "rules": rules}))
     world.up()
-    await_states(world, "current")
+    await_states(world, state)
 
 
 def await_states(world, *wanted):
@@ -268,3 +268,21 @@ def test_a_late_exit_without_a_restart_policy_is_rolled_back_and_is_no_job(world
     update(world, registry, "2", command=f"sleep 8; exit {code}")
     eventually(lambda: finished(world, "rollback_service") == ["succeeded"])
     assert rig.version("shop-web-1") == "1"
+
+
+def test_a_local_build_of_a_followed_tag_is_not_replaced(world, rig, registry, tmp_path):
+    registry.push("shop", "stable", "published")
+    compose(rig, tmp_path, rig.build(f"{registry.shop}:stable", "ENV VERSION=hotfix"))
+    manage(world, state="error" if CONFIGURATION.store == "overlay2" else "held")
+    registry.push("shop", "stable", "newer")
+    assert "built or loaded locally" in " ".join(check(world).split())
+    assert (rig.version("shop-web-1"), world.ask("/executions")["items"]) == ("hotfix", [])
+
+
+def test_a_service_is_updated_after_its_moved_tag_was_pulled_by_hand(world, rig, registry, tmp_path):
+    registry.push("shop", "latest", "1")
+    compose(rig, tmp_path, registry.shop)
+    registry.push("shop", "latest", "2")
+    rig.docker("pull", registry.shop)
+    manage(world)
+    assert (rig.version("shop-web-1"), finished(world, "deploy_service")) == ("2", ["succeeded"])

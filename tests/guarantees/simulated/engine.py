@@ -82,7 +82,7 @@ class Registry:
     def digest(self, repository, tag):
         if not self.available:
             raise RegistryError("the registry refused the connection")
-        return self.digests[f"{repository.name}:{tag}"]
+        return tag if tag in self.images else self.digests[f"{repository.name}:{tag}"]
 
     def image(self, _repository, digest):
         return Image(digest=digest, platforms={"linux/amd64": digest})

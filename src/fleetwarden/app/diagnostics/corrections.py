@@ -56,6 +56,10 @@ def _averages(subject: Subject) -> Iterator[Definition]:
             yield each
 
 
+def _is_compose(subject: Subject) -> bool:
+    return subject.service.substrate == "docker" and bool(getattr(subject.service.spec, "project", ""))
+
+
 def _may_hold_data(subject: Subject) -> bool:
     service, observed = subject.service, subject.observed
     by_default = service.capabilities.adopts and service.rollout.reversible is None
@@ -152,6 +156,27 @@ CORRECTIONS = (
         wrong="an override or a command for several services could pass a rule for its caller",
         right="each is judged as its caller's on every service that it affects",
         affects=_may_refuse_commands,
+    ),
+    Correction(
+        code="image_origin",
+        release="0.4.0",
+        wrong="with the containerd image store, follow could replace a local build",
+        right="it replaces only an image that the registry has had",
+        affects=lambda subject: bool(subject.observed and subject.observed.image and subject.observed.image.unproven),
+    ),
+    Correction(
+        code="image_defaults",
+        release="0.4.0",
+        wrong="a deploy could run the new image with the old image's command and variables",
+        right="it follows the new image, or requires approval if the old image's defaults are unknown",
+        affects=lambda subject: bool(getattr(subject.service.spec, "container", "")) or _is_compose(subject),
+    ),
+    Correction(
+        code="compose_hash",
+        release="0.4.0",
+        wrong="unchanged Compose files could count as changed, which held deploys and skipped hooks",
+        right="they count as unchanged, so policy alone decides and hooks run",
+        affects=_is_compose,
     ),
 )
 

@@ -29,6 +29,7 @@ log = structlog.get_logger(__name__)
 THREADS = 2  # for each registry
 STRAY_AGE: Micros = 180 * 86_400 * SECOND  # a higher version may predate a patch of a lower one, but not by this much
 STRAYS_MAX = 20
+PUBLISHED_MAX = 20  # digests that no service runs now, and that a rollback may bring back
 RELEASES_MAX, RELEASES_FOR_A_NOTE = 60, 10  # compared with a moving tag, each by one HEAD request
 LATEST = "latest"
 BACKOFF_S = 60.0  # after the first transient failure; it doubles up to the interval
@@ -127,6 +128,8 @@ def _is_due(known: Repository, group: Sequence[Follower], now: Micros, requested
 
 def _is_answered(follower: Follower, known: Repository) -> bool:
     offer = known.offers.get(follower.key)
+    if follower.image.unproven and not known.published.keys() >= set(follower.image.digests):
+        return False
     return offer is not None and (not offer.digest or offer.digest in (*follower.image.digests, *known.images))
 
 
@@ -147,7 +150,16 @@ class _Poll:
                 self._running(follower)
         kept = {*failed, *(each.digest for each in offers.values()), *(d for each in group for d in each.image.digests)}
         images = {digest: image for digest, image in self.images.items() if digest in kept}
-        return Repository(name=self._before.name, offers=offers, images=images, checked_at=now)
+        published = self._published(group, {each.digest for each in offers.values()})
+        return Repository(name=self._before.name, offers=offers, images=images, checked_at=now, published=published)
+
+    def _published(self, group: Sequence[Follower], offered: Collection[str]) -> dict[str, bool]:
+        """A digest that the registry has had stays proven, also after it is deleted there."""
+        known = self._before.published
+        running = sorted({digest for each in group if each.image.unproven for digest in each.image.digests})
+        earlier = [digest for digest, had in known.items() if had and digest not in running][-PUBLISHED_MAX:]
+        found = {each: bool(known.get(each) or each in offered or self._find(each)) for each in running}
+        return dict.fromkeys(earlier, True) | found
 
     def _offer(self, follower: Follower) -> Offer:
         current, track = follower.reference.tag, follower.block.track

@@ -53,11 +53,16 @@ def follower_of(service: Service, observed: ObservedService | None) -> Follower 
     if block.track is not Track.DIGEST and not is_version(reference.tag):
         return state(UpdateState.ERROR, f"{reference.tag} is not a version: use follow: digest, or run a version tag")
     if reference.digest:
-        image = replace(image, digests=(reference.digest,))
+        image = replace(image, digests=(reference.digest,), unproven=False)
     if image.digests:
         return Follower(service=service, block=block, observed=observed, reference=reference, image=image)
     if observed.presence is not Presence.STARTED or not observed.ready:
         return state(UpdateState.HELD, "it has no ready replica")
+    if image.unproven:
+        unknown = state(
+            UpdateState.HELD, "the digest of its image is unknown, as on another node: deploy it once to pin one"
+        )
+        return replace(unknown, command=f"fleetwarden deploy {service.name} {running} --reason …")
     return state(UpdateState.ERROR, "its image was built or loaded locally, so it is never replaced from a registry")
 
 
@@ -89,7 +94,10 @@ def compared(follower: Follower, repository: Repository | None, now: Micros) -> 
         return replace(update, state=UpdateState.WAITING, reason="its registry is being asked"), None
     if not offer.digest or offer.digest in follower.image.digests:
         return replace(update, reason=offer.note), None
-    if (image := repository.images.get(offer.digest)) is None:
+    published = (
+        [repository.published.get(each) for each in follower.image.digests] if follower.image.unproven else [True]
+    )
+    if (image := repository.images.get(offer.digest)) is None or (None in published and not any(published)):
         return replace(update, state=UpdateState.WAITING, reason="its registry is being asked"), None
     if same_image(image, follower.image.digests, follower, repository):
         return replace(update, reason=offer.note), None
@@ -102,6 +110,10 @@ def compared(follower: Follower, repository: Repository | None, now: Micros) -> 
         source_label=image.source,
         seen_at=image.seen_at,
     )
+    if not any(published):
+        reason = "the registry does not have its running image, which was built or loaded locally, or deleted there"
+        command = f"fleetwarden deploy {service.name} {update.available} --reason …"
+        return replace(update, state=UpdateState.HELD, reason=reason, command=command), image
     if missing := [platform for platform in follower.image.platforms if not image.manifest_for(platform)]:
         reason = f"it has no image for {', '.join(missing)}, only for {', '.join(image.platforms) or 'no platform'}"
         return replace(update, state=UpdateState.HELD, reason=reason), image

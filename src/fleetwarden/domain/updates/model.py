@@ -79,6 +79,7 @@ class Repository(Record):
     failures: int = 0
     retry_at: Micros = 0
     throttled: bool = False
+    published: Mapping[str, bool] = {}  # by the digest of a running image of unproven origin: the registry has had it
 
 
 class UpdateState(StrEnum):

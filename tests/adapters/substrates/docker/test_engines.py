@@ -91,8 +91,8 @@ def test_a_deploy_pulls_a_tag_that_has_moved_since_the_engine_pulled_it(bench, r
 def test_a_deploy_keeps_a_running_local_build_of_a_published_tag(bench, rig, registry):
     registry.push("shop", "stable", "published")
     service = container(bench, image=rig.build(f"{registry.shop}:stable", "ENV VERSION=hotfix"))
-    outcome = bench.act(Kind.DEPLOY, service, version=f"{registry.shop}:stable")
-    assert (outcome.ok, "not checked" in outcome.detail, rig.version("app")) == (True, False, "hotfix")
+    succeeds(bench.act(Kind.DEPLOY, service, version=f"{registry.shop}:stable"))
+    assert rig.version("app") == "hotfix"
 
 
 @pytest.mark.needs("registry")
@@ -111,7 +111,9 @@ def test_compose_up_keeps_the_replacements_of_a_multi_platform_image(bench, rig,
             assert rig.inspect(".Id", "web-web-1") == before
 
 
-@pytest.mark.parametrize("compose", ["", "2.40.1", *(pytest.param(each, marks=pytest.mark.deep) for each in ("2.26.1", "5.1.4"))])
+@pytest.mark.parametrize(
+    "compose", ["", "2.40.1", *(pytest.param(each, marks=pytest.mark.deep) for each in ("2.26.1", "5.1.4"))]
+)
 def test_a_service_with_an_env_file_counts_as_unchanged(bench, rig, tmp_path, compose):
     (tmp_path / "app.env").write_text("A='$1 <é>'\n")
     web = {"env_file": "app.env", "depends_on": ["other"], "scale": 1, "deploy": {"replicas": 1}, **HOOKED}

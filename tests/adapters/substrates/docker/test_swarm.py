@@ -3,8 +3,11 @@
 import pytest
 from msgspec.structs import replace
 
+from fleetwarden.adapters.substrates.docker.inventory import Inventory
 from fleetwarden.domain.actions import Kind, Revision
 from fleetwarden.domain.reconciliation.planner import converge
+from fleetwarden.domain.specs.follow import FollowBlock, Track
+from fleetwarden.domain.updates.candidates import follower_of
 from tests.acceptance.cli.world import eventually
 from tests.adapters.substrates.docker.benches import repair
 from tests.docker_rig import IMAGE, NEXT_IMAGE
@@ -141,3 +144,12 @@ def test_an_update_that_swarm_pauses_is_down_even_if_its_tasks_exit_with_0(bench
     service = swarm(bench, replicas=1)
     rig.docker("service", "update", "--detach", "--no-resolve-image", "--args=true", "web")
     eventually(lambda: "update paused" in bench.see(service).detail)
+
+
+def test_a_followed_image_without_a_digest_on_another_node_is_not_called_a_local_build(bench, rig, monkeypatch):
+    rig.swarm("web", replicas=1)
+    service = replace(bench.service(), follow=FollowBlock(track=Track.DIGEST))
+    monkeypatch.setattr(Inventory, "inspect", lambda *_: None)  # an engine has no container of another node
+    update = follower_of(service, bench.see(service))
+    assert (update.state, update.command) == ("held", f"fleetwarden deploy web {IMAGE} --reason …")
+    assert "locally" not in update.reason

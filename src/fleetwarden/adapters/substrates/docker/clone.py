@@ -5,31 +5,38 @@ from __future__ import annotations
 import json
 from collections.abc import Collection, Iterable, Mapping
 from copy import deepcopy
+from typing import Any
 
 from fleetwarden.adapters.substrates.docker import labels
 from fleetwarden.adapters.substrates.docker.compose_files import Declared
 from fleetwarden.adapters.substrates.docker.configuration import ANONYMOUS_VOLUME
 from fleetwarden.adapters.substrates.docker.engine import Json
+from fleetwarden.adapters.substrates.docker.image_defaults import NO_ENTRYPOINT, SCALARS, Defaults, defaults_of
 from fleetwarden.adapters.substrates.docker.inventory import Listed
 
 __all__ = ["anonymous_volumes", "as_earlier", "changed", "replacement", "sibling", "with_image", "with_successors"]
 
 _FORMER_IDS_MAX = 100
-_INHERITED = ("User", "WorkingDir", "StopSignal", "Shell")
-_NO_ENTRYPOINT = [""]  # an inspection shows this as null, which in a request selects the image's entrypoint
 
 
 def replacement(
-    source: Json, defaults: Json | None, declared: Declared, *, hold_aliases: bool = False, back_to: Json | None = None
+    source: Json,
+    defaults: Defaults | None,
+    declared: Declared,
+    *,
+    hold_aliases: bool = False,
+    back_to: Mapping[str, Any] | None = None,
 ) -> Json:
     """The same container with its volumes and addresses, less what it inherited from the `defaults` of its image.
 
+    If those are unknown, it keeps what the Compose files declare, and without them everything.
     A rollback, to an image with the defaults `back_to`, leaves out the volumes that the release's image has added.
     """
     body = _copy(source, same_replica=True, macs=declared.macs, hold_aliases=hold_aliases)
-    if defaults is None and not declared.problem:  # the engine has dropped the image's record
-        defaults = source["Config"] | {"Labels": {}}
-    _subtract(body, defaults or {}, declared)
+    if defaults is None and not declared.problem:
+        defaults = defaults_of(source["Config"] | {"Labels": {}})
+    if defaults is not None:
+        _subtract(body, defaults, declared)
     host = body["HostConfig"]
     volumes = {mount["Destination"]: mount for mount in source["Mounts"] if mount["Type"] == "volume"}
     for bind in host["Binds"]:
@@ -111,15 +118,13 @@ def changed(old: Json, new: Json) -> list[str]:
     """The settings that differ between two inspections, of those that an image can supply."""
     return [
         name
-        for name in (*_INHERITED, "Entrypoint", "Cmd")
+        for name in (*SCALARS, "Entrypoint", "Cmd")
         if (old["Config"].get(name) or None) != (new["Config"].get(name) or None)
     ]
 
 
 def with_image(body: Json, *, version: str, image_id: str, tag_moved: bool, key: str) -> Json:
     own = {labels.ACTION: key, labels.VERSIONS: json.dumps({image_id: version})}
-    if labels.REPLACES in body["Labels"] and f"{labels.COMPOSE}image" in body["Labels"]:
-        own[f"{labels.COMPOSE}image"] = image_id
     return {**body, "Image": image_id if tag_moved else version, "Labels": body["Labels"] | own}
 
 
@@ -139,7 +144,7 @@ def _copy(source: Json, *, same_replica: bool, macs: Collection[str] = (), hold_
     body: Json = deepcopy({**source["Config"], "HostConfig": source["HostConfig"]})
     host = body["HostConfig"]
     mode = host["NetworkMode"]
-    body["Entrypoint"] = body.get("Entrypoint") or _NO_ENTRYPOINT
+    body["Entrypoint"] = body.get("Entrypoint") or NO_ENTRYPOINT
     host["Mounts"] = host.get("Mounts") or []
     host["Mounts"] += [{"Type": "volume", "Target": bind} for bind in host.get("Binds") or () if ":" not in bind]
     host["Binds"] = [bind for bind in host.get("Binds") or () if ":" in bind]
@@ -200,24 +205,25 @@ def _inherited(env: list[str], defaults: list[str]) -> list[str]:
     return inherited
 
 
-def _subtract(body: Json, defaults: Mapping[str, Json], declared: Declared) -> None:
+def _subtract(body: Json, defaults: Defaults, declared: Declared) -> None:
     """The engine merges an image's defaults into Config, where they would override those of the next image."""
-    inherited = list(_INHERITED)
-    if "Entrypoint" not in declared.settings and body["Entrypoint"] == (defaults.get("Entrypoint") or _NO_ENTRYPOINT):
+    inherited = list(SCALARS)
+    if "Entrypoint" not in declared.settings and defaults.has("Entrypoint", body["Entrypoint"]):
         del body["Entrypoint"]
         inherited.append("Cmd")  # a custom entrypoint inherits no command
     for key in inherited:
-        if key not in declared.settings and body.get(key) == defaults.get(key):
+        if key not in declared.settings and defaults.has(key, body.get(key)):
             body.pop(key, None)
-    env, of_image = body.get("Env") or [], list(defaults.get("Env") or ())
+    of_image = defaults.variables_among(env := body.get("Env") or [])
     dropped = _inherited(env, of_image) if declared.problem else of_image
     body["Env"] = [entry for entry in env if entry not in dropped or entry.partition("=")[0] in declared.environment]
     published = body["HostConfig"].get("PortBindings") or {}
     given = {"Labels": declared.labels, "Volumes": (), "ExposedPorts": published, "Healthcheck": declared.health}
     for key, kept in given.items():
-        default = defaults.get(key) or {}
         body[key] = {
             name: value
             for name, value in (body.get(key) or {}).items()
-            if default.get(name) != value or name in kept or name.startswith((labels.COMPOSE, "fleetwarden."))
+            if not defaults.has_item(key, name, value)
+            or name in kept
+            or name.startswith((labels.COMPOSE, "fleetwarden."))
         } or None

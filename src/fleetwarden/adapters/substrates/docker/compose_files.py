@@ -1,16 +1,18 @@
 """What a container's Compose files declare, as the Compose CLI resolves them. No Compose file is parsed here.
 
-The files count only if Compose computes the hash from them that the container carries.
+The files count only if they result in the hash that the container carries.
 """
 
 from __future__ import annotations
 
+import hashlib
 import json
 import re
 import shutil
 import subprocess
 import time
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from itertools import islice
 from pathlib import Path, PurePosixPath
 from threading import Event, Thread
 from typing import Any
@@ -28,6 +30,9 @@ RESOLVE_S = 60.0
 RETRY_S = 10.0
 KNOWN_MAX = 2_000
 _NO_CLI = "the plane has no docker compose command, or one that is too old"
+_UNREADABLE = "the output of docker compose config cannot be read; update Compose"
+_UNHASHED = ("build", "pull_policy", "scale", "depends_on", "profiles")
+_GO_ESCAPES = {ord(each): f"\\u{ord(each):04x}" for each in "<>&\u2028\u2029"}
 _INHERITED = ("PATH", "HOME", "DOCKER_CONFIG")  # the plane's other variables may be secrets
 _EXTRAS = re.compile(rb"post_start|pre_stop|secrets|configs|include|extends")
 _KEYS = {"user": "User", "working_dir": "WorkingDir", "stop_signal": "StopSignal", "entrypoint": "Entrypoint"}
@@ -57,6 +62,7 @@ class Declared(Record):
     post_start: tuple[Hook, ...] = ()
     pre_stop: tuple[Hook, ...] = ()
     skips_start_hook: bool = False  # it declares one that does not run
+    skipped_hooks: str = ""  # which hooks do not run, and why
     start_first: bool = False
     overlay: Mapping[str, Any] = {}  # what Compose replaces in the service before it computes the hash
 
@@ -121,8 +127,9 @@ class ComposeFiles:
         """The hash of the service with this image, so that `compose up` keeps it once the files name that image."""
         declared = self.declared(container)
         try:
-            unchanged = not declared.problem and self._matches(container, declared.overlay)
-            found = self._hash(container, {**declared.overlay, "image": version}) if unchanged else ""
+            method = None if declared.problem else self._method(container, declared.overlay)
+            hashes = self._hashes(container, {**declared.overlay, "image": version})
+            found = "" if method is None else next(islice(hashes, method, None))
         except _Unresolved:
             found = ""
         if found:
@@ -140,7 +147,7 @@ class ComposeFiles:
             project = json.loads(self._config(container, None, RESOLVE_S, "--format", "json", name))
             service = project["services"][name]
             overlay = _overlay(container, service)
-            same = self._matches(container, overlay, RESOLVE_S)
+            same = self._method(container, overlay, RESOLVE_S) is not None
             problem = "" if same else "its Compose files or their variables have changed since it was created"
             if service.get("pre_start"):
                 problem = "it has a pre_start hook, which only Compose runs"
@@ -148,18 +155,31 @@ class ComposeFiles:
         except _Unresolved as error:
             return Declared(problem=str(error))
         except (ValueError, KeyError, TypeError, AttributeError):
-            return Declared(problem="the output of docker compose config cannot be read; update Compose")
+            return Declared(problem=_UNREADABLE)
 
-    def _matches(self, container: Container, overlay: Mapping[str, Any], limit_s: float = RUN_S) -> bool:
+    def _method(self, container: Container, overlay: Mapping[str, Any], limit_s: float = RUN_S) -> int | None:
+        """The position in `_hashes` of the container's own hash, or None."""
         images = dict.fromkeys((unpinned(container.version), container.version))
         candidates = (*({**overlay, "image": image} for image in images), overlay)
-        return any(self._hash(container, each, limit_s) == container.labels.get(CONFIG_HASH) for each in candidates)
+        hashes = (pair for each in candidates for pair in enumerate(self._hashes(container, each, limit_s)))
+        return next((method for method, found in hashes if found == container.labels.get(CONFIG_HASH)), None)
 
-    def _hash(self, container: Container, overlay: Mapping[str, Any], limit_s: float = RUN_S) -> str:
-        words = self._config(
-            container, overlay, limit_s, "--hash", container.labels.get(f"{COMPOSE}service", "")
-        ).split()
-        return words[-1] if words else ""
+    def _hashes(self, container: Container, overlay: Mapping[str, Any], limit_s: float = RUN_S) -> Iterator[str]:
+        """The hashes that `docker compose up` may have given the service, lazily.
+
+        Before 5.5, `config --hash` reads no `env_file`, and `up` does. Compose 2 spells out a default of bind mounts.
+        """
+        name = container.labels.get(f"{COMPOSE}service", "")
+        yield "".join(self._config(container, overlay, limit_s, "--hash", name).split()[-1:])
+        try:
+            output = self._config(container, overlay, limit_s, "--format", "json", name)
+            service = json.loads(output.replace("$$", "$"))["services"][name]
+            yield _hash_of(service)
+            for mount in (each for each in service.get("volumes") or () if "bind" in each):
+                mount["bind"] = _bind_of_compose_2(mount["bind"])
+            yield _hash_of(service)
+        except (ValueError, KeyError, TypeError, AttributeError) as error:
+            raise _Unresolved(_UNREADABLE) from error
 
     def _config(self, container: Container, overlay: Mapping[str, Any] | None, limit_s: float, *words: str) -> str:
         labels, files = container.labels, files_of(container)
@@ -194,7 +214,7 @@ class ComposeFiles:
                 input=json.dumps({"services": {words[-1]: overlay}}) if overlay else "",
                 capture_output=True,
                 text=True,
-                env=self._environment,
+                env=self._environment | {"PWD": folder},
                 timeout=limit_s,
                 check=False,
             )
@@ -207,6 +227,22 @@ class ComposeFiles:
         if done.returncode:  # its message may quote a secret
             raise _Unresolved(f"docker compose config fails in {folder}")
         return done.stdout
+
+
+def _hash_of(service: Mapping[str, Any]) -> str:
+    """Compose hashes a service's JSON, in the order in which it prints it, less what needs no new container."""
+    hashed = {key: value for key, value in service.items() if key not in _UNHASHED}
+    if "deploy" in hashed:
+        hashed["deploy"] = {key: value for key, value in hashed["deploy"].items() if key != "replicas"}
+    text = json.dumps(hashed, separators=(",", ":"), ensure_ascii=False).translate(_GO_ESCAPES)
+    return hashlib.sha256(text.encode()).hexdigest()
+
+
+def _bind_of_compose_2(bind: Mapping[str, Any]) -> dict[str, Any]:
+    """It writes `create_host_path` if that is true, and later versions if it is false."""
+    options = {"create_host_path": True, **bind}
+    order = ("selinux", "propagation", "create_host_path", *bind)
+    return {key: options[key] for key in order if options.get(key)}
 
 
 def _exists(file: str) -> bool:
@@ -237,6 +273,7 @@ def _declared(
     ]
     networks = [service, *filter(None, (service.get("networks") or {}).values())]
     order = ((service.get("deploy") or {}).get("update_config") or {}).get("order")
+    skipped = ", ".join(kind for kind in ("post_start", "pre_stop") if problem and service.get(kind))
     return Declared(
         problem=problem,
         settings=frozenset(name for key, name in _KEYS.items() if service.get(key) is not None),
@@ -249,6 +286,7 @@ def _declared(
         post_start=() if problem else tuple(map(_hook, service.get("post_start") or ())),
         pre_stop=() if problem else tuple(map(_hook, service.get("pre_stop") or ())),
         skips_start_hook=bool(problem and (service.get("post_start") or service.get("pre_start"))),
+        skipped_hooks=skipped and f"its hooks are skipped ({skipped}), because {problem}",
         start_first=order == "start-first",
         overlay=overlay,
     )

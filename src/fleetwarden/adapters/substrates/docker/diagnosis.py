@@ -10,6 +10,7 @@ from fleetwarden.adapters.substrates.docker.checks import missing_route
 from fleetwarden.adapters.substrates.docker.connection import DEFAULT_CONTEXT
 from fleetwarden.adapters.substrates.docker.container import WITHHELD
 from fleetwarden.adapters.substrates.docker.endpoint import Endpoint
+from fleetwarden.adapters.substrates.docker.images import record_defaults
 from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver
 from fleetwarden.adapters.substrates.docker.replicas import Replica
 from fleetwarden.adapters.substrates.docker.secrets import container_variables, task_variables
@@ -88,8 +89,8 @@ def _containers(endpoint: Endpoint, services: Sequence[Service]) -> Iterator[str
             routes = (missing_route(spec.health, each.container, each.container.address) for each in replicas[:1])
             yield from (f"{service.name}: {problem}" for problem in routes if problem)
             for first in (each.container for each in replicas[:1] if service.version or service.follow):
-                declared, jobs = endpoint.compose.declared(first), endpoint.jobs_with_image_of(first)
-                if risk := unconfirmed(service, replicas, declared, jobs):
+                record_defaults(endpoint, replicas, retry=True)
+                if risk := unconfirmed(service, replicas, endpoint.compose.declared(first), endpoint):
                     yield Advice(f"{service.name}: a deploy requires approval: {risk}")
             if service.mode is Mode.LIVE:
                 guards.check_other_healer(endpoint, replicas)

@@ -29,6 +29,7 @@ __all__ = ["STREAM_IDLE_S", "Engine", "EngineError", "Json", "require_sdk"]
 
 Json = dict[str, Any]
 READ_TIMEOUT_S = 8  # below the observer port's bound of 10 s
+API_MAX = "1.51"  # later versions cannot tell a declared MAC address from a generated one
 STREAM_IDLE_S = 300  # a silent stream may be a dead connection
 
 
@@ -53,6 +54,7 @@ class Engine:
         self.connection = resolve(environment, endpoint, tls)
         self.address = redact(self.connection.address)
         self._connected: APIClient | None = None
+        self.is_podman = False  # known from the first response
 
     def read(self, path: str, /, **query: object) -> bytes:
         with self._client() as client:
@@ -152,14 +154,26 @@ class Engine:
             client.close()
 
     def _connect(self) -> APIClient:
+        from docker.utils import version_lt
+
         from fleetwarden.adapters.substrates.docker.direct import DirectClient
         from fleetwarden.adapters.substrates.docker.ssh import SshClient
 
         if self.connection.problem:
             raise EngineError(self.connection.problem)
+        client: APIClient
         if self.address.startswith("ssh://"):
-            return SshClient(self.connection.address, self._environment, READ_TIMEOUT_S)
-        return DirectClient(self.connection, READ_TIMEOUT_S)
+            client = SshClient(self.connection.address, self._environment, READ_TIMEOUT_S)
+        else:
+            client = DirectClient(self.connection, READ_TIMEOUT_S)
+        client.hooks["response"].append(self._identify)
+        if version_lt(API_MAX, client.api_version):
+            oldest = client.version(api_version=False).get("MinAPIVersion", API_MAX)
+            vars(client)["_version"] = oldest if version_lt(API_MAX, oldest) else API_MAX  # the SDK has no setter
+        return client
+
+    def _identify(self, response: Response, **_options: object) -> None:
+        self.is_podman = self.is_podman or "Libpod-Api-Version" in response.headers
 
     @contextmanager
     def _client(self) -> Iterator[APIClient]:

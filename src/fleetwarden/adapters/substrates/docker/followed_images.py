@@ -10,11 +10,13 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from functools import lru_cache, partial
 
+from msgspec.structs import replace
+
 from fleetwarden.adapters.substrates.docker.configuration import definition, image_in
 from fleetwarden.adapters.substrates.docker.container import micros
 from fleetwarden.adapters.substrates.docker.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.engine import READ_TIMEOUT_S, Engine, EngineError
-from fleetwarden.adapters.substrates.docker.images import local_id, platform_of, registry_digests
+from fleetwarden.adapters.substrates.docker.images import local_id, platform_of, proves_pull, registry_digests
 from fleetwarden.adapters.substrates.docker.replicas import Replica
 from fleetwarden.adapters.substrates.docker.swarm import SwarmService, container_of
 from fleetwarden.domain.images import RunningImage, architecture, digest_in, parse_reference, unpinned
@@ -27,10 +29,15 @@ REMOVE_S = 60.0
 
 @lru_cache(maxsize=2_048)
 def _inspected(engine: Engine, image_id: str, version: str, platform: str, _minute: int) -> RunningImage:
-    """It is read again each minute, since a pull can give an image another digest."""
+    """It is read again each minute, since a pull can give an image another digest.
+
+    With the containerd image store, an image that has lost its tag has no digests, or no record, but its id is one.
+    """
     body = engine.find(f"/images/{image_id}/json") or {}
+    unproven = not proves_pull(engine, body)
     return RunningImage(
-        digests=registry_digests(body, version),
+        digests=registry_digests(body, version) or (image_id,) * unproven,
+        unproven=unproven,
         platforms=tuple(filter(None, [platform or platform_of(body)])),
         built_at=micros(body["Created"]) if body.get("Created") else 0,
     )
@@ -45,7 +52,7 @@ def image_of_containers(endpoint: Endpoint, replicas: Sequence[Replica]) -> Runn
     oldest = min((each.settled for each in replicas), key=lambda container: container.created_at)
     with suppress(EngineError):
         return _inspected(endpoint.engine, oldest.image_id, oldest.version, oldest.platform, _minute(endpoint))
-    return RunningImage()
+    return RunningImage(unproven=True)
 
 
 @lru_cache(maxsize=1_024)
@@ -56,14 +63,16 @@ def _node_platform(engine: Engine, node: str) -> str:
 
 def image_of_swarm(endpoint: Endpoint, swarm: SwarmService) -> RunningImage:
     """The template names the digest, unless the service was created without asking the registry."""
-    digests: tuple[str, ...] = tuple(filter(None, [digest_in(swarm.image)]))
+    digests = tuple(filter(None, [digest_in(swarm.image)]))
+    image = RunningImage(digests=digests, unproven=not digests)
     with suppress(EngineError):
         local = (endpoint.inventory.inspect(container_of(task)) for task in swarm.running if not digests)
         if container := next(filter(None, local), None):
-            digests = _inspected(endpoint.engine, container.image_id, swarm.image, "", _minute(endpoint)).digests
+            found = _inspected(endpoint.engine, container.image_id, swarm.image, "", _minute(endpoint))
+            image = RunningImage(digests=found.digests, unproven=found.unproven)
         platforms = {_node_platform(endpoint.engine, task["NodeID"]) for task in swarm.running}
-        return RunningImage(digests=digests, platforms=tuple(sorted(platforms)))
-    return RunningImage(digests=digests)
+        return replace(image, platforms=tuple(sorted(platforms)))
+    return image
 
 
 def tag_move(endpoint: Endpoint, selector: str) -> Iterator[ImageChange]:

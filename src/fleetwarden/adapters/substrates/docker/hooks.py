@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from threading import Event
 
-from fleetwarden.adapters.substrates.docker.compose_files import Hook
+from fleetwarden.adapters.substrates.docker.compose_files import Declared, Hook
 from fleetwarden.adapters.substrates.docker.container import Container
 from fleetwarden.adapters.substrates.docker.operation import Operation
 from fleetwarden.domain.errors import Refused
@@ -18,14 +18,21 @@ POLL_S = 0.1
 
 def post_start(operation: Operation, container: Container) -> str:
     """Returns why a hook failed, or ""."""
-    return _run(operation, container, "post_start", operation.endpoint.compose.declared(container).post_start, HOOK_S)
+    return _run(operation, container, "post_start", _declared(operation, container).post_start, HOOK_S)
 
 
 def pre_stop(operation: Operation, container: Container) -> str:
     """Returns why a hook failed, or ""."""
-    hooks = operation.endpoint.compose.declared(container).pre_stop if container.state == "running" else ()
+    hooks = _declared(operation, container).pre_stop if container.state == "running" else ()
     within_s = HOOK_S if container.health != "unhealthy" else max(1, container.stop_timeout_s)
     return _run(operation, container, "pre_stop", hooks, within_s)
+
+
+def _declared(operation: Operation, container: Container) -> Declared:
+    declared = operation.endpoint.compose.declared(container)
+    if declared.skipped_hooks not in operation.completed:
+        operation.note(declared.skipped_hooks)
+    return declared
 
 
 def _run(operation: Operation, container: Container, kind: str, hooks: Sequence[Hook], within_s: float) -> str:

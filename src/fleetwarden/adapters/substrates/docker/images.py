@@ -7,10 +7,11 @@ import re
 from collections.abc import Sequence
 from contextlib import suppress
 
-from fleetwarden.adapters.substrates.docker import configuration
+from fleetwarden.adapters.substrates.docker import configuration, labels
 from fleetwarden.adapters.substrates.docker.container import Container
 from fleetwarden.adapters.substrates.docker.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.engine import Engine, EngineError, Json
+from fleetwarden.adapters.substrates.docker.image_defaults import Defaults, config_of, defaults_of
 from fleetwarden.adapters.substrates.docker.operation import Operation
 from fleetwarden.adapters.substrates.docker.replicas import Replica
 from fleetwarden.domain.actions import Kind, Revision
@@ -20,7 +21,9 @@ from fleetwarden.domain.identifiers import digest
 from fleetwarden.domain.images import digest_in, parse_reference
 
 __all__ = [
+    "compose_label",
     "container_image",
+    "defaults",
     "deployable",
     "is_moving",
     "keep",
@@ -28,8 +31,10 @@ __all__ = [
     "missing",
     "pinned_platform",
     "platform_of",
+    "proves_pull",
     "pruned",
     "pull",
+    "record_defaults",
     "record_source",
     "registry_digests",
     "removed",
@@ -37,11 +42,52 @@ __all__ = [
 ]
 
 KEPT = "localhost/fleetwarden-rollback"
+_PLATFORM = ("os", "architecture", "variant")
 
 
 def local_id(engine: Engine, reference: str) -> str:
     """The id of an image on the engine, or ""."""
     return str((engine.find(f"/images/{reference}/json") or {}).get("Id", ""))
+
+
+def defaults(endpoint: Endpoint, image_id: str) -> Defaults | None:
+    """Those that were recorded, or else those that the engine shows now. None if they are unknown."""
+    known = endpoint.state.defaults(image_id)
+    if known is None and (config := config_of(endpoint.engine.find(f"/images/{image_id}/json"))) is not None:
+        endpoint.state.record_defaults(
+            image_id, known := defaults_of(config), {each.image_id for each in endpoint.listed}
+        )
+    return known
+
+
+def record_defaults(endpoint: Endpoint, replicas: Sequence[Replica], *, retry: bool) -> None:
+    """Note them when an image is first seen, since a rebuild of its tag may drop its record."""
+    for image_id in {each.container.image_id for each in replicas} - (set() if retry else endpoint.uninspectable):
+        try:
+            known = defaults(endpoint, image_id) is not None
+        except EngineError as error:
+            if error.status not in (401, 403):  # a proxy may hide images
+                continue
+            known = False
+        (endpoint.uninspectable.discard if known else endpoint.uninspectable.add)(image_id)
+
+
+def compose_label(engine: Engine, old: Container, image_id: str, platform: str) -> dict[str, str]:
+    """The label by which Compose recognises the image of a replacement.
+
+    With the containerd image store, Compose 5.4 and newer use the platform's manifest. Some builds have no version.
+    """
+    label, version = f"{labels.COMPOSE}image", old.labels.get(f"{labels.COMPOSE}version", "")
+    if label not in old.labels:
+        return {}
+    own = (json.loads(old.inspection).get("ImageManifestDescriptor") or {}).get("digest")
+    numbers = [int(each) for each in re.findall(r"\d{1,9}", version)]
+    if own and (old.labels[label] != old.image_id or (numbers >= [5, 4] if numbers else own == old.image_id)):
+        for manifest in (engine.find(f"/images/{image_id}/json", manifests=1) or {}).get("Manifests") or ():
+            runs_on = (manifest.get("ImageData") or {}).get("Platform") or {}
+            if manifest["Available"] and "/".join(filter(None, map(runs_on.get, _PLATFORM))) == platform:
+                return {label: manifest["ID"]}
+    return {label: image_id}
 
 
 def deployable(endpoint: Endpoint, service: Service, replicas: Sequence[Replica]) -> list[Revision]:
@@ -81,7 +127,7 @@ def _platform(engine: Engine, container: Container) -> str:
 def _id_for(engine: Engine, reference: str, platform: str) -> str:
     """The id of an image that the engine has for this platform, or "". Before API 1.49 the query is ignored."""
     if platform:
-        wanted = json.dumps(dict(zip(("os", "architecture", "variant"), platform.split("/"), strict=False)))
+        wanted = json.dumps(dict(zip(_PLATFORM, platform.split("/"), strict=False)))
         found = engine.find(f"/images/{reference}/json", platform=wanted) or {}
         if platform_of(found).split("/")[:2] != platform.split("/")[:2]:
             return ""
@@ -95,18 +141,48 @@ def platform_of(image: Json) -> str:
 
 def pull(operation: Operation, like: Container) -> str:
     """Pull the request's image for the platform of this container. Returns why that failed, or ""."""
-    engine, failure = operation.engine, ""
-    image = _wanted(operation)
+    engine, image = operation.engine, _wanted(operation)
     reference = operation.endpoint.state.source(image) or operation.version
     try:
-        for progress in engine.pull(reference, _platform(engine, like)):
-            failure = progress.get("error", failure)
+        platform = _platform(engine, like)
+        present = not image and _id_for(engine, reference, pinned_platform(operation, like))
+        if present and (doubt := _why_not_published(engine, reference, platform)):
+            return f"it may be a local build, since the registry did not confirm its digest ({doubt})"
+        failure = _pull(engine, reference, platform)
         found = local_id(engine, image) if image else _id_for(engine, reference, pinned_platform(operation, like))
         if found and operation.call.service.follow is not None and digest_in(operation.version):
             operation.endpoint.state.record_pulled(found, operation.version)
         return failure or ("" if found else "the registry sent no image")
     except EngineError as error:
         return str(error)
+
+
+def _pull(engine: Engine, reference: str, platform: str) -> str:
+    failure = ""
+    try:
+        for progress in engine.pull(reference, platform):
+            failure = progress.get("error", failure)
+    except EngineError as error:
+        return str(error)
+    return failure
+
+
+def _why_not_published(engine: Engine, version: str, platform: str) -> str:
+    """Why the image that has this tag on the engine is not known to come from its registry, or ""."""
+    body, reference, doubt = engine.get(f"/images/{version}/json"), parse_reference(version), ""
+    for each in () if proves_pull(engine, body) else registry_digests(body, version):
+        assert reference is not None
+        pinned = f"{reference.name}@{each}"
+        try:
+            engine.registry_digest(pinned)
+        except EngineError as error:
+            # Podman and some proxies lack that request. A pull is the second choice, since it leaves a reference.
+            doubt = str(error) if error.status is None else _pull(engine, pinned, platform)
+        else:
+            doubt = ""
+        if not doubt:
+            break
+    return doubt
 
 
 def _wanted(operation: Operation) -> str:
@@ -139,17 +215,25 @@ def registry_digests(image: Json, version: str) -> tuple[str, ...]:
     return tuple(each.digest for each in found if each and own and each.repository == own.repository)
 
 
-def is_moving(operation: Operation) -> bool:
-    """Whether a person deploys a tag that the engine has from the registry. A local build is never replaced.
+def proves_pull(engine: Engine, image: Json) -> bool:
+    """Whether an inspection has digests only from registries. The containerd store and Podman give builds one too."""
+    own = any(each.endswith(image["Id"]) for each in image.get("RepoDigests") or ())
+    snapshotter = "Descriptor" in image or (image.get("GraphDriver") or {}).get("Name") == "overlayfs"
+    return bool(image) and not (own or snapshotter or engine.is_podman)
 
-    With the containerd image store, those have digests too, so a tag that was set locally counts only once it runs.
+
+def is_moving(operation: Operation) -> bool:
+    """Whether a person deploys a tag that the engine may have from the registry. A local build is never replaced.
+
+    Where the engine cannot tell, `pull` first checks that the registry has the image.
     """
     request = operation.call.request
     if request.kind != Kind.DEPLOY or not request.is_manual or digest_in(operation.version):
         return False
     body = operation.engine.find(f"/images/{operation.version}/json") or {}
     running = {each.container.image_id for each in operation.endpoint.last[operation.spec.selector]}
-    built = (body.get("Metadata") or {}).get("LastTagTime", "0001")[:4] != "0001" and body["Id"] not in running
+    tagged = (body.get("Metadata") or {}).get("LastTagTime", "0001")[:4] != "0001" and body["Id"] not in running
+    built = tagged and proves_pull(operation.engine, body)
     return not operation.revision.definition and not built and bool(registry_digests(body, operation.version))
 
 

@@ -16,7 +16,7 @@ from fleetwarden.adapters.substrates.docker.engine import Engine, EngineError
 from fleetwarden.adapters.substrates.docker.evidence import Capture
 from fleetwarden.adapters.substrates.docker.followed_images import image_of_containers, image_of_swarm
 from fleetwarden.adapters.substrates.docker.followers import followers_by_workload
-from fleetwarden.adapters.substrates.docker.images import deployable, pruned, record_source
+from fleetwarden.adapters.substrates.docker.images import deployable, pruned, record_defaults, record_source
 from fleetwarden.adapters.substrates.docker.order import starts_first
 from fleetwarden.adapters.substrates.docker.replicas import Replica, observe_containers, observe_vanished, record_stable
 from fleetwarden.adapters.substrates.docker.side_effects import side_effects, unconfirmed
@@ -140,6 +140,7 @@ class DockerFleetObserver:
                 continue
             record_stable(endpoint.state, spec.selector, replicas)
             record_source(endpoint, spec.selector)
+            record_defaults(endpoint, replicas, retry=len(services) == 1)
             serving = {each.name: each.container for each in replicas if each.container.serving and not each.leftover}
             endpoint.served.record(spec.selector, serving, endpoint.state.revisions(spec.selector))
             endpoint.pruned[spec.selector] = pruned(endpoint, spec.selector, replicas) if len(services) == 1 else set()
@@ -151,7 +152,7 @@ class DockerFleetObserver:
             )
             if observed.presence is Presence.STOPPED_BY_OTHER and endpoint.awaits_compose(replicas[0].container):
                 observed = self._unknown(service, "stopped while docker compose up recreates its project", at)
-            if risk := unconfirmed(service, replicas, declared, endpoint.jobs_with_image_of(replicas[0].container)):
+            if risk := unconfirmed(service, replicas, declared, endpoint):
                 observed = replace(observed, unconfirmed=risk)
             if any(each.never_ready and endpoint.needs_volume(each.container) for each in replicas):
                 observed = replace(observed, needs_volume=True)

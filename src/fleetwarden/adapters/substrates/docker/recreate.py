@@ -12,7 +12,14 @@ from fleetwarden.adapters.substrates.docker import clone, hooks, labels
 from fleetwarden.adapters.substrates.docker.container import Container, ExitCause, platform_in
 from fleetwarden.adapters.substrates.docker.copied_files import read_files
 from fleetwarden.adapters.substrates.docker.engine import Engine, EngineError, Json
-from fleetwarden.adapters.substrates.docker.images import local_id, pinned_platform, platform_of
+from fleetwarden.adapters.substrates.docker.image_defaults import config_of
+from fleetwarden.adapters.substrates.docker.images import (
+    compose_label,
+    defaults,
+    local_id,
+    pinned_platform,
+    platform_of,
+)
 from fleetwarden.adapters.substrates.docker.operation import Operation
 from fleetwarden.adapters.substrates.docker.replicas import Replica
 from fleetwarden.domain.actions import Kind
@@ -74,13 +81,15 @@ def create_replacement(
     In a rollback, it gets the configuration of the revision if that is known.
     """
     compose, source = operation.endpoint.compose, _inspect(operation, old.id)
-    old_image, new_image = (operation.engine.find(f"/images/{each}/json") or {} for each in (old.image_id, image_id))
-    back_to = new_image.get("Config") if operation.call.request.kind == Kind.ROLLBACK else None
+    new_image = operation.engine.find(f"/images/{image_id}/json") or {}
+    back_to = config_of(new_image) if operation.call.request.kind == Kind.ROLLBACK else None
     earlier = None if operation.served is None else operation.served.like(labels.replica_name(old.name))
     if earlier is not None:
-        source, old_image, back_to = _as_earlier(operation, old, source, earlier), new_image, None
-    declared = compose.declared(earlier or old)
-    body = clone.replacement(source, old_image.get("Config"), declared, hold_aliases=hold_aliases, back_to=back_to)
+        source, back_to = _as_earlier(operation, old, source, earlier), None
+    declared, inherited = compose.declared(earlier or old), defaults(operation.endpoint, (earlier or old).image_id)
+    body = clone.replacement(source, inherited, declared, hold_aliases=hold_aliases, back_to=back_to)
+    if inherited is None and declared.problem and (earlier or old).image_id != image_id:
+        operation.note(f"{old.name} kept the old image's command and variables, since its defaults are unknown")
     followed = operation.call.service.follow is not None and not operation.spec.override_file
     as_in_file = same_tag(version, old.version) if followed else version == old.version
     if earlier is None and labels.CONFIG_HASH in old.labels and not as_in_file:
@@ -94,6 +103,7 @@ def create_replacement(
     if operation.call.request.kind == Kind.DEPLOY and old.serving and not (old.restarts or old.health):
         body["Labels"].setdefault(labels.JOB, "false")  # or an early crash would make it look like one
     platform = (platform_in(source) if earlier else pinned_platform(operation, old)) or platform_of(new_image)
+    body["Labels"] |= compose_label(operation.engine, old, image_id, platform)
     new_id = _create(operation, labels.replica_name(old.name) + labels.NEW, body, version, image_id, platform)
     new = _inspect(operation, new_id)
     return Container.from_inspection(new), clone.changed(source, new) if declared.problem else []

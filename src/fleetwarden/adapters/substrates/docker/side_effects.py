@@ -19,6 +19,10 @@ __all__ = ["side_effects", "unconfirmed"]
 
 _LOST = "files outside volumes are lost"
 _FOLLOWS = "a command, entrypoint, user or working directory that equals the old image's follows the new image"
+_KEPT = (
+    "the engine does not show the defaults of its image, so a new container would keep the old image's command and "
+    "variables (to avoid that, recreate it yourself)"
+)
 
 
 def side_effects(
@@ -35,7 +39,9 @@ def side_effects(
     elif not spec.override_file and NUMBER in first.labels:
         files = ", ".join(file for file in files_of(first) if file != "-") or "its file"
         deploy.append(f"docker compose up returns to the image in {files}: edit that, or use docker.override_file")
-    if NUMBER not in first.labels:
+    if _keeps_old_defaults(replicas, declared, endpoint):
+        deploy.append(_KEPT)
+    elif NUMBER not in first.labels:
         deploy.append(_FOLLOWS)
     effects: dict[str, tuple[str, ...]] = {
         Kind.DEPLOY: tuple(deploy),
@@ -47,6 +53,8 @@ def side_effects(
     if followers:
         more = f" and {len(followers) - 5} more" if len(followers) > 5 else ""
         notes.append(f"{', '.join(sorted(followers)[:5])}{more} must restart afterwards")
+    if declared is not None and declared.skipped_hooks:
+        notes.append(declared.skipped_hooks)
     if wants_start_first(service, declared):
         reason = why_no_second_copy(service, first, declared)
         effects |= {Kind.DEPLOY: (*deploy, f"it stops first, since {reason}")} if reason else {Kind.RESTART: (_LOST,)}
@@ -67,12 +75,19 @@ def _restored(selector: str, replicas: Sequence[Replica], endpoint: Endpoint) ->
     return ("only the image is restored",)
 
 
-def unconfirmed(service: Service, replicas: Sequence[Replica], declared: Declared | None, jobs: Sequence[str]) -> str:
-    """What a deploy might miss that `docker compose up` would do, or "". `jobs` are awaited, and share its image."""
+def unconfirmed(service: Service, replicas: Sequence[Replica], declared: Declared | None, endpoint: Endpoint) -> str:
+    """What a deploy might miss that `docker run` or `docker compose up` would do, or ""."""
+    jobs = endpoint.jobs_with_image_of(replicas[0].container)
     skipped = (
         f"its job {', '.join(jobs[:3])} has the same image, and only docker compose up would run the new one first"
     )
-    return "; and ".join(filter(None, (skipped if jobs else "", _lost_in_clone(service, replicas, declared))))
+    kept = _KEPT if _keeps_old_defaults(replicas, declared, endpoint) else ""
+    return "; and ".join(filter(None, (skipped if jobs else "", _lost_in_clone(service, replicas, declared), kept)))
+
+
+def _keeps_old_defaults(replicas: Sequence[Replica], declared: Declared | None, endpoint: Endpoint) -> bool:
+    unresolved = declared is not None and bool(declared.problem)
+    return unresolved and any(each.container.image_id in endpoint.uninspectable for each in replicas)
 
 
 def _lost_in_clone(service: Service, replicas: Sequence[Replica], declared: Declared | None) -> str:

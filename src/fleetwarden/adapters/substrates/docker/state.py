@@ -17,6 +17,7 @@ import structlog
 
 from fleetwarden.adapters.substrates.docker.configuration import image_in
 from fleetwarden.adapters.substrates.docker.container import CRASH_LOOP_RESTARTS, Container, ExitCause
+from fleetwarden.adapters.substrates.docker.image_defaults import Defaults
 from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.identifiers import SECOND, Micros
 
@@ -72,6 +73,7 @@ class _Content(msgspec.Struct):
     pulled: dict[str, str] = {}  # by image id: the reference of an update that the plane has pulled
     tagged: dict[str, str] = {}  # by selector: the id of the last image that got the tag of its version
     vanished: dict[str, Vanished] = {}  # by selector
+    defaults: dict[str, Defaults] = {}  # by the id of an image that a container has
 
 
 _EMPTY = History()
@@ -190,6 +192,14 @@ class EndpointState:
             used = {image_in(revision.definition) for revision in served}
             kept = {known: source for known, source in self._content.sources.items() if known in used}
             self._content.sources, self._dirty = {**kept, image: reference}, True
+
+    def defaults(self, image_id: str) -> Defaults | None:
+        return self._content.defaults.get(image_id)
+
+    def record_defaults(self, image_id: str, defaults: Defaults, in_use: Collection[str]) -> None:
+        with self._lock:
+            kept = {image: known for image, known in self._content.defaults.items() if image in in_use}
+            self._content.defaults, self._dirty = {**kept, image_id: defaults}, True
 
     def latest_images(self) -> set[str]:
         """The short ids of the last two images that have served each workload: its own and its rollback target."""

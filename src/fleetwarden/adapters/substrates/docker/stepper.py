@@ -106,6 +106,7 @@ class _Steps:
         replicas = tuple(self._replica(each, image_id) for each in targets)
         first = next((each for each in found if each.name == rollout.replica), found[0]).container
         timeout_s = math.inf if first.stop_timeout_s < 0 else first.stop_timeout_s + SLACK_S
+        skipped_hooks = endpoint.compose.declared(first).skipped_hooks
         return View(
             replicas=replicas,
             failure=failure or self._failure(targets),
@@ -117,7 +118,7 @@ class _Steps:
             stable_s=STABLE_S * (self._kind in ROLLOUTS or rollout.start_first),
             has_volume=first.has_volume,
             needs_volume=endpoint.needs_volume(first),
-            caveat="" if failure else self._caveat(targets),
+            caveat="" if failure else "; ".join(filter(None, (self._caveat(targets), skipped_hooks))),
         )
 
     def _with_latest_probes(self, found: Sequence[Found]) -> list[Found]:
