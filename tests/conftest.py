@@ -38,6 +38,14 @@ def engine_of(item):
     return next((name for marker in item.iter_markers("needs") for name in marker.args if name in ENGINES), "none")
 
 
+def on_podman(item):
+    if engine_of(item) != "docker":
+        return False
+    from tests.docker_rig import PODMAN
+
+    return PODMAN
+
+
 def tier_of(item):
     marks = {marker.name for marker in item.iter_markers()}
     if "deep" in marks:
@@ -51,6 +59,7 @@ def pytest_collection_modifyitems(config, items):
     tiers = {chosen} if chosen else {"fast", "integration", *(["deep"] if DEPTH == "full" else [])}
     engine = config.getoption("--engine", None)
     selected = {item for item in items if tier_of(item) in tiers and engine in (None, engine_of(item))}
+    selected -= {item for item in selected if on_podman(item) and not item.get_closest_marker("podman")}
     config.hook.pytest_deselected(items=[item for item in items if item not in selected])
     items[:] = [item for item in items if item in selected]
 
@@ -63,7 +72,7 @@ def pytest_collection_finish() -> None:
 def pytest_runtest_setup(item: pytest.Item) -> None:
     """A test that needs what is missing is skipped with the way to get it; in CI it fails instead."""
     for marker in item.iter_markers("needs"):
-        for name in marker.args:
+        for name in (*marker.args, *["podman"] * on_podman(item)):
             component = COMPONENTS[name]
             if component.find() is None:
                 reason = f"{_LACKING}{name}: {component.how_to_get}"

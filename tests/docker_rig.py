@@ -164,8 +164,8 @@ class Rig:
         return self.docker("exec", name, "sh", "-c", f"{PROBE} || true") == "1"
 
     def clear(self):
-        script = """
-            docker service ls -q | xargs -r docker service rm
+        script = "" if PODMAN else "docker service ls -q | xargs -r docker service rm"
+        script += """
             docker ps -aq | xargs -r docker rm -f
             docker volume ls -q | xargs -r docker volume rm
             docker network prune -f --filter label=com.docker.compose.project

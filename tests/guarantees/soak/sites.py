@@ -5,7 +5,7 @@ from pathlib import Path
 
 import httpx2
 
-from tests.docker_rig import private_engine
+from tests.docker_rig import PODMAN, private_engine
 from tests.guarantees.soak.images import Images
 from tests.guarantees.story import COMPOSE, KUBERNETES, PROCESS, SWARM
 from tests.kubernetes_rig.cluster import Cluster, running_cluster
@@ -24,6 +24,8 @@ NEEDS = {
 
 def site_for(platform):
     """A site of the trial. With a rig, it also has `images`, and the block runs in the rig's network."""
+    if PODMAN and platform in (COMPOSE, SWARM):
+        raise SystemExit("Podman has no Swarm, and its rig no host folders: choose another FLEETWARDEN_TEST_DOCKER")
     return host_site() if platform == PROCESS else _rig_site(platform)
 
 

@@ -7,16 +7,20 @@ from pathlib import Path
 
 import pytest
 
+from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver
+from fleetwarden.adapters.substrates.docker.spec import DockerSpec
 from fleetwarden.domain.actions import Kind
+from fleetwarden.domain.fleet import Presence, Service
 from tests import registries
-from tests.adapters.substrates.docker.benches import DockerBench, container
+from tests.acceptance.cli.world import eventually
+from tests.adapters.substrates.docker.benches import DockerBench, container, repair
 from tests.adapters.substrates.docker.test_compose_files import HOOKED, read, up
 from tests.adapters.substrates.docker.test_containers import succeeds
 from tests.adapters.substrates.docker.test_images import assert_record_dropped
 from tests.docker_rig import CONFIGURATION, NEXT_IMAGE
 from tests.registries import login_file, real_registry
 
-pytestmark = pytest.mark.needs("docker")
+pytestmark = [pytest.mark.needs("docker"), pytest.mark.podman]
 APP = "localhost/app:latest"
 
 
@@ -116,13 +120,14 @@ def test_compose_up_keeps_the_replacements_of_a_multi_platform_image(bench, rig,
 )
 def test_a_service_with_an_env_file_counts_as_unchanged(bench, rig, tmp_path, compose):
     (tmp_path / "app.env").write_text("A='$1 <é>'\n")
-    web = {"env_file": "app.env", "depends_on": ["other"], "scale": 1, "deploy": {"replicas": 1}, **HOOKED}
+    web = {"env_file": "app.env", "depends_on": ["other"], "scale": 1, "deploy": {"replicas": 1}}
+    web |= {} if compose == "2.26.1" else HOOKED  # it has no hooks
     other = {"other": {"image": NEXT_IMAGE, "network_mode": "none"}}
     with rig.compose_version(compose or CONFIGURATION.compose):
         up(rig, tmp_path, web, services=other)
         assert bench.see(bench.service()).unconfirmed == ""
         succeeds(bench.act(Kind.DEPLOY, bench.service(), version=NEXT_IMAGE))
-        assert read(rig, "web-web-1", "/tmp/hooked") == ["2"]
+        assert read(rig, "web-web-1", "/tmp/hooked") == ["2"] * ("post_start" in web)
         before = rig.inspect(".Id", "web-web-1")
         up(rig, tmp_path, web | {"image": NEXT_IMAGE}, services=other)
         assert rig.inspect(".Id", "web-web-1") == before
@@ -155,3 +160,54 @@ def test_a_bind_mount_counts_as_unchanged_after_an_upgrade_of_compose(bench, rig
         up(rig, tmp_path, {"volumes": mounts})
     with rig.compose_version(""):
         assert bench.see(bench.service()).unconfirmed == ""
+
+
+def test_an_owner_of_a_shared_network_is_observed_and_not_recreated(bench, rig):
+    service = container(bench)
+    container(bench, "--network=container:app", name="sidecar", script="sleep 600")
+    assert bench.see(service).status == "up"
+    assert bench.act(Kind.DEPLOY, service, version=NEXT_IMAGE).code == "unsupported"
+
+
+@pytest.mark.parametrize(("verb", "script"), [("stop", None), ("stop", "exec sleep 600"), ("kill", None)])
+def test_a_manual_stop_is_not_a_failure(bench, rig, verb, script):
+    service = container(bench, script=script)
+    bench.see(service)
+    rig.docker(verb, "app")
+    eventually(lambda: bench.see(service).presence is Presence.STOPPED_BY_OTHER)
+    assert (repair(bench, service, replica="app").ok, rig.inspect(".State.Running", "app")) == (False, ["false"])
+
+
+@pytest.mark.parametrize("fault", ["crash", "make_unhealthy"])
+def test_a_failure_triggers_a_pass_and_is_repaired(rig, tmp_path, fault):
+    _, [name] = rig.compose("web", replicas=1)
+    service, triggered = Service(name="web", substrate_spec=DockerSpec(project="web", service="web")), []
+    with closing(DockerFleetObserver({"DOCKER_HOST": rig.address}, on_change=triggered.append)) as observer:
+        observer.observe([service], 0)
+        triggered.clear()
+        getattr(rig, fault)(name)
+        eventually(lambda: triggered)
+    with closing(DockerBench(tmp_path, rig)) as bench:
+        eventually(lambda: bench.see(bench.service()).status == "down")
+        succeeds(repair(bench, bench.service()))
+    assert rig.answers(name)
+
+
+def test_new_replicas_have_one_revision_and_their_own_host_names(bench, rig, tmp_path):
+    up(rig, tmp_path, {"network_mode": None, "volumes": ["/own"], "environment": {"A": "1", "B": "2"}})
+    rig.docker("exec", "web-web-1", "sh", "-c", "echo kept >/own/file")
+    succeeds(bench.act(Kind.DEPLOY, bench.service(), version=NEXT_IMAGE))
+    succeeds(bench.act(Kind.SCALE, bench.service(), replicas=2))
+    names = rig.names()
+    assert [read(rig, name, "/own/file") for name in names] == [["kept"], []]
+    found = [rig.docker("exec", name, "sh", "-c", "echo $VERSION $A $HOSTNAME").split() for name in names]
+    assert found == [["2", "1", each[:12]] for each in rig.inspect(".Id", *names)]
+    assert len({each.definition for each in bench.see(bench.service()).instances}) == 1
+
+
+def test_a_plain_container_follows_every_default_of_the_new_image(bench, rig):
+    old = rig.build("localhost/app:old", "ENV A=old B=old C=old D=old")
+    new = rig.build("localhost/app:new", "ENV A=new B=new C=new\nWORKDIR /tmp\nSTOPSIGNAL SIGKILL")
+    succeeds(bench.act(Kind.DEPLOY, container(bench, "--env=B=given", "--env=Z=given", image=old), version=new))
+    assert rig.docker("exec", "app", "sh", "-c", "echo $A $B $C ${D:-none} $Z $PWD") == "new given new none given /tmp"
+    assert rig.inspect(".Config.StopSignal", "app") in (["SIGKILL"], ["9"])

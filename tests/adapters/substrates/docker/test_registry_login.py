@@ -17,9 +17,16 @@ pytestmark = pytest.mark.needs("docker")
 HOST = "127.0.0.1:5055"
 PRIVATE = f"{HOST}/private:1"
 REGISTRY = """
-import http.server, sys
+import http.server, socket
 
 class Denies(http.server.BaseHTTPRequestHandler):
+    def handle(self):
+        if self.connection.recv(1, socket.MSG_PEEK).isalpha():
+            super().handle()
+        else:  # the engine tries TLS first, and the containerd store falls back only after an HTTP response
+            self.connection.recv(1 << 16)
+            self.connection.sendall(b"HTTP/1.0 400 Bad Request\\r\\n\\r\\n")
+
     def do_GET(self):
         print(self.headers.get("Authorization"), flush=True)
         self.send_response(401)

@@ -146,9 +146,8 @@ def test_an_update_that_swarm_pauses_is_down_even_if_its_tasks_exit_with_0(bench
     eventually(lambda: "update paused" in bench.see(service).detail)
 
 
-def test_a_followed_image_without_a_digest_on_another_node_is_not_called_a_local_build(bench, rig, monkeypatch):
-    rig.swarm("web", replicas=1)
-    service = replace(bench.service(), follow=FollowBlock(track=Track.DIGEST))
+def test_a_followed_image_without_a_digest_on_another_node_is_not_called_a_local_build(bench, monkeypatch):
+    service = replace(swarm(bench, replicas=1), follow=FollowBlock(track=Track.DIGEST))
     monkeypatch.setattr(Inventory, "inspect", lambda *_: None)  # an engine has no container of another node
     update = follower_of(service, bench.see(service))
     assert (update.state, update.command) == ("held", f"fleetwarden deploy web {IMAGE} --reason …")

@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable, Mapping
 from copy import deepcopy
 from typing import Any
 
-from fleetwarden.adapters.substrates.docker import labels
+from fleetwarden.adapters.substrates.docker import labels, podman
 from fleetwarden.adapters.substrates.docker.compose_files import Declared
 from fleetwarden.adapters.substrates.docker.configuration import ANONYMOUS_VOLUME
 from fleetwarden.adapters.substrates.docker.engine import Json
@@ -195,7 +195,7 @@ def _generated_macs(source: Json) -> set[str]:
 
 
 def _inherited(env: list[str], defaults: list[str]) -> list[str]:
-    """The engine appends an image's variables, in their order, to those that were given."""
+    """Docker appends an image's variables, in their order, to those that were given. Podman keeps no order."""
     inherited, remaining = [], list(defaults)
     for entry in reversed(env):
         if entry not in remaining:
@@ -207,15 +207,16 @@ def _inherited(env: list[str], defaults: list[str]) -> list[str]:
 
 def _subtract(body: Json, defaults: Defaults, declared: Declared) -> None:
     """The engine merges an image's defaults into Config, where they would override those of the next image."""
-    inherited = list(SCALARS)
+    inherited, implied = list(SCALARS), podman.IMPLIED if podman.is_podman(body) else {}
     if "Entrypoint" not in declared.settings and defaults.has("Entrypoint", body["Entrypoint"]):
         del body["Entrypoint"]
         inherited.append("Cmd")  # a custom entrypoint inherits no command
     for key in inherited:
-        if key not in declared.settings and defaults.has(key, body.get(key)):
+        unset = body.get(key) == implied.get(key) and defaults.has(key, None)
+        if key not in declared.settings and (unset or defaults.has(key, body.get(key))):
             body.pop(key, None)
     of_image = defaults.variables_among(env := body.get("Env") or [])
-    dropped = _inherited(env, of_image) if declared.problem else of_image
+    dropped = _inherited(env, of_image) if declared.problem and not podman.is_podman(body) else of_image
     body["Env"] = [entry for entry in env if entry not in dropped or entry.partition("=")[0] in declared.environment]
     published = body["HostConfig"].get("PortBindings") or {}
     given = {"Labels": declared.labels, "Volumes": (), "ExposedPorts": published, "Healthcheck": declared.health}

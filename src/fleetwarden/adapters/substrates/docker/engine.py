@@ -6,6 +6,7 @@ Requests are sent as they are given: the SDK's helpers add defaults, which makes
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
 from copy import copy
@@ -15,6 +16,7 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 
 from fleetwarden.adapters.docker_config import config_file
+from fleetwarden.adapters.substrates.docker import podman
 from fleetwarden.adapters.substrates.docker.connection import resolve
 from fleetwarden.adapters.substrates.docker.spec import LOCAL
 from fleetwarden.domain.errors import Misconfigured, Retryable
@@ -54,10 +56,12 @@ class Engine:
         self.connection = resolve(environment, endpoint, tls)
         self.address = redact(self.connection.address)
         self._connected: APIClient | None = None
-        self.is_podman = False  # known from the first response
+        self.is_podman = False  # known once it is connected
+        self._last_event_s = 0
 
     def read(self, path: str, /, **query: object) -> bytes:
         with self._client() as client:
+            path = podman.path(path) if self.is_podman else path
             return _request(client, "GET", path, params=query, timeout=READ_TIMEOUT_S).content
 
     def read_start(self, path: str, bytes_max: int, /, **query: object) -> bytes:
@@ -74,7 +78,8 @@ class Engine:
         return bytes(body[:bytes_max])
 
     def get(self, path: str, **query: object) -> Any:
-        return msgspec.json.decode(self.read(path, **query))
+        body = msgspec.json.decode(self.read(path, **query))
+        return podman.inspection(body) if self.is_podman and re.fullmatch("/containers/[^/]+/json", path) else body
 
     def find(self, path: str, **query: object) -> Json | None:
         """The object, or None if it does not exist."""
@@ -97,7 +102,8 @@ class Engine:
         content = {"data" if isinstance(body, bytes) else "json": body}
         with self._client() as client:
             response = _request(client, method, path, params=query, timeout=timeout_s, headers=headers, **content)
-            return dict(response.json()) if response.content else {}
+            reply = response.json() if response.content.strip() else {}
+            return reply if isinstance(reply, dict) else {}  # the removal of an image returns a list
 
     def credentials(self, image: str) -> dict[str, bytes]:
         """The header with the current `docker login` for an image's registry, if any.  Tokens expire: never keep it."""
@@ -128,17 +134,38 @@ class Engine:
                 yield from (json.loads(line) for line in response.iter_lines() if line)
 
     def events(self, actions: Sequence[str]) -> CancellableStream[Json]:
-        """Stream container events, beginning with those that the engine still has (at most 256 of any type)."""
-        query = {"since": 1, "filters": json.dumps({"type": ["container"], "event": actions})}
+        """Stream container events, beginning with those that the engine still has (at most 256 of any type).
+
+        Podman has a whole journal of them, so its stream begins after the last one that was seen, or a day ago.
+        """
         with self._client() as client:
             from docker.types import CancellableStream
 
+            since = (self._last_event_s or "24h") if self.is_podman else 1
+            query = {"since": since, "filters": json.dumps({"type": ["container"], "event": actions})}
             timeout = (READ_TIMEOUT_S, STREAM_IDLE_S)
             response = _request(client, "GET", "/events", params=query, stream=True, timeout=timeout)
-            return CancellableStream((json.loads(line) for line in response.iter_lines() if line), response)
+            stream = (json.loads(line) for line in response.iter_lines() if line)
+            return CancellableStream(self._podman_events(stream) if self.is_podman else stream, response)
+
+    def _podman_events(self, stream: Iterator[Json]) -> Iterator[Json]:
+        for event in podman.events(stream, self._was_stopped):
+            yield event
+            self._last_event_s = event["timeNano"] // 10**9
+
+    def _was_stopped(self, container_id: str) -> bool | None:
+        """Only Podman's own API tells. None if a proxy hides that, or the container has been removed."""
+        try:
+            return bool(self.get(f"/libpod/containers/{container_id}/json")["State"].get("StoppedByUser"))
+        except EngineError as error:
+            if error.status not in (401, 403, 404):
+                raise
+        return None
 
     def remembers(self, event: Json) -> bool:
         """Whether the engine process that sent this event still accepts connections.  Its successor has no events."""
+        if self.is_podman:  # its containers outlive its service
+            return True
         second = event["timeNano"] // 10**9
         query = {"since": second, "until": f"{second}.{event['timeNano'] % 10**9:09}"}
         fresh = copy(self)
@@ -166,14 +193,12 @@ class Engine:
             client = SshClient(self.connection.address, self._environment, READ_TIMEOUT_S)
         else:
             client = DirectClient(self.connection, READ_TIMEOUT_S)
-        client.hooks["response"].append(self._identify)
+        about = client.version(api_version=False)
+        self.is_podman = any("Podman" in each["Name"] for each in about.get("Components") or ())
         if version_lt(API_MAX, client.api_version):
-            oldest = client.version(api_version=False).get("MinAPIVersion", API_MAX)
+            oldest = about.get("MinAPIVersion", API_MAX)
             vars(client)["_version"] = oldest if version_lt(API_MAX, oldest) else API_MAX  # the SDK has no setter
         return client
-
-    def _identify(self, response: Response, **_options: object) -> None:
-        self.is_podman = self.is_podman or "Libpod-Api-Version" in response.headers
 
     @contextmanager
     def _client(self) -> Iterator[APIClient]:

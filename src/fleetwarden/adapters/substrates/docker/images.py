@@ -148,6 +148,9 @@ def pull(operation: Operation, like: Container) -> str:
         present = not image and _id_for(engine, reference, pinned_platform(operation, like))
         if present and (doubt := _why_not_published(engine, reference, platform)):
             return f"it may be a local build, since the registry did not confirm its digest ({doubt})"
+        # The containerd store, which alone reports a container's platform, gave the source of a local build too.
+        if image and like.platform and (doubt := _why_absent(engine, reference, platform)):
+            return f"it may have been a local build: load or pull that image again; {doubt}"
         failure = _pull(engine, reference, platform)
         found = local_id(engine, image) if image else _id_for(engine, reference, pinned_platform(operation, like))
         if found and operation.call.service.follow is not None and digest_in(operation.version):
@@ -172,17 +175,19 @@ def _why_not_published(engine: Engine, version: str, platform: str) -> str:
     body, reference, doubt = engine.get(f"/images/{version}/json"), parse_reference(version), ""
     for each in () if proves_pull(engine, body) else registry_digests(body, version):
         assert reference is not None
-        pinned = f"{reference.name}@{each}"
-        try:
-            engine.registry_digest(pinned)
-        except EngineError as error:
-            # Podman and some proxies lack that request. A pull is the second choice, since it leaves a reference.
-            doubt = str(error) if error.status is None else _pull(engine, pinned, platform)
-        else:
-            doubt = ""
-        if not doubt:
+        if not (doubt := _why_absent(engine, f"{reference.name}@{each}", platform)):
             break
     return doubt
+
+
+def _why_absent(engine: Engine, pinned: str, platform: str) -> str:
+    """Why the registry does not confirm a digest, or "". A pull is the second choice, since it leaves a reference."""
+    try:
+        engine.registry_digest(pinned)
+    except EngineError as error:
+        unsupported = engine.is_podman or error.status in (401, 403)  # as by a proxy
+        return _pull(engine, pinned, platform) if unsupported else str(error)
+    return ""
 
 
 def _wanted(operation: Operation) -> str:

@@ -42,7 +42,7 @@ class Listed(msgspec.Struct, rename="pascal"):
     image: str
     state: str
     status: str  # such as "Up 3 minutes (healthy)"
-    host_config: _HostConfig
+    host_config: _HostConfig | None = None  # Podman omits it
     labels: dict[str, str] | None = None
     ports: list[Json] | None = None
     network_settings: _Networks | None = None
@@ -65,7 +65,7 @@ class Listed(msgspec.Struct, rename="pascal"):
     @property
     def network_owner(self) -> str:
         """The id or name of the container whose network it shares, or ""."""
-        kind, _, reference = self.host_config.network_mode.partition(":")
+        kind, _, reference = (self.host_config or _HostConfig()).network_mode.partition(":")
         return reference if kind == "container" else ""
 
     def uses_network_of(self, other: Container) -> bool:
@@ -96,9 +96,18 @@ class Inventory:
         self._caching = False
         # Invalidation drops the inner dict, so an inspection that raced with an event is stored where nobody reads.
         self._cache: dict[str, dict[str, tuple[object, Container]]] = {}
+        self._host_configs: dict[str, _HostConfig] = {}  # by id, where the list omits them; they never change
 
     def list(self) -> list[Listed]:
-        return _LIST.decode(self._engine.read("/containers/json", all=1))
+        listed, inspected = _LIST.decode(self._engine.read("/containers/json", all=1)), {}
+        for entry in (entry for entry in listed if entry.host_config is None):
+            entry.host_config = inspected[entry.id] = self._host_configs.get(entry.id) or self._host_config(entry.id)
+        self._host_configs = inspected
+        return listed
+
+    def _host_config(self, container_id: str) -> _HostConfig:
+        body = self._engine.find(f"/containers/{container_id}/json") or {}
+        return msgspec.convert(body.get("HostConfig", {}), _HostConfig)
 
     def inspect(self, container_id: str) -> Container | None:
         """A fresh inspection, or None if the container has been removed."""
