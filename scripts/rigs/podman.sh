@@ -35,7 +35,7 @@ build_root() (
 
 boot() {
   (join; exec setsid unshare -m -n -p -u -i -C -f --kill-child env -i PATH=/usr/sbin:/usr/bin S="$S" ROOT="$ROOT" DROP="$DROP" bash -euc '
-    mount -t overlay -o lowerdir=$ROOT,upperdir=$S/upper,workdir=$S/work overlay $S/root; cd $S/root
+    mount -t overlay -o lowerdir=$ROOT,upperdir=$S/upper,workdir=$S/scratch overlay $S/root; cd $S/root
     mount -t proc proc proc; mount -t sysfs -o ro sysfs sys; mount -t cgroup2 cgroup2 sys/fs/cgroup
     # Only /proc/sys/net, which belongs to the network namespace, stays writable.
     for p in proc/sys/* proc/{sysrq-trigger,irq,bus}; do [ $p = proc/sys/net ] || [ ! -e $p ] || mount --bind -o ro $p $p; done
@@ -67,7 +67,7 @@ up() {
   plugin=$("$(dirname "$0")/docker.sh" compose "$D" "${RIG_COMPOSE:-}")
   (flock 9; [ -d "$ROOT" ] || build_root) 9>"$TOOLS.lock"
   SECONDS=0
-  mkdir -m 700 "$S"; mkdir -p "$S"/{upper,work,root,containers,sockets,bin,client/cli-plugins}
+  mkdir -m 700 "$S"; mkdir -p "$S"/{upper,scratch,root,containers,sockets,bin,client/cli-plugins}
   echo "$unified$(sed -n 's/^0:://p' /proc/self/cgroup)/$NAME" >"$S/cgroup"
   trap down EXIT
   put etc/hostname rig; put etc/hosts '127.0.0.1 localhost rig'; put etc/resolv.conf 'nameserver 127.0.0.1'

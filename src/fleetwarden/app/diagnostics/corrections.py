@@ -56,8 +56,9 @@ def _averages(subject: Subject) -> Iterator[Definition]:
             yield each
 
 
-def _is_compose(subject: Subject) -> bool:
-    return subject.service.substrate == "docker" and bool(getattr(subject.service.spec, "project", ""))
+def _runs_containers(subject: Subject) -> bool:
+    """Whether the plane itself pulls its images and recreates its containers."""
+    return subject.service.capabilities.resolves_tags
 
 
 def _may_hold_data(subject: Subject) -> bool:
@@ -169,14 +170,14 @@ CORRECTIONS = (
         release="0.4.0",
         wrong="a deploy could run the new image with the old image's command and variables",
         right="it follows the new image, or requires approval if the old image's defaults are unknown",
-        affects=lambda subject: bool(getattr(subject.service.spec, "container", "")) or _is_compose(subject),
+        affects=_runs_containers,
     ),
     Correction(
         code="compose_hash",
         release="0.4.0",
-        wrong="unchanged Compose files could count as changed, which held deploys and skipped hooks",
-        right="they count as unchanged, so policy alone decides and hooks run",
-        affects=_is_compose,
+        wrong="a service's Compose files, if it has any, could wrongly count as changed, which held deploys and skipped hooks",
+        right="unchanged files count, so policy alone decides and hooks run",
+        affects=_runs_containers,
     ),
 )
 

@@ -31,7 +31,9 @@ RETRY_S = 10.0
 KNOWN_MAX = 2_000
 _NO_CLI = "the plane has no docker compose command, or one that is too old"
 _UNREADABLE = "the output of docker compose config cannot be read; update Compose"
-_UNHASHED = ("build", "pull_policy", "scale", "depends_on", "profiles")
+_UNHASHED = [  # by ever older versions
+    ("build", "pull_policy", "scale", *more) for more in (("depends_on", "profiles"), ("depends_on",), ())
+]
 _GO_ESCAPES = {ord(each): f"\\u{ord(each):04x}" for each in "<>&\u2028\u2029"}
 _INHERITED = ("PATH", "HOME", "DOCKER_CONFIG")  # the plane's other variables may be secrets
 _EXTRAS = re.compile(rb"post_start|pre_stop|secrets|configs|include|extends")
@@ -174,10 +176,10 @@ class ComposeFiles:
         try:
             output = self._config(container, overlay, limit_s, "--format", "json", name)
             service = json.loads(output.replace("$$", "$"))["services"][name]
-            yield _hash_of(service)
+            yield from (_hash_of(service, unhashed) for unhashed in _UNHASHED)
             for mount in (each for each in service.get("volumes") or () if "bind" in each):
                 mount["bind"] = _bind_of_compose_2(mount["bind"])
-            yield _hash_of(service)
+            yield from (_hash_of(service, unhashed) for unhashed in _UNHASHED)
         except (ValueError, KeyError, TypeError, AttributeError) as error:
             raise _Unresolved(_UNREADABLE) from error
 
@@ -229,9 +231,9 @@ class ComposeFiles:
         return done.stdout
 
 
-def _hash_of(service: Mapping[str, Any]) -> str:
+def _hash_of(service: Mapping[str, Any], unhashed: tuple[str, ...]) -> str:
     """Compose hashes a service's JSON, in the order in which it prints it, less what needs no new container."""
-    hashed = {key: value for key, value in service.items() if key not in _UNHASHED}
+    hashed = {key: value for key, value in service.items() if key not in unhashed}
     if "deploy" in hashed:
         hashed["deploy"] = {key: value for key, value in hashed["deploy"].items() if key != "replicas"}
     text = json.dumps(hashed, separators=(",", ":"), ensure_ascii=False).translate(_GO_ESCAPES)
