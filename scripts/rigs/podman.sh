@@ -45,7 +45,7 @@ boot() {
     mkdir -p .old; pivot_root . .old; hash -r; umount -l /.old; mount --make-rshared /
     exec setpriv --bounding-set $DROP env -i container=rig /sbin/init') </dev/null >>"$D/log/init.log" 2>&1 &
   disown; await pgrep -P $! -x systemd; pgrep -P $! -x systemd >"$S/pid"
-  await test -S "/proc/$(<"$S/pid")/root/run/dbus/system_bus_socket"
+  await inside test -S /run/dbus/system_bus_socket
   inside systemctl is-system-running --wait >/dev/null || inside systemctl --failed >&2
 }
 
