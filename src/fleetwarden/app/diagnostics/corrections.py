@@ -175,7 +175,7 @@ CORRECTIONS = (
     Correction(
         code="compose_hash",
         release="0.4.0",
-        wrong="a service's Compose files, if it has any, could wrongly count as changed, which held deploys and skipped hooks",
+        wrong="Compose files, if it has any, could wrongly count as changed, which held deploys and skipped hooks",
         right="unchanged files count, so policy alone decides and hooks run",
         affects=_runs_containers,
     ),
