@@ -16,6 +16,7 @@ class History:
     def __init__(self, story, world):
         self.story, self.world, self.oracle = story, world, Oracle(story, world)
         self._builds = defaultdict(lambda: [Build()])
+        self._registry_down, self._unpulled = False, {}  # by service, the release that the twin could not pull
 
     def play(self):
         began, events = self.world.now(), self.story.events
@@ -50,6 +51,9 @@ class History:
             builds.append(build := Build(len(builds) + 1, event.value, schema))
         elif event.kind == "revert":
             builds.append(build := builds[-2:][0])
+        self._registry_down |= event.kind == "registry_outage"
+        if self._registry_down and build and self.story.shape(event.service).released_by != "hand":
+            self._unpulled[event.service] = build
         if event.kind not in ("freeze", "rollout", "vote"):
             world.begin(event, build)
         elif not self.oracle.plane_works:
@@ -63,11 +67,18 @@ class History:
                 world.command("approvals", event.value, approval["id"], "--reason", "a story")
         self.oracle.began(event)
 
+    def _catch_up(self):
+        """The plane retries a declared or followed release, and so does the twin."""
+        for name in [each for each in self._unpulled if not (self._registry_down or self.oracle.is_stopped(each))]:
+            self.world.twin.up(self.story.shape(name), self._unpulled.pop(name))
+
     def _end(self, event):
         if event.kind != "freeze":
             self.world.end(event)
+            self._registry_down &= event.kind != "registry_outage"
         elif self.oracle.plane_works:
             self.world.command("freeze", "off", "--reason", "a story")
         else:
             return
         self.oracle.ended(event)
+        self._catch_up()

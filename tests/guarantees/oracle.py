@@ -98,6 +98,9 @@ class Oracle:
     def plane_works(self):
         return not self._kinds("") & {"plane_outage", "store_outage"}
 
+    def is_stopped(self, name):
+        return bool(self._kinds(name) & DELIBERATE)
+
     def _kinds(self, name, since=None, until=math.inf):
         """The kinds of its own and the fleet's events that last now, or that overlap with this period."""
         since = self.world.now() + 0.001 if since is None else since
@@ -402,10 +405,8 @@ class Oracle:
         behind, asks = any(map(self._is_behind_twin, names)), self.story.needs_approval
         last = [each for each in self.story.events if each.service in names and each.kind not in ("vote", "rollout")]
         restarted = last and last[-1].kind == "revert"
-        newest = max(run.build.number for _, runs in self._states[shape.name] for run in runs)
-        missed = "registry_outage" in self._kinds("", 0) and all(run.build.number < newest for run in twin)
-        cures = {"deploy": behind, "restart": restarted, "rollback": missed}
-        held = any(needed and (frozen or kind in asks) for kind, needed in cures.items())
+        unexplained = "power_cut" in self._kinds("", 0) and not all(self.story.shape(n).restart_policy for n in names)
+        held = (behind and (frozen or "deploy" in asks)) or (restarted and (frozen or "restart" in asks or unexplained))
         # How many old tasks a failing update spares depends on its timing.
         chance = self.story.platform == SWARM and not behind
         chance = chance and all(each["source"] == "operator" for each in actions if each["target"] in names)

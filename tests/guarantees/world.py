@@ -50,6 +50,7 @@ class World(Protocol):
     slack_s: float  # how late its own measurements can be
     messages: list[tuple[float, dict]]  # as a webhook for every notice receives them
     interruptions: list[Interruption]
+    twin: object  # its `up(shape, build)` releases with the platform's tool
 
     def now(self) -> float: ...
 

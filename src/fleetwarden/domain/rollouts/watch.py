@@ -381,7 +381,8 @@ def verdict(watch: DeployWatch, now: Micros, checks: Sequence[SignalCheck] = ())
         return WatchVerdict(status=WatchStatus.UNOBSERVED, reason=reason)
     if watch.healthy == 0:
         return WatchVerdict(status=WatchStatus.FAILED, reason=f"never healthy in {watch.usable} checks")
-    if not watch.serves or (watch.last is Sight.BLIND and now - watch.probes[-1].at >= BLIND_MAX):
+    seen_at = max((probe.at for probe in watch.probes if probe.sight is not Sight.BLIND), default=0)
+    if not watch.serves or (watch.last is Sight.BLIND and now - seen_at >= BLIND_MAX):
         reason = f"no replica was known to be ready when the watch ended ({watch.probes[-1].detail})"
         return WatchVerdict(status=WatchStatus.UNOBSERVED, reason=reason)
     if now < watch.grace_until and 2 * watch.healthy < watch.made:  # its own failures would have been excused
