@@ -30,7 +30,7 @@ CONFIGURATIONS = {
     "compose2": Configuration("trixie", "overlay2", "2"),
     "podman": Configuration("podman"),
 }
-DEFAULT = "containerd"
+DEFAULT = "overlay2"
 
 
 def configuration_named(text):
