@@ -353,7 +353,7 @@ class Selector(Record):
 
 
 class InvalidEntry(Record):
-    """What can still be read of a rejected entry whose service is live and should run."""
+    """The readable part of a rejected entry whose service is live and should run."""
 
     group: str
     problem: str
