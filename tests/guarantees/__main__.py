@@ -7,7 +7,7 @@ from concurrent.futures import ProcessPoolExecutor
 
 from tests.guarantees.known_failures import cause_of
 from tests.guarantees.simulated.world import play
-from tests.guarantees.story import generate, shrink
+from tests.guarantees.story import generate, generate_releases, shrink
 
 
 def _judged(story):
@@ -24,7 +24,7 @@ def _show(story, rule):
     return bool(rules)
 
 
-def _survey(seeds, processes):
+def _survey(generate, seeds, processes):
     histories = Counter()
     with ProcessPoolExecutor(processes) as pool:
         for seed, found in zip(seeds, pool.map(_judged, map(generate, seeds)), strict=True):
@@ -41,7 +41,9 @@ if __name__ == "__main__":
     parser.add_argument("end", type=int, nargs="?")
     parser.add_argument("--processes", type=int, default=1)
     parser.add_argument("--rule", help="shrink to a failure of this rule, also a known one")
+    parser.add_argument("--releases", action="store_true", help="histories of several releases of one service")
     given = parser.parse_args()
+    generator = generate_releases if given.releases else generate
     if given.end is None:
-        sys.exit(_show(generate(given.first), given.rule))
-    sys.exit(_survey(range(given.first, given.end), given.processes))
+        sys.exit(_show(generator(given.first), given.rule))
+    sys.exit(_survey(generator, range(given.first, given.end), given.processes))

@@ -54,7 +54,7 @@ class History:
         self._registry_down |= event.kind == "registry_outage"
         if self._registry_down and build and self.story.shape(event.service).released_by != "hand":
             self._unpulled[event.service] = build
-        if event.kind not in ("freeze", "rollout", "vote"):
+        if event.kind not in ("freeze", "rollout", "vote", "clear", "rollback"):
             world.begin(event, build)
         elif not self.oracle.plane_works:
             return
@@ -62,6 +62,10 @@ class History:
             world.command("freeze", "on", "--reason", "a story")
         elif event.kind == "rollout":
             world.command("rollout", event.value, event.service)
+        elif event.kind == "clear":
+            world.command("quarantine", "clear", event.service, "--reason", "a story")
+        elif event.kind == "rollback":
+            world.command("rollback", event.service, "--reason", "a story")
         else:
             for approval in world.get(f"/approvals?state=pending&target={event.service}")["items"]:
                 world.command("approvals", event.value, approval["id"], "--reason", "a story")

@@ -36,6 +36,9 @@ RULES = {
     "not_scaled": 3,
     "restless": 3,
     "exception": 3,
+    "unjudged": 3,
+    "wrong_target": 4,
+    "disagreement": 4,
     "stale_incident": 4,
     "false_status": 4,
     "false_resolve": 4,
@@ -236,6 +239,8 @@ class Oracle:
             self._check_quiet(shape, actions)
             self._check_recovery(shape)
             self._check_load(shape)
+            self._check_targets(shape, actions)
+            self._check_verdicts(shape, incidents)
             self._check_final_state(shape, incidents, actions)
         for incident in incidents:
             self._check_step(incident)
@@ -380,6 +385,60 @@ class Oracle:
             self._require(
                 ready >= needed, "not_scaled", shape.name, f"has {ready} of {needed} replicas after 5 minutes"
             )
+
+    def _last_proven(self, shape, until):
+        """The last build that served undisturbed for two watches, and when that ended, if another has run since."""
+        for (first, runs), (last, _) in reversed(list(pairwise(self._states[shape.name]))):
+            whole = len(runs) >= shape.replicas and all(run.ready and run.build == runs[0].build for run in runs)
+            unjudged = self._kinds(shape.name, 0, last) & {"rollout", "revert", "edit", *UNOBSERVABLE}
+            if whole and last <= until and (last - first > 2 * WATCH_S + 120 or first == self._began):
+                later = {run.build for each in self._runs_between(shape.name, last, until - 1) for run in each}
+                return (runs[0].build, last) if later - {runs[0].build} and not unjudged else (None, 0)
+        return None, 0
+
+    def _check_targets(self, shape, actions):
+        """A rollback passes over no build that has proved itself."""
+        for each in actions:
+            if (each["kind"], each["target"], each["state"]) == ("rollback_service", shape.name, "succeeded"):
+                build, since = self._last_proven(shape, _time(each["at"]))
+                named = each["params"].get("version", "")
+                recent = {run.build for runs in self._runs_between(shape.name, since) for run in runs}
+                ran = {run.build for _, runs in self._states[shape.name] for run in runs}
+                older = {old.tag for old in ran if build and old.number < build.number and old in recent}
+                asked_twice = each["source"] == "operator" and build in self._builds_at(shape, _time(each["at"]))
+                wrong = any(run.build.tag in older for run in self._runs_at(shape, _time(each["finished_at"]) + 20))
+                text = f"went back to {named}, although {build and build.tag} had served"
+                self._require(not wrong or asked_twice, "wrong_target", shape.name, text)
+        for at, message in self.world.messages:
+            if message["service"] == shape.name and "no good version" in message["text"]:
+                build, since = self._last_proven(shape, at)
+                failed_since = self._kinds(shape.name, since, at) - {*RELEASES, *HARMLESS, "clear"}
+                self._require(not build or failed_since, "wrong_target", shape.name, "has no rollback target")
+
+    def _runs_at(self, shape, at):
+        return self._runs_between(shape.name, at, at)[-1]
+
+    def _builds_at(self, shape, at):
+        return {run.build for run in self._runs_at(shape, at)}
+
+    def _check_verdicts(self, shape, incidents):
+        name, kinds = shape.name, self._kinds(shape.name)
+        if kinds & {*DELIBERATE, *UNOBSERVABLE} or self._kinds_needed(name, self.world.now() - 2 * WATCH_S):
+            return
+        failed = self.world.get(f"/watches?state=failed&target={name}&limit=500")["items"]
+        bad = {run.build.tag for run in self.world.runs(name) if run.build.behaviour == "late"}
+        judged = any(each["on_fail"] == "rollback" or each["kind"] == "rollback_service" for each in failed[:200])
+        state = self.world.get(f"/services/{name}/rollout")["state"]
+        reported = any(each["kind"] == "failed_release" and name in _failing(each) for each in incidents)
+        self._require(not (reported and state == "succeeded"), "disagreement", name, "succeeded, and has failed")
+        pending = self.world.get(f"/approvals?state=pending&target={name}")["items"]
+        offered = any((each["kind"], each["source"]) == ("rollback_service", "deploy_watch") for each in pending)
+        rolled_back = {each["version"] for each in failed}
+        unjudged = bad and not (judged and (reported or offered or any(tag in str(rolled_back) for tag in bad)))
+        self._require(not unjudged or state in ("paused", "pending"), "unjudged", name, f"keeps crashing in {bad}")
+        if offered and "rollout" not in self._kinds(name, 0):
+            steady = self._is_as_declared(shape, 2 * WATCH_S + 60)
+            self._require(not steady, "disagreement", name, "has served for two watches, and a rollback is offered")
 
     def _check_final_state(self, shape, incidents, actions):
         name, kinds = shape.name, self._kinds(shape.name)

@@ -150,7 +150,11 @@ RARE = {
     "recycling": _compose("it exits with 0 every 25 s by design", 4, (400, FOREVER)),
     "crash_removed": _compose("the container that runs with --rm crashes", 1, (FOREVER,)),
 }
-KINDS = COMMON | RARE
+OF_RELEASES = {
+    "clear": Kind("a person clears its quarantine", 0),
+    "rollback": Kind("a person rolls it back, and names no version", 0),
+}
+KINDS = COMMON | RARE | OF_RELEASES
 RARE_SHARE = 0.12  # of the common events, which a rare one follows
 
 
@@ -186,6 +190,32 @@ def generate(seed, platform=None, *, span_s=600, kinds=KINDS):
         if (rare := Random(f"rare {seed} {at}")).random() < RARE_SHARE:
             story = _with_rare_event(story, shape, at, [kind for kind in kinds if kind in RARE], rare)
     return story
+
+
+def generate_releases(seed):
+    """Several releases of one service, some far enough apart for a verdict, and what happens in their watches."""
+    random = Random(f"releases {seed}")
+    platform = random.choice((PROCESS, COMPOSE, COMPOSE, SWARM))
+    shape = next(each for each in _shapes(random, platform) if each.name == "web")
+    approvals = ("rollback",) * (random.random() < 0.5)
+    story = Story(platform, (replace(shape, needs=""),), events=(), needs_approval=approvals)
+    at, events = 3, []
+    for builds in [("good", "good", "good", "late")] * random.randint(1, 2) + [("crash", "late", "good")]:
+        outside = shape.released_by == "hand" and random.random() < 0.6
+        events.append(Event(at, "outside_release" if outside else "release", "web", 0, random.choice(builds)))
+        for after_s, share, *what in (
+            (90, 0.5, "crash", 0, 1),
+            (130, 0.4, "vote", 0, random.choice(("reject", "reject", "grant"))),
+            (140, 0.3, "clear"),
+            (150, 0.15, "plane_outage", 100),
+            (280, 0.15, "pause", 200),
+            (490, 0.15, "rollback"),
+        ):
+            if random.random() < share and platform in KINDS[what[0]].platforms:
+                events.append(Event(at + after_s, what[0], "" if KINDS[what[0]].fleet_wide else "web", *what[1:]))
+        at += random.choice((71, 200, 1100, 1100))
+        events = [each for each in events if each.at + each.lasts_s < at]
+    return replace(story, events=tuple(events))
 
 
 def _with_pooler(story):

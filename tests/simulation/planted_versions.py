@@ -5,13 +5,16 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, ClassVar
 
+from msgspec.structs import replace
+
 from fleetwarden.controllers.execution import settlement
 from fleetwarden.controllers.rollouts.rollback import WatchFollowUp
 from fleetwarden.controllers.runtime.worker import Step
-from fleetwarden.controllers.state import desired, quarantine, versions, watch_finish, watch_start
-from fleetwarden.domain.actions import ActionRequest, Kind
+from fleetwarden.controllers.state import desired, quarantine, watch_finish, watch_start
+from fleetwarden.domain.actions import Kind
+from fleetwarden.domain.rollouts import rollback
 from fleetwarden.domain.rollouts.rollback import Target
-from fleetwarden.domain.rollouts.watch import DeployWatch, OnFail
+from fleetwarden.domain.rollouts.watch import OnFail
 from tests.simulation.planted import Planted, ignore
 
 if TYPE_CHECKING:
@@ -54,10 +57,11 @@ class BackToWhatRanBefore(OnVersions):
     name = "a rollback goes to what ran before, whether it was ever seen well or not"
 
     def into(self, history: History) -> None:
-        def before(watch: DeployWatch, *_: Any, **__: Any) -> Target:
-            return Target(version=watch.from_version.partition(",")[0], reason="it ran before")
+        def before(history: Any, *_: Any) -> Target:
+            earlier = history.effective[1:2] or history.effective
+            return Target(release=earlier[0], params={"version": earlier[0].revision.version}, reason="it ran before")
 
-        self.replace(versions, "rollback_target", before)
+        self.replace(rollback, "stable", before)
 
 
 class RolledBackIsDeployed(OnVersions):
@@ -72,12 +76,10 @@ class RollbacksAreRolledBack(OnVersions):
     name = "a rollback that fails is rolled back"
 
     def into(self, history: History) -> None:
-        on_fail = watch_start._on_fail
+        def always(draft: Any, _: Any) -> Any:
+            return replace(draft, on_fail=OnFail.ROLLBACK) if draft.kind == Kind.ROLLBACK else draft
 
-        def always(request: ActionRequest, count: int | None) -> OnFail:
-            return OnFail.ROLLBACK if request.kind == Kind.ROLLBACK else on_fail(request, count)
-
-        self.replace(watch_start, "_on_fail", always)
+        self.replace(watch_start, "_of_release", always)
 
 
 class NoRollback(OnVersions):

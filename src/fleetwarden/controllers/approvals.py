@@ -26,6 +26,7 @@ from fleetwarden.controllers.execution.preflight import end_approval
 from fleetwarden.controllers.observation.collector import Observation, ObservationCollector
 from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.controllers.runtime.worker import Step, require_claim
+from fleetwarden.controllers.state import releases
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.intent_approvals import evidence_gone
 from fleetwarden.controllers.state.intents import approval_ended, approval_granted, belongs_to_intent
@@ -45,7 +46,7 @@ from fleetwarden.domain.actions import (
 )
 from fleetwarden.domain.autoscaling.approval_validity import ApprovalValidity
 from fleetwarden.domain.errors import Conflict, Refused
-from fleetwarden.domain.fleet import DesiredState, Fleet, ObservedService, Service, ServiceStatus
+from fleetwarden.domain.fleet import DesiredState, Fleet, ObservedService, Presence, Service, ServiceStatus
 from fleetwarden.domain.identifiers import rfc3339
 from fleetwarden.domain.lifecycles import OPEN_RECORDS, ApprovalState, IntentState
 from fleetwarden.domain.notifications.kinds import NoticeKind
@@ -53,8 +54,7 @@ from fleetwarden.domain.notifications.wording import headline
 from fleetwarden.domain.policy.approvers import progress_of
 from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.policy.external import executed_externally
-from fleetwarden.domain.reconciliation.planner import same_identity, with_evidence
-from fleetwarden.domain.rollouts.revisions import known_in
+from fleetwarden.domain.reconciliation.planner import with_evidence
 from fleetwarden.domain.rollouts.versions import unclear
 from fleetwarden.domain.sharding import covered_by
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
@@ -203,6 +203,8 @@ class ApprovalService:
                 )
             self._note(tx, current, by, "rejected", reason)
             _drop_prepared(tx, current, f"{current.id} was rejected by {by}")
+            if current.request.kind == Kind.ROLLBACK:
+                releases.rollback_rejected(tx, current.request.target)
             note = f"rejected by {by}" + (f": {reason}" if reason else "")
             approval_ended(tx, current, f"{current.id} was {note}")
             return tx.approvals.move(seq, came_from=current.status, to=ApprovalState.REJECTED, note=note)
@@ -486,10 +488,8 @@ def _conclusive(
     if observed.missing:
         return observed
     if request.kind == Kind.ROLLBACK and request.source == Source.DEPLOY_WATCH:
-        if observed.status is not ServiceStatus.UNKNOWN and not same_identity(request, service, observed):
-            return observed  # a grant would be refused
-        failing = any(known.replicas and service.quarantine_of(known.revision) for known in known_in(observed))
-        return None if failing or unclear(observed) or not service.aside else observed
+        known = observed.status is not ServiceStatus.UNKNOWN and not unclear(observed)
+        return observed if known and observed.presence in (Presence.STARTED, Presence.STOPPED_BY_US) else None
     if request.source != Source.RECONCILER:
         return None
     return observed if observed.status is ServiceStatus.UP or service.desired is DesiredState.STOPPED else None

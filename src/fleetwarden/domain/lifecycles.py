@@ -19,11 +19,13 @@ __all__ = [
     "OPEN_APPROVALS",
     "OPEN_RECORDS",
     "OUTBOX",
+    "RELEASE",
     "WORK",
     "ApprovalState",
     "IntentState",
     "Lifecycle",
     "OutboxState",
+    "Phase",
     "WorkState",
 ]
 
@@ -76,6 +78,20 @@ class WorkState(StrEnum):
     LEASED = "leased"
     DONE = "done"
     DEAD = "dead"
+
+
+class Phase(StrEnum):
+    """Phases of a release."""
+
+    ROLLING = "rolling"
+    CANCELLED = "cancelled"  # it ended without changing a replica
+    WATCHING = "watching"  # it awaits its verdict
+    PASSED = "passed"
+    UNVERIFIED = "unverified"
+    FAILED = "failed"
+    ROLLED_BACK = "rolled_back"
+    KEPT = "kept"  # it failed, and has passed a whole watch since
+    SUPERSEDED = "superseded"
 
 
 class Lifecycle(Generic[S]):
@@ -132,6 +148,16 @@ INTENT: Lifecycle[IntentState] = Lifecycle(
         _I.RECOVERY_PENDING: frozenset({_I.EXECUTED, _I.FAILED}),
         _I.EXECUTED: frozenset({_I.OBSERVED, _I.FAILED}),
         _I.OBSERVED: frozenset({_I.VERIFIED, _I.FAILED}),
+    },
+)
+_P = Phase
+RELEASE: Lifecycle[Phase] = Lifecycle(
+    "release",
+    {
+        _P.ROLLING: frozenset({_P.WATCHING, _P.UNVERIFIED, _P.CANCELLED}),
+        _P.WATCHING: frozenset({_P.PASSED, _P.UNVERIFIED, _P.FAILED, _P.SUPERSEDED}),
+        _P.UNVERIFIED: frozenset({_P.WATCHING, _P.PASSED}),
+        _P.FAILED: frozenset({_P.ROLLED_BACK, _P.KEPT, _P.SUPERSEDED}),
     },
 )
 LIVE_INTENTS = (_I.PROPOSED, _I.INTENT_ACCEPTED, _I.RECOVERY_PENDING)  # their action has not finished

@@ -60,6 +60,9 @@ class Rollout(Record):
     """The progress of a deploy, rollback or rolling restart. A replica is named by its id."""
 
     release: bool = False  # it brings a new revision, which checks and `steps` apply to
+    returns: bool = False  # to the stable revision, so it never pauses
+    waives: tuple[str, ...] = ()  # checks of the policy that have begun to require approval, and were approved since
+    approvers: Mapping[str, tuple[str, ...]] = {}  # of its next promotion so far, with their teams
     restarts: tuple[str, ...] = ()  # to be replaced even if they run the revision
     ready_before: tuple[str, ...] = ()
     replica: str = ""  # the one that is being replaced
@@ -78,7 +81,9 @@ class Rollout(Record):
     promoted: int = 0  # it does not pause until more replicas than this are updated
     paused: bool = False  # it has reached one of its timed pauses
     paused_by: str = ""  # an operator
-    excused_at: Micros = 0  # when new replicas last failed in an outage that they share
+    excused_at: Micros = 0  # when new replicas last failed in an outage that they share, or were restarted on request
+    excused: tuple[str, ...] = ()  # the identities of the new copies in that outage
+    unapproved: bool = False  # its next replica waits for an approval
     retries: int = 0  # replacements that were taken back because of such an outage
     checks: Mapping[str, CheckState] = {}
     halt: Halt | None = None

@@ -1,20 +1,24 @@
-"""Storage for the revisions of workloads that other tools can release too. One row per service."""
+"""Storage for the release history of each service."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Protocol
 
-from fleetwarden.domain.rollouts.releases import Releases
+from fleetwarden.domain.rollouts.releases import History
 
-__all__ = ["ReleaseHistory"]
+__all__ = ["ReleaseHistories"]
 
 
-class ReleaseHistory(Protocol):
-    def all(self, services: Sequence[str] | None = None) -> Mapping[str, Releases]:
-        """By service, optionally limited to `services`."""
+class ReleaseHistories(Protocol):
+    def of(self, service: str) -> History:
+        """It is empty for a service without a release."""
 
-    def of(self, service: str) -> Releases:
-        """The service's record, which is empty if there is no row."""
+    def these(self, services: Sequence[str]) -> Mapping[str, History]:
+        """By service, for those that have one."""
 
-    def put(self, releases: Releases) -> None: ...
+    def open(self, services: Sequence[str] | None = None) -> Mapping[str, History]:
+        """By service, those with a release that may still move on."""
+
+    def change(self, service: str, event: Callable[[History], History]) -> History:
+        """Store the result of a pure function, which may be called twice. Changes of one service are serialised."""

@@ -46,7 +46,7 @@ from fleetwarden.ports.notices import BlockedServices, Deliveries
 from fleetwarden.ports.pages import Page as Page  # noqa: PLC0414 -- told on under the name that all know
 from fleetwarden.ports.planes import Hosts, Placements
 from fleetwarden.ports.pushed import PushedSamples
-from fleetwarden.ports.releases import ReleaseHistory
+from fleetwarden.ports.releases import ReleaseHistories
 from fleetwarden.ports.retention import Retention
 from fleetwarden.ports.shadows import Shadows
 from fleetwarden.ports.updates import UpdateRecords
@@ -668,7 +668,7 @@ class Tx(Protocol):
     charts: ChartSegments
     watches: Watches
     quarantines: Quarantines
-    releases: ReleaseHistory
+    releases: ReleaseHistories
     updates: UpdateRecords
 
     def now(self) -> Micros:

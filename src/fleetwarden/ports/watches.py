@@ -77,12 +77,6 @@ class Watches(Protocol):
     def follow_again(self, seq: int) -> None:
         """Reset an ineffective follow-up to pending. Raises Conflict if the watch has not failed."""
 
-    def of_versions(self, service: str, limit: int) -> Sequence[DeployWatch]:
-        """Return watches that proved a version or failed its rollout, newest first."""
-
-    def newest_change(self, service: str) -> DeployWatch | None:
-        """Return the latest watch of a version change, in any state."""
-
     def list(self, page: Page) -> Sequence[DeployWatch]:
         """`state` filters by status, `target` by service."""
 

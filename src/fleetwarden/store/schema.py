@@ -52,11 +52,11 @@ __all__ = [
     "pushed_samples",
     "quarantines",
     "ran_versions",
-    "releases",
     "reports",
     "seals",
     "service_faults",
     "service_overrides",
+    "service_releases",
     "service_updates",
     "shadow_runs",
     "signal_marks",
@@ -96,7 +96,7 @@ def table(name: str, *parts: sa.Column[int] | sa.Column[str] | sa.Index, keep_id
 
 REVISIONS = (
     *("0001", "0002", "0003", "0004", "0005", "0006", "0007", "0008", "0009", "0010", "0011", "0012"),
-    *("0013", "0014", "0015", "0016", "0017", "0018", "0019", "0020", "0021"),
+    *("0013", "0014", "0015", "0016", "0017", "0018", "0019", "0020", "0021", "0022"),
 )
 VERSION_TABLE = "fleetwarden_schema"
 
@@ -404,10 +404,12 @@ foreign_changes = table(
     index("foreign_changes_of_service", "service", "seq"),
 )
 
-releases = table(
-    "releases",
+service_releases = table(
+    "service_releases",
     sa.Column("service", sa.Text(), primary_key=True),
+    integer("is_open"),
     text("document"),
+    index("service_releases_open", "service", where="is_open = 1"),
 )
 image_repositories = table(
     "image_repositories",

@@ -34,7 +34,7 @@ from fleetwarden.ports import (
 from fleetwarden.ports import ledger as ledgers
 from fleetwarden.ports.console import ChartSegments, ConsoleSessions
 from fleetwarden.ports.incidents import Faults, Incidents
-from fleetwarden.ports.releases import ReleaseHistory
+from fleetwarden.ports.releases import ReleaseHistories
 from fleetwarden.ports.retention import Retention
 from fleetwarden.ports.updates import UpdateRecords
 from fleetwarden.store.repositories.actions.approvals import StoredApprovals
@@ -135,7 +135,7 @@ class Transaction:
     versions = _Concern[versions.VersionHistory](StoredVersions)
     events = _Concern[events.Events](StoredEvents)
     quarantines = _Concern[watches.Quarantines](StoredQuarantines)
-    releases = _Concern[ReleaseHistory](StoredReleases)
+    releases = _Concern[ReleaseHistories](StoredReleases)
     updates = _Concern[UpdateRecords](StoredUpdates)
     watches = _Concern[watches.Watches](StoredWatches)
 

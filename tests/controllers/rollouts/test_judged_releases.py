@@ -92,9 +92,11 @@ def test_a_release_without_a_value_waits_for_a_person_who_is_told_once(site):
 def test_a_release_that_is_taken_up_again_still_pauses(site):
     release(site)
     site.reaches("paused")
-    site.declare("web", mode="observe")
+    site.write("policy.yml", POLICY + '  - {kind: deploy_service, target: "web", tier: approval_required}\n')
+    site.declare("web", version="3")
     site.until(lambda: site.rollout() is None)
-    site.declare("web", mode=None)
+    site.declare("web", version="2")
+    site.write("policy.yml", POLICY)
     site.until(site.rollout, step=10)
     site.run(30)
     assert site.progress()["state"] == "paused"

@@ -1,108 +1,85 @@
-"""Choosing a rollback target, and the reasons for rejecting candidates."""
-
-from __future__ import annotations
-
-from collections.abc import Sequence
-from typing import Any
+"""The stable revision, and the reasons for passing over the others."""
 
 import pytest
+from msgspec.structs import replace
 
-from fleetwarden.domain.actions import Kind
+from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.fleet import ProcessSpec, Service, VersionSpec
-from fleetwarden.domain.rollouts.rollback import Target, rollback_target, verified_before, way_back
-from fleetwarden.domain.rollouts.watch import DeployWatch, WatchStatus
+from fleetwarden.domain.lifecycles import Phase
+from fleetwarden.domain.rollouts import progression
+from fleetwarden.domain.rollouts.releases import Failure, FailureCause, History, Origin, Release
+from fleetwarden.domain.rollouts.rollback import NoRollback, Restorable, stable
+from fleetwarden.store.sql.columns import document
 
-WEB = Service(
-    name="web",
-    version="3",
-    process=ProcessSpec(
-        command=("web",),
-        host="h1",
-        versions={entry: VersionSpec(irreversible=entry == "9") for entry in ("1", "2", "3", "9")},
-    ),
-)
+WEB = Service(name="web", process=ProcessSpec(command=("web",), versions=dict.fromkeys("1239", VersionSpec())))
+CRASHED = Failure(cause=FailureCause.UNHEALTHY, at=5, text="down")
+FAILED = {"phase": Phase.ROLLED_BACK, "failure": CRASHED}
 
 
-def a_watch(seq: int, version: str, status: WatchStatus = WatchStatus.SUCCESS, **fields: Any) -> DeployWatch:
-    fields.setdefault("kind", Kind.DEPLOY.value)
-    return DeployWatch(
-        seq=seq,
-        service="web",
-        action_seq=seq,
-        source="reconciler",
-        version=version,
-        status=status,
-        started=0,
-        settled=0,
-        grace_until=0,
-        deadline=1,
-        **fields,
-    )
+def release(version, definition="", **fields):
+    fields = {"origin": Origin.DEPLOY, "phase": Phase.PASSED, "ready_at": 1, "watch_seq": 2} | fields
+    return Release(number=0, revision=Revision(version=version, definition=definition), at=1, **fields)
 
 
-def before(leaving: Sequence[str], verdicts: Sequence[DeployWatch], **known: Any) -> Target:
-    known = {"running": ["3"], "quarantined": (), "complete": {}} | known
-    return verified_before(WEB, leaving=leaving, verdicts=verdicts, **known)
-
-
-def test_the_newest_that_was_verified_is_taken() -> None:
-    assert before(["3"], [a_watch(3, "3"), a_watch(2, "2"), a_watch(1, "1")]) == Target(
-        version="2", reason="version 2 passed watch V-2"
-    )
+def target(*oldest_first, leaving="3", service=WEB):
+    numbered = [replace(each, number=number) for number, each in enumerate(oldest_first, 1)]
+    history = History(service="web", releases=tuple(reversed(numbered)))
+    return stable(history, Revision(version=leaving), service, Restorable(irreversible={"9"}))
 
 
 @pytest.mark.parametrize(
-    ("verdict", "known", "why"),
+    "second",
     [
-        (a_watch(2, "2", WatchStatus.FAILED), {}, "2 failed watch V-2"),
-        (a_watch(2, "2"), {"quarantined": {"2"}}, "2 is in quarantine"),
-        (a_watch(2, "2"), {"running": ["2"]}, "2 is already running"),
-        (a_watch(2, "2"), {"complete": {"2": False}}, "the last roll-out of 2 was aborted"),
-        (a_watch(2, "4"), {}, "4 is no longer in the registry"),
-        (a_watch(2, "9"), {}, "9 is marked irreversible"),
-        (a_watch(2, "2", definition="other"), {}, "2 has a different definition than when it passed"),
+        [release("2")],
+        [release("2", phase=Phase.WATCHING)],
+        [release("2", phase=Phase.UNVERIFIED, origin=Origin.FOUND)],
+        [release("2", phase=Phase.KEPT, failure=CRASHED)],
+        [release("2", **FAILED), release("1", origin=Origin.ROLLBACK), release("2", origin=Origin.EXTERNAL)],
+        [release("2"), release("2", phase=Phase.CANCELLED, ready_at=None)],
+        [release("2"), release("2", phase=Phase.FAILED, failure=replace(CRASHED, cause=FailureCause.HALTED))],
+        [release("2", origin=Origin.ROLLBACK, ready_at=6, **FAILED)],
     ],
+    ids=["passed", "watched", "found", "kept", "released again", "cancelled", "halted", "restored and recovered"],
 )
-def test_one_that_is_unfit_is_passed_over_and_told(verdict: DeployWatch, known: dict[str, Any], why: str) -> None:
-    assert before(["3"], [verdict], **known) == Target(
-        version="", reason=f"no other version of web was verified healthy here ({why})"
-    )
-    assert before(["3"], [verdict, a_watch(1, "1")], **known).version == "1"
-
-
-def test_an_older_verdict_never_makes_good_for_a_newer_one() -> None:
-    assert before(["3"], [a_watch(2, "2", WatchStatus.FAILED), a_watch(1, "2")]).version == ""
-
-
-def test_nothing_leads_back_from_what_cannot_be_undone() -> None:
-    assert before(["9"], [a_watch(1, "1")]) == Target(
-        version="", reason="version 9, which it would leave, is marked irreversible"
-    )
-
-
-def test_a_rollback_that_failed_is_not_rolled_back_and_a_deploy_is() -> None:
-    known: dict[str, Any] = {"running": ["3"], "verdicts": [a_watch(1, "1")], "quarantined": (), "complete": {}}
-    failed = a_watch(5, "3", WatchStatus.FAILED)
-    assert rollback_target(failed, WEB, **known).version == "1"
-    failed = a_watch(5, "3", WatchStatus.FAILED, kind=Kind.ROLLBACK.value)
-    assert rollback_target(failed, WEB, **known) == Target(
-        version="", reason="the failed action was a rollback, and a rollback is not rolled back"
-    )
+def test_the_newest_revision_that_was_ready_and_has_not_failed_is_stable(second):
+    assert target(release("1"), *second, release("3", **FAILED)).params == {"version": "2"}
 
 
 @pytest.mark.parametrize(
-    ("last", "running", "version"),
+    ("second", "service", "why"),
     [
-        ("3", ["3"], "2"),
-        ("3", [], "2"),  # nothing runs: what ran last is left all the same
-        ("3", ["2", "3"], "2"),  # a roll-out that stopped half-way
-        ("3", ["2"], "3"),  # somebody else put 2 there
-        ("", ["2"], "3"),
+        ([release("2", **FAILED)], WEB, " (2 failed watch V-2)"),
+        ([release("2"), release("2", **FAILED)], WEB, " (2 failed watch V-2)"),
+        ([release("2", origin=Origin.ROLLBACK, **FAILED)], WEB, " (2 failed watch V-2)"),
+        ([release("2")], replace(WEB, aside={"2": "it failed"}), " (2 is in quarantine)"),
+        ([release("2", phase=Phase.UNVERIFIED, ready_at=None)], WEB, ""),
+        ([release("4")], WEB, " (4 is no longer in the registry)"),
+        ([release("9")], WEB, " (9 is marked irreversible)"),
+        ([release("2", "other")], WEB, " (2 has a different definition than when it passed)"),
     ],
 )
-def test_a_person_goes_back_from_what_was_rolled_out_last(last: str, running: list[str], version: str) -> None:
-    verdicts = [a_watch(3, "3"), a_watch(2, "2"), a_watch(1, "1")]
-    known: dict[str, Any] = {"verdicts": verdicts, "quarantined": (), "complete": {}}
-    assert way_back(WEB, last=last, rolled_back=False, running=running, **known).version == version
-    again = way_back(WEB, last=last, rolled_back=True, running=running, **known)
-    assert again == Target(version="", reason="web was rolled back, and a rollback is not rolled back")
+def test_an_unfit_revision_is_passed_over_with_its_reason(second, service, why):
+    assert target(*second, service=service) == NoRollback(
+        reason=f"no other version of web was verified healthy here{why}"
+    )
+    assert target(release("1"), *second, service=service).params == {"version": "1"}
+
+
+def test_an_irreversible_version_has_no_rollback():
+    assert target(release("1"), leaving="9").reason == "version 9, which it would leave, is marked irreversible"
+
+
+def test_a_tag_that_has_moved_is_restored_by_its_digest():
+    assert target(release("2", pinned="2@sha256:a")).params == {"version": "2@sha256:a"}
+
+
+def test_a_long_history_fits_its_row_and_keeps_the_stable_release():
+    history, name = History(service="web", releases=(replace(release("1"), number=1),), at=1), "registry/" * 35
+    for number in range(2, 300):
+        running = progression.Running(revisions=(Revision(version=f"{name}:{number}", definition="sha256:0"),))
+        history = progression.observed(history, running, number, external=True)
+        failed = replace(history.releases[0], failure=replace(CRASHED, text="x" * progression.TEXT_MAX))
+        history = replace(history, releases=(failed, *history.releases[1:]))
+    assert len(history.releases) == progression.KEPT_MAX + 1
+    assert stable(history, history.current.revision, WEB, Restorable()).params == {"version": "1"}
+    assert document("history", history)

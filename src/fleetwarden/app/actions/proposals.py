@@ -22,8 +22,8 @@ from fleetwarden.controllers.observation.collector import ObservationCollector
 from fleetwarden.controllers.reconciler.controller import request_for
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.overrides import describe_pin
-from fleetwarden.controllers.state.versions import as_it_ran, known_versions
-from fleetwarden.domain.actions import ACTUATED_KINDS, ActionDecision, ActionRequest, Kind, Source
+from fleetwarden.controllers.state.versions import restorable
+from fleetwarden.domain.actions import ACTUATED_KINDS, ActionDecision, ActionRequest, Kind, OutboxRecord, Source
 from fleetwarden.domain.errors import Conflict, Misconfigured, NotFound, Refused, Retryable
 from fleetwarden.domain.fleet import DesiredState, Mode, ObservedService, Service
 from fleetwarden.domain.identifiers import JsonValue
@@ -32,9 +32,10 @@ from fleetwarden.domain.policy.difference import IMPLIED_KIND
 from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.reconciliation.impact import summary_of
 from fleetwarden.domain.reconciliation.planner import PlannedAction, facts, start_count
-from fleetwarden.domain.rollouts import releases, revisions, versions
+from fleetwarden.domain.rollouts import revisions
+from fleetwarden.domain.rollouts.releases import History, Origin, running_revisions
 from fleetwarden.domain.rollouts.revisions import AS_BEFORE
-from fleetwarden.domain.rollouts.rollback import way_back
+from fleetwarden.domain.rollouts.rollback import NoRollback, Restorable, as_observed, stable
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.ports.system import IdSource
@@ -159,7 +160,7 @@ class ProposalOperations:
         if not isinstance(version := params.get("version"), str) or params.keys() & {revisions.DEFINITION, "image"}:
             return dict(params)
         if kind == Kind.ROLLBACK:
-            return {**params, "version": self._store.read(lambda tx: as_it_ran(tx, service.name, str(version)))}
+            return {**params, "version": self._store.read(lambda tx: tx.releases.of(service.name).pinned(str(version)))}
         if kind == Kind.DEPLOY:
             return {**params, "version": resolved(version, service, lambda: self._seen(service), self._registry)}
         return dict(params)
@@ -171,20 +172,15 @@ class ProposalOperations:
         than a deploy's rollout is open.
         """
         seen = self._seen(service)
-        known, ran, open_now, released = self._store.read(
-            lambda tx: (
-                known_versions(tx, service, facts(seen)),
-                tx.versions.of_service(service.name, 1),
-                tx.outbox.rollout_of(service.name) or tx.outbox.open_of(service.name),
-                releases.observed_in(tx.releases.of(service.name), seen),
-            )
-        )
+
+        def read(tx: Tx) -> tuple[History, Restorable, OutboxRecord | None]:
+            history = as_observed(tx.releases.of(service.name), service, seen)
+            record = tx.outbox.rollout_of(service.name) or tx.outbox.open_of(service.name)
+            return history, restorable(tx, service, history, facts(seen)), record
+
+        history, known, open_now = self._store.read(read)
         if open_now is not None and open_now.rollout and open_now.request.kind == Kind.DEPLOY:
-            began, wanted = open_now.request.evidence.facts, open_now.request.params.get("version")
-            kept = began.get("version") and open_now.rollout.stopped_old  # until the new copy is ready
-            runs = began.get("status") == "up" and began.get("version") in versions.running(seen)
-            if wanted != began.get("version") and (kept or runs):
-                return {"version": began["version"]}
+            open_now = None
         if open_now is not None:  # its result determines the version to roll back from
             raise Conflict(
                 f"nothing was decided: {open_now.id} of {service.name} is still open",
@@ -193,38 +189,18 @@ class ProposalOperations:
                 if open_now.rollout
                 else "try again later, or name the version",
             )
-        rolled_back = bool(ran) and ran[0].kind == Kind.ROLLBACK and not released.external
-        if (
-            service.capabilities.adopts
-            and not rolled_back
-            and (stable := releases.stable_before(released, service.quarantine_of))
-        ):
-            exact = released.external or stable.version == seen.version
-            return revisions.rollback_params(stable) if exact else {"version": stable.version}
-        declared = revisions.declared(service, service.version)
-        if not declared.definition and seen.revisions and not (ran and ran[0].kind == Kind.ROLLBACK):
-            declared = seen.revisions[0]  # it is defined outside the registry
-        edited = any(replica.definition == declared.definition for replica in seen.instances if replica.definition)
-        if (
-            edited
-            and seen.version == declared.version
-            and (before := revisions.before_edit(service, facts(seen), declared))
-        ):
-            return revisions.rollback_params(before)
-        target = way_back(
-            service,
-            last=ran[0].version if ran else "",
-            rolled_back=bool(ran) and ran[0].kind == Kind.ROLLBACK,
-            running=versions.running(seen),
-            **known,
-        )
-        if not target.version:
+        current, running = history.current, running_revisions(seen)
+        leaving = current.revision if current else next(iter(running), revisions.declared(service, service.version))
+        target = stable(history, leaving, service, known)
+        if current is not None and current.origin is Origin.ROLLBACK and not current.partial:
+            target = NoRollback(reason=f"{service.name} was rolled back, and a rollback is not rolled back")
+        if isinstance(target, NoRollback):
             raise Refused(
                 f"nothing was proposed: {target.reason}",
                 code="no_verified_version",
                 hint=f"name the version; fleetwarden versions {service.name} lists them",
             )
-        return {"version": target.version}
+        return target.params
 
     def _seen(self, service: Service) -> ObservedService:
         seen = self._observations.look_at(service)

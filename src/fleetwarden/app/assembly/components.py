@@ -37,7 +37,7 @@ class Components:
         rules = CommandGate(parts.store, parts.configuration)
         self.storms = CircuitBreakerOperations(parts.store, fleet, rules)
         self.quarantining = QuarantineOperations(parts.store, fleet, parts.wakes, rules)
-        self.rollout_control = RolloutControl(parts.store, fleet, parts.wakes, rules)
+        self.rollout_control = RolloutControl(parts.store, fleet, parts.wakes, rules, parts.configuration)
         self.rollout_progress = RolloutProgress(
             parts.store, parts.configuration, parts.sightings, parts.reconciler.standing
         )

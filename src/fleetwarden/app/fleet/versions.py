@@ -10,7 +10,7 @@ from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import rfc3339, show_id
 from fleetwarden.domain.rollouts import versions
-from fleetwarden.domain.rollouts.releases import Releases
+from fleetwarden.domain.rollouts.releases import History
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store
 from fleetwarden.ports.versions import RanVersion
@@ -55,7 +55,7 @@ class VersionViews:
         }
 
 
-def _known(service: Service, released: Releases) -> list[Item]:
+def _known(service: Service, released: History) -> list[Item]:
     if service.versions:
         return [{"version": name, "irreversible": version.irreversible} for name, version in service.versions.items()]
     names = dict.fromkeys((service.version, *(revision.version for revision in released.ready)))

@@ -8,22 +8,27 @@ from msgspec.structs import replace
 
 from fleetwarden.app.auth.commands import CommandGate
 from fleetwarden.app.auth.identity import Caller, Role, require
+from fleetwarden.controllers.admission.context import PolicyContext, PolicyInputs
 from fleetwarden.controllers.execution.executor import CADENCE as EXECUTOR
+from fleetwarden.controllers.execution.rollout_policy import approvers_of, ruling_on
 from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.controllers.state.watch_finish import end_watch
 from fleetwarden.controllers.state.watch_start import step_of
-from fleetwarden.domain.actions import Kind
-from fleetwarden.domain.errors import Conflict, Misconfigured, NotFound
+from fleetwarden.domain.actions import Kind, Needed, OutboxRecord
+from fleetwarden.domain.errors import Conflict, Misconfigured, NotFound, Refused
 from fleetwarden.domain.fleet import Fleet, Service
 from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.policy.approvers import progress, vote_problem
 from fleetwarden.domain.policy.commands import (
     Command,
 )
 from fleetwarden.domain.rollout_state import Rollout
 from fleetwarden.domain.rollouts import steps
+from fleetwarden.domain.rollouts.releases import FailureCause
 from fleetwarden.domain.rollouts.versions import ABORTED
 from fleetwarden.domain.rollouts.watch import OnFail, WatchStatus, WatchVerdict
+from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
 
 __all__ = ["COMMANDS", "RolloutControl"]
@@ -33,22 +38,30 @@ _EVERY_REPLICA = 1_000_000
 
 
 class RolloutControl:
-    """`fleet` returns the current registry."""
+    """`fleet` returns the current registry. The policy of `configuration` names the approvers of a promotion."""
 
     def __init__(
-        self, store: Store, fleet: Callable[[], Fleet], wakes: Wakeups, rules: CommandGate | None = None
+        self,
+        store: Store,
+        fleet: Callable[[], Fleet],
+        wakes: Wakeups,
+        rules: CommandGate | None = None,
+        configuration: ConfigurationSource | None = None,
     ) -> None:
         self._store = store
         self._commands = rules or CommandGate(store)
         self._fleet = fleet
         self._wakes = wakes
+        self._configuration = configuration
 
     def command(
         self, caller: Caller, name: str, command: str, *, reason: str = "", full: bool = False
     ) -> dict[str, JsonValue]:
         """Returns `{service, message}`. Raises Forbidden, NotFound, Misconfigured, or Conflict if it does not apply."""
         service = self._fleet().services.get(name)
-        require(caller, Role.OPERATOR, "" if service is None else service.group)
+        group = "" if service is None else service.group
+        if not (command == "promote" and caller.may(Role.APPROVER, group)):
+            require(caller, Role.OPERATOR, group)
         if service is None:
             raise NotFound(f"no service {name!r} in the registry")
         if command not in COMMANDS or (full and command != "promote"):
@@ -58,14 +71,19 @@ class RolloutControl:
         effect = Command(kind=Kind.ROLLBACK if command == "abort" else Kind.DEPLOY, target=name)
         why = f"{caller.person}: {reason}" if reason else caller.person
 
+        inputs = None if self._configuration is None else PolicyInputs(self._configuration)
+
         def run(tx: Tx) -> str:
             if (running := tx.outbox.rollout_of(name)) is None:
+                require(caller, Role.OPERATOR, group)
                 message = _abort_watch(tx, service, command, why)
             else:
                 record = tx.outbox.get(running.seq)
                 if record.rollout is None or record.rollout.halt is not None or record.finished_at is not None:
                     raise Conflict(f"the rollout of {name} is already ending", code="no_rollout")
                 rollout, message = _commanded(name, record.rollout, command, why, caller.person, full=full)
+                if command == "promote" and inputs is not None:
+                    rollout, message = _approved(inputs.open(tx, [name]), record, service, caller, rollout, message)
                 tx.outbox.roll(replace(record, rollout=rollout))
                 tx.after_commit(self._wakes.waker(EXECUTOR))
             tx.journal.write(
@@ -101,6 +119,28 @@ def _commanded(name: str, rollout: Rollout, command: str, why: str, person: str,
     return promoted, "goes on without further pauses" if full else "goes on to its next step"
 
 
+def _approved(
+    context: PolicyContext, record: OutboxRecord, service: Service, caller: Caller, promoted: Rollout, message: str
+) -> tuple[Rollout, str]:
+    """Count a promotion as a vote if the policy names the rollout's approvers, or has begun to require one."""
+    before, needed = record.rollout, approvers_of(context, record, service)
+    assert before is not None
+    if needed is None or (needed == Needed() and not before.unapproved):
+        require(caller, Role.OPERATOR, service.group)
+        return promoted, message
+    require(caller, Role.APPROVER, service.group)
+    if problem := vote_problem(needed, caller.teams):
+        raise Refused(f"{caller.person} cannot promote the rollout: {problem}", code="not_an_approver")
+    if caller.person == record.request.requested_by and not context.configuration.policy.options.allow_self_approval:
+        message = f"{caller.person} requested the rollout and cannot approve its promotion"
+        raise Refused(message, code="self_approval", hint="ask another approver")
+    approvers = {**before.approvers, caller.person: caller.teams}
+    if not (votes := progress(needed, list(approvers.values()))).met:
+        return replace(before, approvers=approvers), f"waits to be promoted, with {votes}"
+    waives = {*before.waives, *ruling_on(context, record).queued_by}
+    return replace(promoted, approvers={}, waives=tuple(sorted(waives)), unapproved=False), message
+
+
 def _abort_watch(tx: Tx, service: Service, command: str, why: str) -> str:
     """Once the platform has the new template, or every replica is replaced, only the way back is left."""
     watch = tx.watches.running(service.name)
@@ -113,7 +153,8 @@ def _abort_watch(tx: Tx, service: Service, command: str, why: str) -> str:
     if command != "abort":
         cause = "every replica is replaced" if service.capabilities.stepped else "its platform replaces the replicas"
         raise Conflict(f"the rollout of {service.name} can only be aborted: {cause}", code="no_steps")
-    watch = replace(watch, findings=replace(watch.findings, aborted=True))
-    ended = end_watch(tx, watch, WatchVerdict(status=WatchStatus.FAILED, reason=f"aborted by {why}"))
+    ended = end_watch(
+        tx, watch, WatchVerdict(status=WatchStatus.FAILED, reason=f"aborted by {why}", cause=FailureCause.ABORTED)
+    )
     tx.work.enqueue(step_of(ended, tx.now()))
     return "is aborted; its rollback is proposed"

@@ -12,7 +12,8 @@ from fleetwarden.app.auth.commands import CommandGate
 from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.responses import rollouts as responses
 from fleetwarden.controllers.runtime.wakeups import Wakeups
-from fleetwarden.domain.actions import Kind
+from fleetwarden.controllers.state import releases
+from fleetwarden.domain.actions import Kind, Revision
 from fleetwarden.domain.errors import Misconfigured, NotFound
 from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.identifiers import JsonValue, rfc3339, seconds, show_id
@@ -119,6 +120,8 @@ class QuarantineOperations:
                     hint="fleetwarden quarantine list shows the quarantined versions",
                 )
             cleared = [tx.quarantines.clear(quarantine.seq, by=caller.person, note=reason) for quarantine in active]
+            revisions = [Revision(version=each.version, definition=each.definition) for each in cleared]
+            releases.quarantine_cleared(tx, service, revisions)
             named = ", ".join(quarantine.version for quarantine in cleared)
             tx.journal.write(
                 topic="notice",

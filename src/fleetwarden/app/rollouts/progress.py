@@ -4,23 +4,24 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
 
 from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.responses import rollouts as responses
 from fleetwarden.app.responses.rollouts import RolloutState
 from fleetwarden.controllers.observation.collector import ObservationCollector
 from fleetwarden.controllers.reconciler.controller import ReconcileStatus
-from fleetwarden.controllers.rollouts.rollback import AWAITS
 from fleetwarden.controllers.state.desired import effective_configuration
-from fleetwarden.controllers.state.watch_finish import PENDING
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, OutboxRecord, Source
 from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.fleet import InstanceStatus, ObservedService, Service
-from fleetwarden.domain.identifiers import SECOND, Micros, rfc3339
-from fleetwarden.domain.lifecycles import OPEN_RECORDS, ApprovalState, OutboxState
+from fleetwarden.domain.identifiers import SECOND, Micros, rfc3339, show_id
+from fleetwarden.domain.lifecycles import OPEN_RECORDS, ApprovalState, OutboxState, Phase
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.rollouts import releases, revisions, versions
-from fleetwarden.domain.rollouts.rollback import UNRESTORED
+from fleetwarden.domain.rollouts import revisions, versions
+from fleetwarden.domain.rollouts.releases import History, Origin, Release, Rollback
+from fleetwarden.domain.rollouts.rollback import UNRESTORED, as_observed
 from fleetwarden.domain.rollouts.steps import is_rolling
 from fleetwarden.domain.rollouts.summary import activity, is_paused
 from fleetwarden.domain.rollouts.watch import DeployWatch, OnFail, WatchStatus
@@ -31,11 +32,7 @@ __all__ = ["RolloutProgress"]
 
 RECORDS_READ = 200
 PROPOSAL_WAIT: Micros = 15 * SECOND  # then `done` no longer waits for a rollback's proposal, which a freeze may defer
-_BY_WATCH = {
-    WatchStatus.RUNNING: RolloutState.WATCHING,
-    WatchStatus.SUCCESS: RolloutState.SUCCEEDED,
-    WatchStatus.FAILED: RolloutState.FAILED,
-}
+_BY_WATCH = {WatchStatus.SUCCESS: RolloutState.SUCCEEDED, WatchStatus.FAILED: RolloutState.FAILED}
 
 
 class _Found(Record):
@@ -72,7 +69,12 @@ class RolloutProgress:
         if service is None:
             raise NotFound(f"no service {name!r} in the registry")
         observed = self._observations.seen(service) if fresh else self._observations.last_of(name)
-        found = self._store.read(lambda tx: self._upcoming(tx, service, observed) or _latest(tx, name, observed))
+
+        def read(tx: Tx) -> _Found:
+            history = tx.releases.of(name)
+            return self._upcoming(tx, history, service, observed) or _last_rollout(tx, history, observed)
+
+        found = self._store.read(read)
         found = _unless_quarantined(found, revisions.as_rebuilt(service, observed))
         record, watch = found.record, found.watch
         version = watch.version if watch is not None else "" if record is None else record.request.params.get("version")
@@ -92,7 +94,7 @@ class RolloutProgress:
             "revisions": _by_revision(observed),
         }
 
-    def _upcoming(self, tx: Tx, service: Service, observed: ObservedService | None) -> _Found | None:
+    def _upcoming(self, tx: Tx, history: History, service: Service, observed: ObservedService | None) -> _Found | None:
         """A rollout that has not begun or been noticed yet. A pipeline must not take the one before for it."""
         name = service.name
         if tx.outbox.rollout_of(name) or ((record := tx.outbox.open_of(name)) and is_rolling(record.request)):
@@ -102,12 +104,8 @@ class RolloutProgress:
                 return _Found(state=RolloutState.PENDING, message=f"it {_approval_state(approval)}")
         if observed is None:
             return None
-        known = tx.releases.of(name)
-        if (
-            service.capabilities.adopts
-            and (after := releases.observed_in(known, observed)).external
-            and after.current != known.current
-        ):
+        current = as_observed(history, service, observed).current
+        if current is not None and current.origin is Origin.EXTERNAL and current.watch_seq is None:
             return _Found(
                 state=RolloutState.PENDING, message="another tool has released it; its watch is about to begin"
             )
@@ -131,38 +129,74 @@ def _is_rollout(request: ActionRequest) -> bool:
     return is_rolling(request) and not request.dry_run and not _repairs(request)
 
 
-def _latest(tx: Tx, name: str, observed: ObservedService | None) -> _Found:
+def _last_rollout(tx: Tx, history: History, observed: ObservedService | None) -> _Found:
+    """The latest release, unless an action that is not one, or has changed nothing yet, came after it."""
+    name, release = history.service, history.latest
     records = (each for each in tx.outbox.list(Page(target=name, limit=RECORDS_READ)) if _is_rollout(each.request))
-    record = (
-        next(records, None) if (running := tx.outbox.rollout_of(name)) is None or _repairs(running.request) else running
-    )
-    watch = tx.watches.newest_change(name)
-    if (
-        record is not None
-        and record.request.source == Source.DEPLOY_WATCH
-        and (watch is None or watch.source != releases.EXTERNAL or watch.started < record.prepared_at)
-    ):
-        message = f"{record.request.reason}; {_rollback_result(tx, record)}"
-        return _Found(state=RolloutState.FAILED, message=message, record=record, watch=_rolled_back(tx, record))
-    if record is not None and record.state in OPEN_RECORDS:
-        return _running(record)
-    ended_at = 0 if record is None else record.finished_at or 0
-    if record is not None and (watch is None or watch.started < ended_at):
-        watch = tx.watches.of_action(record.seq)
-        detail = record.note if record.outcome is None else record.outcome.detail
-        if record.state is not OutboxState.SUCCEEDED:
-            return _ended(tx, RolloutState.FAILED, detail, record, watch)
-        if watch is None or watch.status is WatchStatus.REPLACED:
-            return _Found(state=RolloutState.SUCCEEDED, message=detail, record=record)
-    if watch is None:
+    running = tx.outbox.rollout_of(name)
+    record = next(records, None) if running is None or _repairs(running.request) else running
+    if record is not None and (release is None or (record.finished_at or release.at + 1) > release.at):
+        release = None
+    elif release is not None and record is not None and record.seq != release.action_seq:
+        record = None
+    failed = None if record is None else history.of_rollback(record.request.key)
+    judged_again = release is not None and release.failure is not None and release.origin is not Origin.ROLLBACK
+    if record is not None and failed is not None and not judged_again:
+        message = f"{record.request.reason}; {_rollback_result(record, release)}"
+        return _Found(state=RolloutState.FAILED, message=message, record=record, watch=_watch_of(tx, failed))
+    if record is not None and (release is None or release.watch_seq is None):
+        return _of_action(tx, record, observed)
+    if release is None:
         return _Found(state=RolloutState.NONE, message="no rollout is recorded")
-    own = None if watch.source == releases.EXTERNAL else record
-    if watch.status is not WatchStatus.RUNNING:
-        return _ended(tx, _BY_WATCH.get(watch.status, RolloutState.UNVERIFIED), watch.reason, own, watch)
+    return _of_release(tx, release, record, observed)
+
+
+def _watch_of(tx: Tx, release: Release) -> DeployWatch | None:
+    return None if release.watch_seq is None else tx.watches.these([release.watch_seq]).get(release.watch_seq)
+
+
+def _of_action(tx: Tx, record: OutboxRecord, observed: ObservedService | None) -> _Found:
+    """A rolling restart, or a rollout that has not got as far as a watch."""
+    if record.state in OPEN_RECORDS:
+        return _running(record)
+    detail = record.note if record.outcome is None else record.outcome.detail
+    watch = tx.watches.of_action(record.seq)
+    if record.state is not OutboxState.SUCCEEDED:
+        return _Found(state=RolloutState.FAILED, message=detail, record=record, watch=watch)
+    if watch is None or watch.status is WatchStatus.REPLACED:
+        return _Found(state=RolloutState.SUCCEEDED, message=detail, record=record)
+    if watch.status is WatchStatus.RUNNING:
+        return _watching(record, watch, observed)
+    state = _BY_WATCH.get(watch.status, RolloutState.UNVERIFIED)
+    message = "; ".join(filter(None, (watch.reason, watch.follow_up)))
+    return _Found(state=state, message=message, record=record, watch=watch)
+
+
+def _watching(record: OutboxRecord | None, watch: DeployWatch, observed: ObservedService | None) -> _Found:
     if observed is not None and observed.rolling_out:
-        return _Found(state=RolloutState.PROGRESSING, message=observed.detail or "rolling out", record=own, watch=watch)
+        return _Found(
+            state=RolloutState.PROGRESSING, message=observed.detail or "rolling out", record=record, watch=watch
+        )
     message = "its watch has found no failure so far"
-    return _Found(state=RolloutState.WATCHING, message=message, record=own, watch=watch, until=watch.deadline)
+    return _Found(state=RolloutState.WATCHING, message=message, record=record, watch=watch, until=watch.deadline)
+
+
+def _of_release(tx: Tx, release: Release, record: OutboxRecord | None, observed: ObservedService | None) -> _Found:
+    """A failed release is not done until its rollback is proposed, so that a pipeline's last line names the result."""
+    watch = _watch_of(tx, release)
+    found = partial(_Found, record=record, watch=watch)
+    if release.phase is Phase.KEPT:
+        return found(state=RolloutState.SUCCEEDED, message="it had failed, and is kept since it has passed a watch")
+    if release.failure is not None:
+        proposing = release.rollback is not None and not release.rollback.decided
+        message = "; ".join(filter(None, (release.failure.text, _follow_up(tx, release.rollback, watch))))
+        proposing = proposing and tx.now() < release.failure.at + PROPOSAL_WAIT
+        return found(state=RolloutState.FAILED, message=message, proposing=proposing)
+    if watch is not None and watch.status is WatchStatus.RUNNING:
+        return _watching(record, watch, observed)
+    state = RolloutState.SUCCEEDED if release.phase is Phase.PASSED else RolloutState.UNVERIFIED
+    verdict = watch is not None and (watch.proven or release.phase is not Phase.PASSED)
+    return found(state=state, message=watch.reason if watch is not None and verdict else f"it is {release.phase}")
 
 
 def _unless_quarantined(found: _Found, service: Service) -> _Found:
@@ -173,29 +207,21 @@ def _unless_quarantined(found: _Found, service: Service) -> _Found:
     return found
 
 
-def _ended(tx: Tx, state: RolloutState, reason: str, record: OutboxRecord | None, watch: DeployWatch | None) -> _Found:
-    """A failed release is not done until its rollback is proposed, so that a pipeline's last line names the result."""
-    if watch is None or not watch.follow_up:
-        return _Found(state=state, message=reason, record=record, watch=watch)
-    proposing = watch.follow_up == PENDING and tx.now() < (watch.ended_at or 0) + PROPOSAL_WAIT
-    message = f"{reason}; {_follow_up(tx, watch)}"
-    return _Found(state=state, message=message, record=record, watch=watch, proposing=proposing)
-
-
-def _follow_up(tx: Tx, watch: DeployWatch) -> str:
-    """The stored text, unless it is out of date."""
-    if watch.follow_up == PENDING:
+def _follow_up(tx: Tx, rollback: Rollback | None, watch: DeployWatch | None) -> str:
+    if rollback is not None and not rollback.decided:
         return "its rollback is about to be proposed"
-    if AWAITS in watch.follow_up:
-        for approval in tx.approvals.list(Page(target=watch.service, limit=RECORDS_READ)):
-            if (approval.request.kind, approval.request.source) == (Kind.ROLLBACK, Source.DEPLOY_WATCH):
-                return f"its rollback {_approval_state(approval)}"
-    return watch.follow_up
+    if rollback is not None and rollback.approval_seq is not None:
+        with suppress(NotFound):  # retention has removed it
+            approval = tx.approvals.get(rollback.approval_seq)
+            while approval.superseded_by is not None:
+                approval = tx.approvals.get(approval.superseded_by)
+            return f"its rollback {_approval_state(approval)}"
+    return "" if watch is None else watch.follow_up
 
 
 def _approval_state(approval: ActionApproval) -> str:
     if approval.status is ApprovalState.PENDING:
-        return f"{AWAITS} {approval.id}: fleetwarden approvals grant {approval.id}"
+        return f"waits for approval {approval.id}: fleetwarden approvals grant {approval.id}"
     if approval.status is ApprovalState.GRANTED:
         return f"is approved ({approval.id})"
     if approval.status is ApprovalState.REJECTED:
@@ -203,33 +229,21 @@ def _approval_state(approval: ActionApproval) -> str:
     return f"was not executed: approval {approval.id} is {approval.status}"
 
 
-def _rollback_result(tx: Tx, rollback: OutboxRecord) -> str:
-    """Only a watch shows that a rollback has helped. If a repair's watch has replaced its own, that one decides."""
-    if rollback.state in OPEN_RECORDS:
+def _rollback_result(record: OutboxRecord, restored: Release | None) -> str:
+    """Only a verdict on the restored revision shows that a rollback has helped."""
+    if record.state in OPEN_RECORDS:
         return "it is being rolled back"
-    if rollback.state is not OutboxState.SUCCEEDED:
-        return f"its rollback ended as {rollback.state} ({rollback.id})"
-    if rollback.outcome is not None and (rest := rollback.outcome.evidence.get(UNRESTORED)):
+    if record.state is not OutboxState.SUCCEEDED:
+        return f"its rollback ended as {record.state} ({record.id})"
+    if record.outcome is not None and (rest := record.outcome.evidence.get(UNRESTORED)):
         return f"it was rolled back in part: {rest}"
-    watch = tx.watches.of_action(rollback.seq)
-    for _ in range(RECORDS_READ):
-        if watch is None or watch.replaced_by is None:
-            break
-        watch = tx.watches.get(watch.replaced_by)
-    if watch is None or watch.status in (WatchStatus.UNOBSERVED, WatchStatus.REPLACED):
-        return "it was rolled back"
-    if watch.status is WatchStatus.RUNNING:
-        return f"it was rolled back, and watch {watch.id} is running"
-    if watch.status is WatchStatus.FAILED:
-        return f"its rollback did not help ({watch.reason})"
-    return "its rollback has succeeded"
-
-
-def _rolled_back(tx: Tx, rollback: OutboxRecord) -> DeployWatch | None:
-    """The failed watch that led to this rollback."""
-    watches = tx.watches.of_versions(rollback.request.target, RECORDS_READ)
-    failed = (each for each in watches if each.status is WatchStatus.FAILED and each.on_fail is OnFail.ROLLBACK)
-    return next((each for each in failed if each.started <= rollback.prepared_at), None)
+    if restored is not None and restored.verified:
+        return "its rollback has succeeded"
+    if restored is not None and restored.failure is not None:
+        return f"its rollback did not help ({restored.failure.text})"
+    if restored is not None and restored.phase is Phase.WATCHING:
+        return f"it was rolled back, and watch {show_id('V', restored.watch_seq or 0)} is running"
+    return "it was rolled back"
 
 
 def _running(record: OutboxRecord) -> _Found:

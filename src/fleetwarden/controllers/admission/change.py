@@ -8,21 +8,14 @@ from itertools import takewhile
 import msgspec
 
 from fleetwarden.controllers.state.image_verdicts import shared_quarantine
-from fleetwarden.controllers.state.versions import (
-    HISTORY_MAX,
-    SEPARATOR,
-    as_it_ran,
-    is_irreversible,
-    known_versions,
-    stable_template,
-)
+from fleetwarden.controllers.state.versions import HISTORY_MAX, is_irreversible, restorable
 from fleetwarden.domain.actions import ActionRequest, Kind, Revision
 from fleetwarden.domain.fleet import Presence, Service
-from fleetwarden.domain.images import same_tag
 from fleetwarden.domain.policy.difference import Effect, effects
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts import revisions
-from fleetwarden.domain.rollouts.rollback import verified_before
+from fleetwarden.domain.rollouts.revisions import DEFINITION
+from fleetwarden.domain.rollouts.rollback import Target, revision_named, stable
 from fleetwarden.domain.rollouts.versions import ROLLOUTS
 from fleetwarden.ports.stores import Tx
 
@@ -47,17 +40,23 @@ def change_of(tx: Tx, request: ActionRequest, service: Service) -> Change:
     revision, returns = revisions.to_run(request, service), False
     quarantine = service.quarantine_of(revision) if revision is not None and _adds_it(request, service) else ""
     if quarantine and revision is not None and kind not in ROLLOUTS and not service.capabilities.adopts:
-        stable = verified_before(service, leaving={revision.version}, running=(), **known_versions(tx, service, facts))
-        if stable.version:
-            revision, returns, quarantine = revisions.earlier(service, facts, stable.version), True, ""
+        history = tx.releases.of(service.name)
+        target = stable(history, revision, service, restorable(tx, service, history, facts))
+        if isinstance(target, Target):
+            revision, returns, quarantine = _as_it_ran(target.release.revision, request, service), True, ""
         elif not (service.quarantined or (kind == Kind.SCALE and facts.get("total"))):  # no deploy can reach it
             revision, quarantine = revisions.declared(service, service.version), ""
     elif kind == Kind.ROLLBACK and revision is not None:
-        returns = _has_run(tx, request, revision)
-        if service.capabilities.async_rollout and not revision.definition:
-            revision = Revision(
-                version=revision.version, definition=stable_template(tx, service.name, revision.version)
-            )
+        history = tx.releases.of(service.name)
+        if DEFINITION not in request.params and (named := revision_named(history, revision.version, service)):
+            revision = _as_it_ran(named, request, service)
+            quarantine = service.quarantine_of(revision)
+        present = any(known.revision.matches(revision) for known in revisions.known_from(facts))
+        returns = (
+            present
+            or history.has_run(revision)
+            or (revision.version == facts.get("version") and not revision.definition)
+        )
     elif kind == Kind.DEPLOY and revision is not None and service.follow is not None:
         quarantine = quarantine or shared_quarantine(tx, revision.version)
     elif kind == Kind.START:  # dead replicas of another revision would get one that runs beside them
@@ -75,29 +74,19 @@ def change_of(tx: Tx, request: ActionRequest, service: Service) -> Change:
     )
 
 
+def _as_it_ran(revision: Revision, request: ActionRequest, service: Service) -> Revision:
+    """The revision itself if the substrate has it, or else its version as that can be started."""
+    facts = request.evidence.facts
+    stored = any(each.stored and each.revision == revision for each in revisions.known_from(facts))
+    exact = stored or (service.capabilities.adopts and revision.definition)
+    return revision if exact else revisions.earlier(service, facts, revision.version)
+
+
 def _adds_it(request: ActionRequest, service: Service) -> bool:
     """Whether the request chooses it for new replicas. A repair does not, nor growth from a platform's template."""
     if request.kind == Kind.SCALE and service.capabilities.async_rollout and request.evidence.facts.get("total"):
         return False
     return request.kind != Kind.RESTART and revisions.starts_replicas(request)
-
-
-def _has_run(tx: Tx, request: ActionRequest, revision: Revision) -> bool:
-    """Whether this revision has run here. Of a definition that is not stored, only a watch can show that."""
-    facts = request.evidence.facts
-    if any(known.revision.matches(revision) for known in revisions.known_from(facts)):
-        return True
-    if any(ready.matches(revision) for ready in tx.releases.of(request.target).ready):
-        return True
-    watched = [
-        watch for watch in tx.watches.of_versions(request.target, HISTORY_MAX) if watch.version == revision.version
-    ]
-    if watched and watched[0].definition and revision.definition:
-        return watched[0].definition == revision.definition
-    history = tx.versions.of_service(request.target, HISTORY_MAX)
-    ran = {version for row in history for version in (row.version, *row.before.split(SEPARATOR))}
-    pinned = (as_it_ran(tx, request.target, each) for each in ran if same_tag(each, revision.version))
-    return revision.version in {facts.get("version"), *ran} or revision.version in pinned
 
 
 def _irreversible(

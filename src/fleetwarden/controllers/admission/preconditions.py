@@ -22,6 +22,7 @@ from fleetwarden.domain.actions import (
     ActionRequest,
     Kind,
     OutboxRecord,
+    Source,
     Verdict,
     stands_for_intent,
 )
@@ -37,6 +38,7 @@ from fleetwarden.domain.reconciliation.planner import still_needed, undecidable
 from fleetwarden.domain.reconciliation.recovery import may_still_land
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts.coexistence import may_proceed
+from fleetwarden.domain.rollouts.rollback import obsolete
 from fleetwarden.ports.intents import IntentRow
 
 __all__ = ["CHECKS", "IntentLimits", "Stage", "Subject", "busy_with", "first_block", "postponed"]
@@ -285,6 +287,18 @@ def action_needed(context: PolicyContext, subject: Subject) -> Block | None:
     return subject.blocked(Cause.NOT_NEEDED, reason or (closed(service) if stands_for_intent(request) else None))
 
 
+def release_failed(context: PolicyContext, subject: Subject) -> Block | None:
+    """An automatic rollback is valid until its release moves on."""
+    service, request = _service(context, subject), subject.request
+    if service is None or (request.kind, request.source) != (Kind.ROLLBACK, Source.DEPLOY_WATCH):
+        return None
+    history = context.tx.releases.of(service.name)
+    if (release := history.of_rollback(request.key)) is None:
+        return subject.blocked(Cause.NOT_NEEDED, "a later attempt or release has taken its place")
+    found = obsolete(history, release.number, service, subject.observed)
+    return None if found is None else subject.blocked(Cause.NOT_NEEDED, found.reason)
+
+
 def samples_fresh(context: PolicyContext, subject: Subject) -> Block | None:
     row = subject.intent
     assert row is not None
@@ -358,6 +372,7 @@ CHECKS: tuple[tuple[Check, Stage], ...] = (
     (dependencies_ready, _START),
     (no_new_drift, _S.START),
     (action_needed, _S.REVIEW | _DECIDED),
+    (release_failed, _S.REVIEW | _S.GRANT | _S.START),
     (samples_fresh, _INTENT),
     (cooldown_over, _S.PROPOSE | _INTENT),
     (contract_allows, _INTENT),

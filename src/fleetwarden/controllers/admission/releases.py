@@ -1,98 +1,163 @@
-"""Notice a release that another tool has made, such as Helm or `docker compose up`, and start its watch."""
+"""Keep release histories in step with observations, and start the watches that no action starts.
+
+Those are for a release by another tool, such as Helm or `docker compose up`, for one that still runs without a verdict,
+and for a failed one that has recovered.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
+from enum import Enum, auto
 from functools import partial
 
-from msgspec.structs import replace
-
 from fleetwarden.controllers.admission.drift import BATCH_MAX, is_settled
-from fleetwarden.controllers.admission.gate import withdraw
+from fleetwarden.controllers.state import releases
+from fleetwarden.controllers.state.watch_finish import end_watch
 from fleetwarden.controllers.state.watch_start import GRACE_S, open_watch
-from fleetwarden.domain.actions import Kind, LeaseFence, OutboxRecord, Outcome, Source
-from fleetwarden.domain.fleet import Fleet, ObservedService
-from fleetwarden.domain.identifiers import SECOND
-from fleetwarden.domain.lifecycles import ApprovalState
+from fleetwarden.domain.actions import Kind, LeaseFence, Source
+from fleetwarden.domain.availability.judgement import has_failed, is_healthy
+from fleetwarden.domain.fleet import Fleet, ObservedService, Service
+from fleetwarden.domain.identifiers import SECOND, Micros
+from fleetwarden.domain.lifecycles import Phase
 from fleetwarden.domain.notifications.kinds import NoticeKind
-from fleetwarden.domain.rollouts.releases import EXTERNAL, Releases, observed_in
-from fleetwarden.domain.rollouts.versions import ROLLOUTS
-from fleetwarden.domain.rollouts.watch import OnFail
+from fleetwarden.domain.reconciliation.dependencies import outage_among
+from fleetwarden.domain.rollouts.progression import Running
+from fleetwarden.domain.rollouts.releases import EXTERNAL, FailureCause, History, Origin, Release
+from fleetwarden.domain.rollouts.rollback import as_observed
+from fleetwarden.domain.rollouts.steps import is_rolling
+from fleetwarden.domain.rollouts.watch import RECOVERY, DeployWatch, Findings, OnFail, WatchStatus, WatchVerdict
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.ports.watches import WatchDraft
 
-__all__ = ["ReleaseDetector", "expect_release"]
+__all__ = ["ReleaseDetector"]
+
+NEXT_DEPLOY_WITHIN: Micros = 30 * SECOND  # of a cancelled rollout, whose replicas are judged if none follows
+
+
+class _Need(Enum):
+    VERDICT = auto()
+    RECOVERY = auto()
+    ONE_REVISION = auto()  # nothing will complete its rollout
 
 
 class ReleaseDetector:
-    """`window_s` is the default duration of a watch."""
+    """`window_s` is the default duration of a watch. A fleet without an open release costs one query."""
 
     def __init__(self, store: Store, *, window_s: float) -> None:
         self._store = store
         self._window_s = window_s
+        self._fence: LeaseFence | None = None
+        self._recorded: dict[str, Running] = {}  # under that fence, by adopted service
 
     def run(self, fleet: Fleet, seen: Mapping[str, ObservedService], fence: LeaseFence) -> None:
         """Raises Fenced or StoreUnavailable."""
-        adopted = [
-            each for name, each in seen.items() if name in fleet.services and fleet.services[name].capabilities.adopts
-        ]
-        due = self._store.read(lambda tx: [observed for observed, _, _ in _changes(tx, adopted)]) if adopted else []
+        if fence != self._fence:
+            self._fence, self._recorded = fence, {}
+        due = self._store.read(lambda tx: self._due(tx, fleet, seen))
         for first in range(0, len(due), BATCH_MAX):
-            self._store.transact("releases", partial(self._record, due[first : first + BATCH_MAX], fence))
+            self._store.transact("releases", partial(self._record, due[first : first + BATCH_MAX], seen, fence))
 
-    def _record(self, due: Sequence[ObservedService], fence: LeaseFence, tx: Tx) -> None:
+    def _due(self, tx: Tx, fleet: Fleet, seen: Mapping[str, ObservedService]) -> list[Service]:
+        services = fleet.services
+        adopted = (name for name in seen if name in services and services[name].capabilities.adopts)
+        running = {name: Running.of(seen[name]) for name in adopted}
+        changed = [name for name, now in running.items() if now != self._recorded.get(name)]
+        histories = {name: History(service=name) for name in changed} | dict(
+            tx.releases.these(changed) if changed else {}
+        )
+        histories |= tx.releases.open(None if len(seen) > BATCH_MAX else list(seen))
+        due = []
+        for name, before in histories.items():
+            self._recorded.pop(name, None)
+            if name not in seen or name not in services or before.rolling or seen[name].observed_at <= before.at:
+                continue
+            after = as_observed(before, services[name], seen[name])
+            if after is not before or _need(tx, after, services[name], seen):
+                due += [services[name]] * is_settled(tx, name)
+            elif name in running and not after.is_open:
+                self._recorded[name] = running[name]
+        return due
+
+    def _record(self, due: Sequence[Service], seen: Mapping[str, ObservedService], fence: LeaseFence, tx: Tx) -> None:
         tx.lock_admission(exclusive=True)
         tx.leases.check(fence)
-        for observed, before, after in _changes(tx, due):
-            tx.releases.put(after)
-            if after.external and after.current != before.current:
-                self._watch(tx, observed, before, after)
+        for service in (each for each in due if is_settled(tx, each.name)):
+            history = releases.observed(tx, service, seen[service.name])
+            if seen[service.name].observed_at >= history.at and (found := _need(tx, history, service, seen)):
+                self._watch(tx, history, *found, seen[service.name])
 
-    def _watch(self, tx: Tx, observed: ObservedService, before: Releases, after: Releases) -> None:
-        assert before.current is not None
-        assert after.current is not None
-        name, old, new = observed.name, before.current.version, after.current.version
+    def _watch(self, tx: Tx, history: History, release: Release, need: _Need, observed: ObservedService) -> None:
+        earlier = tx.watches.these([release.watch_seq]).get(release.watch_seq) if release.watch_seq else None
+        previous = next((each.revision.version for each in history.before(release)), "")
+        judges = need is not _Need.RECOVERY
+        rolls_back = judges and release.origin is not Origin.ROLLBACK
+        unchecked = release.accepted and release.failure is not None and release.failure.cause is FailureCause.CHECK
         draft = WatchDraft(
-            service=name,
+            service=history.service,
             action_seq=None,
-            kind=Kind.DEPLOY,
-            source=EXTERNAL,
-            version=new,
-            definition=after.current.definition,
-            from_version=old,
-            changes_version=True,
-            on_fail=OnFail.ROLLBACK,
+            kind=(Kind.ROLLBACK if release.is_rollback else Kind.DEPLOY) if judges else RECOVERY,
+            source=EXTERNAL if release.origin is Origin.EXTERNAL else Source.RECONCILER,
+            version=release.revision.version,
+            definition=release.revision.definition,
+            from_version=(previous if earlier is None else earlier.from_version) if judges else "",
+            changes_version=judges,
+            on_fail=(OnFail.ROLLBACK if earlier is None else earlier.on_fail) if rolls_back else OnFail.ESCALATE,
             grace_until=tx.now() + int(min(GRACE_S, self._window_s / 2) * SECOND),
             deadline=tx.now() + int(self._window_s * SECOND),
+            findings=Findings(
+                partial=release.partial and len(Running.of(observed).revisions) > 1,
+                restored=release is not history.latest,
+                unchecked=unchecked,
+            ),
         )
-        watch = open_watch(tx, draft, tx.watches.running(name))
-        for approval in tx.approvals.open_of(name, Kind.ROLLBACK):
-            if approval.status is ApprovalState.PENDING and approval.request.source == Source.DEPLOY_WATCH:
-                withdraw(tx, approval, f"another tool has released {name} since ({watch.id})", None)
-        change = "a changed image or configuration" if old == new else f"{new} in place of {old}"
-        undoes = before.own and (after.fails_again or after.current in before.ready)
-        consequence = "; that undoes the plane's last change, so update the file that it came from" if undoes else ""
-        tx.journal.write(
-            topic="notice",
-            actor=observed.version_writer or "another tool",
-            subject=name,
-            severity="warning" if undoes else "info",
-            summary=f"{name} was released outside fleetwarden with {change}, and is watched{consequence} ({watch.id})",
-            detail={**NoticeKind.ROLLOUT.detail(), "watch": watch.id},
-        )
+        watch = open_watch(tx, draft, tx.watches.running(history.service))
+        if need is _Need.ONE_REVISION:
+            reason = "its rollout ended halfway, and left the replicas on different revisions"
+            end_watch(tx, watch, WatchVerdict(status=WatchStatus.FAILED, reason=reason, cause=FailureCause.HALTED))
+        elif release.origin is Origin.EXTERNAL and release.watch_seq is None:
+            _announce(tx, history, release, watch, observed)
 
 
-def _changes(tx: Tx, seen: Sequence[ObservedService]) -> Iterator[tuple[ObservedService, Releases, Releases]]:
-    stored = tx.releases.all(None if len(seen) > BATCH_MAX else [observed.name for observed in seen])
-    for observed in seen:
-        before = stored.get(observed.name) or Releases(service=observed.name)
-        if (after := observed_in(before, observed)) is not before and is_settled(tx, observed.name):
-            yield observed, before, after
+def _need(
+    tx: Tx, history: History, service: Service, seen: Mapping[str, ObservedService]
+) -> tuple[Release, _Need] | None:
+    """The watch that the newest running release lacks."""
+    release, observed = history.current, seen[service.name]
+    if release is None or not (running := Running.of(observed)).revisions:
+        return None
+    mixed = len(running.revisions) > 1
+    if release.may_be_kept:
+        ready = running.complete and is_healthy(observed) and tx.now() >= release.recheck_at
+        return (release, _Need.RECOVERY) if ready and tx.watches.running(service.name) is None else None
+    if release.phase is Phase.WATCHING:
+        watch = tx.watches.running(service.name)
+        return None if watch is not None and watch.changes_version else (release, _Need.VERDICT)
+    if release.partial and mixed and release.phase is Phase.UNVERIFIED and not release.is_rollback:
+        if tx.now() < release.at + NEXT_DEPLOY_WITHIN:
+            return None
+        abandoned = release.origin is Origin.EDIT or (release.origin is Origin.DEPLOY and not service.version)
+        if abandoned and not any(is_rolling(each.request) for each in tx.approvals.open_of(service.name)):
+            return release, _Need.ONE_REVISION
+    if not release.due:
+        return None
+    new = release.origin is Origin.EXTERNAL and release.watch_seq is None
+    fails_alone = has_failed(observed) and (observed.ready or not mixed)
+    visible = (is_healthy(observed) or fails_alone) and not outage_among(service, seen)
+    return (release, _Need.VERDICT) if new or visible else None
 
 
-def expect_release(tx: Tx, record: OutboxRecord, outcome: Outcome) -> None:
-    """Note that the next revision is the plane's own, in the transaction that ends its action."""
-    request = record.request
-    if request.kind in ROLLOUTS and not request.dry_run and (outcome.ok or outcome.code == "partial"):
-        version = str(request.params.get("version") or request.params.get("image") or "")
-        tx.releases.put(replace(tx.releases.of(request.target), expected=version, at=tx.now()))
+def _announce(tx: Tx, history: History, release: Release, watch: DeployWatch, observed: ObservedService) -> None:
+    name, earlier = history.service, history.before(release)
+    old, new = watch.from_version, watch.version
+    change = "a changed image or configuration" if old == new else f"{new} in place of {old}"
+    own = earlier and earlier[0].action_seq is not None
+    undoes = own and any(each.revision == release.revision and (each.ready_at or each.failure) for each in earlier)
+    consequence = "; that undoes the plane's last change, so update the file that it came from" if undoes else ""
+    tx.journal.write(
+        topic="notice",
+        actor=observed.version_writer or "another tool",
+        subject=name,
+        severity="warning" if undoes else "info",
+        summary=f"{name} was released outside fleetwarden with {change}, and is watched{consequence} ({watch.id})",
+        detail={**NoticeKind.ROLLOUT.detail(), "watch": watch.id},
+    )

@@ -20,6 +20,7 @@ from fleetwarden.controllers.autoscaler.intent_writer import IntentWriter, Write
 from fleetwarden.controllers.autoscaler.lost_signals import LostSignalNotifier
 from fleetwarden.controllers.autoscaler.missing_replicas import MissingReplicaDetector
 from fleetwarden.controllers.autoscaler.proposals import ProposalBuilder, Refusal, ScaleCandidate
+from fleetwarden.controllers.autoscaler.releases import releases_in_progress
 from fleetwarden.controllers.autoscaler.report import AutoscaleEvaluation, AutoscaleVerdict, ServiceEvaluation
 from fleetwarden.controllers.autoscaler.shadow import ShadowRecorder
 from fleetwarden.controllers.autoscaler.shortfalls import ShortfallNotifier
@@ -29,7 +30,6 @@ from fleetwarden.controllers.observation.health import DependencyHealthMonitor
 from fleetwarden.controllers.runtime.reports import keep_report
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.intent_approvals import PendingScaleApprovals
-from fleetwarden.controllers.state.versions import rollouts_under_way, rollouts_watched
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.autoscaling.tracking.columns import BlockTable, Reason, Verdicts, Words, compile_blocks
 from fleetwarden.domain.autoscaling.tracking.state import BLIND_US, Ints, TrackingState
@@ -149,7 +149,7 @@ class Autoscaler:
             return self._not_ready(envelopes.whole.generated_at, reason, plain(envelopes.whole), fence)
         files = self._configuration.current()
         effective, rollouts, watched = self._store.read(
-            lambda tx: (effective_configuration(tx, files), rollouts_under_way(tx), rollouts_watched(tx))
+            lambda tx: (effective_configuration(tx, files), *releases_in_progress(tx))
         )
         self._taken_over(fence)
         self._compile(files.fleet, effective.fleet, covered_by(fence))

@@ -317,7 +317,8 @@ def _skip_reason(
         return Reason.SKIP_PAUSED, "scaling.paused is set"
     if (rollout := rollouts.get(service.name)) is not None:
         return Reason.SKIP_ROLLOUT, rollout
-    if service.name in watched and not (service.capabilities.grows_in_rollout or _replaced(service, seen)):
+    grows = service.capabilities.grows_in_rollout or service.capabilities.stepped  # with its stable revision
+    if service.name in watched and not (grows or _replaced(service, seen)):
         return Reason.SKIP_ROLLOUT, watched[service.name]
     return None
 

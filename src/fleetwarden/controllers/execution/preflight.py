@@ -27,13 +27,16 @@ from fleetwarden.controllers.admission.preconditions import (
 from fleetwarden.controllers.execution.batching import ROW_WAIT_S
 from fleetwarden.controllers.execution.settlement import end_rollout
 from fleetwarden.controllers.observation.capture import keep
+from fleetwarden.controllers.state import releases
 from fleetwarden.controllers.state.capacity import competes
 from fleetwarden.controllers.state.intent_chain import report_inconsistency
 from fleetwarden.controllers.state.intents import end_blocked
 from fleetwarden.controllers.state.overrides import may_pin, pin_override
+from fleetwarden.controllers.state.versions import restorable
 from fleetwarden.controllers.state.watch_start import retry_follow_up
 from fleetwarden.domain.actions import (
     ActionApproval,
+    ActionRequest,
     LeaseFence,
     OutboxRecord,
     Verdict,
@@ -49,6 +52,7 @@ from fleetwarden.domain.reconciliation.planner import with_evidence
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts import steps
 from fleetwarden.domain.rollouts.coexistence import supersedes
+from fleetwarden.domain.rollouts.rollback import Target, stable
 from fleetwarden.domain.rollouts.versions import SUPERSEDED
 from fleetwarden.ports.stores import Tx
 
@@ -194,8 +198,10 @@ def _fence(
         negatives_by_person=plan.lateness_us is None,
         request=request,
     )
+    releases.action_began(tx, started)
     if plan.stepped:
-        started = tx.outbox.roll(msgspec.structs.replace(started, rollout=steps.begun(request), idle=True))
+        rollout = steps.begun(request, returns=_returns(tx, request, candidate.service))
+        started = tx.outbox.roll(msgspec.structs.replace(started, rollout=rollout, idle=True))
     for implied, basis in ruling.implied:
         charge(tx, implied, basis, f"{record.id} ({request.kind}) has that effect", action=record.seq)
     if not record.note:  # otherwise it was fenced before, and its call did not begin
@@ -203,6 +209,18 @@ def _fence(
         if ruling.verdict is Verdict.ALLOW_NOTIFY:
             _notify(tx, started)
     return Preflight(result=PreflightResult.RUNNING, record=started)
+
+
+def _returns(tx: Tx, request: ActionRequest, service: Service) -> bool:
+    """Whether a release brings the revision that a rollback would restore."""
+    if request.revision is None or not releases.is_release(request) or not service.rollout.pause_s:
+        return False
+    history = tx.releases.of(service.name)
+    left = next((each for each in history.releases if each.runs and each is not history.rolling), None)
+    if left is None or (not request.revision.definition and left.revision.version == request.revision.version):
+        return False
+    target = stable(history, left.revision, service, restorable(tx, service, history, request.evidence.facts))
+    return isinstance(target, Target) and target.release.revision.matches(request.revision)
 
 
 def _end_running_rollout(tx: Tx, by: OutboxRecord, service: Service) -> None:

@@ -19,12 +19,12 @@ from fleetwarden.controllers.admission.context import Lock as AdmissionLock
 from fleetwarden.controllers.admission.context import PolicyContext, PolicyInputs
 from fleetwarden.controllers.execution.preflight import CallPlan, outlives_the_calls
 from fleetwarden.controllers.execution.rollout_evidence import RolloutEvidence
+from fleetwarden.controllers.execution.rollout_policy import under_policy
 from fleetwarden.controllers.execution.settlement import end_rollout
 from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.domain.actions import Kind, LeaseFence, OutboxRecord, Outcome
-from fleetwarden.domain.blocks import Cause
 from fleetwarden.domain.errors import Fenced, FleetError, NotCalled, Retryable, StoreUnavailable
-from fleetwarden.domain.fleet import DesiredState, Mode, Service
+from fleetwarden.domain.fleet import DesiredState, Service
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.lifecycles import OutboxState
 from fleetwarden.domain.notifications.kinds import NoticeKind
@@ -45,7 +45,6 @@ log = structlog.get_logger(__name__)
 THREADS = 8  # for each priority, apart from the executor's
 LINGER_S = 1.5  # a wait that ends this soon after a step is not left to the next pass
 POLL_S = 0.05
-_HOLDS = (Cause.FREEZE, Cause.FREEZE_FILE, Cause.RESTORED, Cause.POLICY_ERROR)
 _UNKNOWN = Outcome(ok=False, unknown_outcome=True, code="no_response", detail="its steps keep getting no response")
 
 
@@ -218,9 +217,18 @@ class RolloutController:
         lands = called is not None and may_still_land(called, tx.now())
         if tx.outbox.open_of(name) is not None or lands or (ended is not None and ended.at > turn.at):
             return None
+        if (
+            called is not None
+            and called.request.kind == Kind.RESTART
+            and called.request.is_manual
+            and called.seq > record.seq
+        ):
+            rollout = replace(rollout, excused_at=max(rollout.excused_at, called.finished_at or 0))
         judged = turn.judge(rollout)
-        rollout, held = self._under_policy(context, record, judged)
-        situation = steps.Situation(now=tx.now(), block=turn.service.rollout, held=held, outage=turn.outage)
+        rollout, held, unapproved = under_policy(context, record, judged)
+        situation = steps.Situation(
+            now=tx.now(), block=turn.service.rollout, held=held, outage=turn.outage, unapproved=unapproved
+        )
         if self._closing and not rollout.replica:
             situation = replace(situation, held=held or "the plane is stopping")
         if rollout.halt != judged.halt and turn.service.desired is DesiredState.RUNNING:
@@ -229,25 +237,6 @@ class RolloutController:
                 return waiting
         rollout, step = steps.next_step(record.request.kind, rollout, turn.view, situation)
         return rollout if step is None else steps.fenced(rollout, step, tx.now())
-
-    @staticmethod
-    def _under_policy(context: PolicyContext, record: OutboxRecord, rollout: Rollout) -> tuple[Rollout, str]:
-        """The rollout, halted if it is forbidden or no longer wanted, and why it is held, or ""."""
-        request, fleet = record.request, context.configuration.fleet
-        if (service := fleet.services.get(request.target)) is None:
-            return rollout, "the registry cannot be read"
-        if service.mode is not Mode.LIVE:
-            return steps.halted(rollout, SUPERSEDED, f"its mode is now {service.mode}"), ""
-        if service.desired is DesiredState.STOPPED and not request.is_manual:
-            return steps.halted(rollout, SUPERSEDED, "its desired state is now stopped"), ""
-        if request.kind == Kind.DEPLOY and service.version not in ("", request.params.get("version")):
-            return steps.halted(rollout, SUPERSEDED, f"version {service.version} is declared now"), ""
-        approval = None if record.approval_seq is None else context.tx.approvals.get(record.approval_seq)
-        block = context.evaluate(request, approval=approval, exclude=record.decision_seq).block
-        if block is not None and block.cause is Cause.FORBIDDEN:
-            return steps.halted(rollout, "forbidden", block.reason), ""
-        held = block is not None and block.cause in _HOLDS
-        return rollout, block.reason.removeprefix("denied, ").partition("; retry")[0] if block and held else ""
 
     def _fence(self, turn: _Turn, fence: LeaseFence, tx: Tx) -> OutboxRecord | None:
         context = turn.inputs.open(tx, [turn.service.name], lock=AdmissionLock.EXCLUSIVE)
@@ -344,7 +333,11 @@ def _moved(record: OutboxRecord, service: Service) -> bool:
 
 def _notify_stalled(tx: Tx, record: OutboxRecord, rollout: Rollout) -> None:
     name = record.request.target
-    go_on = "" if rollout.replica else f"go on: fleetwarden rollout promote {name}; "
+    go_on = (
+        ""
+        if rollout.replica
+        else f"{'approve' if rollout.unapproved else 'go on'}: fleetwarden rollout promote {name}; "
+    )
     tx.journal.write(
         topic="notice",
         actor=record.request.asked_by,

@@ -12,8 +12,8 @@ from functools import partial
 from msgspec.structs import replace
 
 from fleetwarden.controllers.admission.drift import record_baseline
-from fleetwarden.controllers.admission.releases import expect_release
 from fleetwarden.controllers.observation.capture import CAPTURED
+from fleetwarden.controllers.state import releases
 from fleetwarden.controllers.state.capacity import note_allocation
 from fleetwarden.controllers.state.failure_streaks import escalate
 from fleetwarden.controllers.state.intents import DEADLINE_S, record_ended
@@ -30,7 +30,16 @@ from fleetwarden.domain.rollout_state import Rollout
 from fleetwarden.domain.rollouts.revisions import releases_edit
 from fleetwarden.domain.rollouts.rollback import UNRESTORED
 from fleetwarden.domain.rollouts.steps import outcome_of
-from fleetwarden.domain.rollouts.versions import ABORTED, CHECK_FAILED, NOT_UP, ROLLOUTS, SUPERSEDED, failed_by, not_up
+from fleetwarden.domain.rollouts.versions import (
+    ABORTED,
+    CHECK_FAILED,
+    FORBIDDEN,
+    NOT_UP,
+    ROLLOUTS,
+    SUPERSEDED,
+    failed_by,
+    not_up,
+)
 from fleetwarden.ports.stores import ExecutionDraft, Tx
 
 __all__ = ["end_record", "end_rollout", "outbox_end", "unfence"]
@@ -93,17 +102,10 @@ def end_record(
         if approval.status is ApprovalState.GRANTED:
             done = f"{'settled as ' if settled_by else ''}{to.value}: {record.id}"
             tx.approvals.move(approval.seq, came_from=ApprovalState.GRANTED, to=ApprovalState.CLOSED, note=done)
-    release = request.kind == Kind.DEPLOY or releases_edit(request)
-    condemned = failed_by(outcome, NOT_UP, CHECK_FAILED, ABORTED) if release else not_up(outcome)
-    if to is OutboxState.FAILED and condemned and (release or request.kind in ROLLOUTS):
-        fail_rollout(tx, record, outcome, watch_window_s)
-    elif on_trial(request, to, outcome) or (
-        to is OutboxState.SUCCEEDED and is_watched(request, down_too=watch_scale_down) and not _changed_nothing(record)
-    ):
-        begin_watch(tx, record, outcome, watch_window_s)
+    if to is not OutboxState.RECOVERY_PENDING:
+        _judge(tx, record, to, outcome, watch_window_s, down_too=watch_scale_down)
     if not sole_writer:  # nothing can drift there, so no baseline is needed
         record_baseline(tx, record, to, outcome, settled_by=settled_by)
-        expect_release(tx, record, outcome)
     note_version(tx, record, to, outcome)
     note_allocation(tx, record, to)
     record_ended(tx, record, to, deadline_s=converge_s)
@@ -112,6 +114,21 @@ def end_record(
         escalate(tx, record, outcome)
         retry_follow_up(tx, ended)
     return ended
+
+
+def _judge(tx: Tx, record: OutboxRecord, to: OutboxState, outcome: Outcome, window_s: float, *, down_too: bool) -> None:
+    """End the rollout of the action's release, and begin or fail its watch."""
+    request = record.request
+    if request.kind == Kind.DEPLOY or releases_edit(request):
+        halfway = outcome.code == "partial" and failed_by(outcome, FORBIDDEN)
+        failed = halfway or failed_by(outcome, NOT_UP, CHECK_FAILED, ABORTED)
+    else:
+        failed = request.kind in ROLLOUTS and not_up(outcome)
+    done = to is OutboxState.SUCCEEDED and is_watched(request, down_too=down_too) and not _changed_nothing(record)
+    watched = failed or done or on_trial(request, to, outcome)
+    release = releases.action_ended(tx, record, outcome, watched=watched)
+    if watched:
+        (fail_rollout if failed else begin_watch)(tx, record, outcome, window_s, release)
 
 
 def _changed_nothing(record: OutboxRecord) -> bool:
@@ -132,6 +149,7 @@ def end_rollout(
 def unfence(tx: Tx, record: OutboxRecord, reason: str) -> None:
     """Let a record whose call did not begin be fenced again. It keeps its grant, and counts as no use or failure."""
     tx.outbox.unfence(record.seq, f"not started: {reason}")
+    releases.action_ended(tx, record, None)
     if not record.note:
         request = record.request
         tx.journal.write(

@@ -4,24 +4,26 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
 
+from msgspec.structs import replace
+
 from fleetwarden.controllers.admission.context import PolicyInputs
 from fleetwarden.controllers.admission.preconditions import postponed
 from fleetwarden.controllers.observation.collector import SOURCE as FROM_ALERTS
 from fleetwarden.controllers.state.desired import effective_configuration
-from fleetwarden.controllers.state.versions import rollback_after
-from fleetwarden.controllers.state.watch_finish import NO_ACTION, PENDING
-from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, OutboxRecord, Revision, Source
+from fleetwarden.controllers.state.versions import remedy_of
+from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, OutboxRecord, Source
 from fleetwarden.domain.availability.outages import Shortage
 from fleetwarden.domain.blocks import Block, Cause
 from fleetwarden.domain.fleet import Mode, ObservedService, Presence, Service, ServiceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros
-from fleetwarden.domain.incidents.faults import REPAIRS, Escalation, FailedRelease, Situation
+from fleetwarden.domain.incidents.faults import REPAIRS, Escalation, Situation
 from fleetwarden.domain.incidents.model import Fault
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
 from fleetwarden.domain.reconciliation.planner import with_evidence
 from fleetwarden.domain.rollouts import versions
-from fleetwarden.domain.rollouts.releases import EXTERNAL, running_revisions
-from fleetwarden.domain.rollouts.watch import DeployWatch, OnFail, WatchStatus
+from fleetwarden.domain.rollouts.releases import History, Origin, Release, running_revisions
+from fleetwarden.domain.rollouts.rollback import as_observed
+from fleetwarden.domain.rollouts.watch import WatchStatus
 from fleetwarden.ports.configuration import Configuration
 from fleetwarden.ports.notices import BlockedRow
 from fleetwarden.ports.pages import Page
@@ -51,6 +53,7 @@ def situations(
     services = effective_configuration(tx, files, names).fleet.services
     approvals, executions = tx.approvals.open_of_each(names), tx.executions.latest_by_target(names)
     records = {record.request.target: record for record in tx.outbox.rollouts()} | dict(tx.outbox.open_of_each(names))
+    histories = tx.releases.these(names)
     troubled = {
         incident.subject
         for incident in tx.incidents.list(Page(since=tx.now() - RECURS_WITHIN, limit=100))
@@ -68,7 +71,9 @@ def situations(
         judged = row is not None or (fault is not None and fault.escalated_at is not None)
         if block is not None and block.cause is Cause.QUARANTINE and not block.kind:  # it holds no repair
             block = None
-        release = _failed_release(tx, service, observed, pending, row) if judged and observed is not None else None
+        history = histories.get(name) or History(service=name)
+        release = _failed(history, service, observed) if judged and observed is not None else None
+        target = remedy_of(tx, history, release, service, observed) if release and observed else None
         if release is not None and release.runs and release.undecided and block is None:
             block = postponed(inputs.open(tx, [name]), _request(service, Kind.ROLLBACK, Source.DEPLOY_WATCH))
         watched = (
@@ -88,14 +93,15 @@ def situations(
             or (running is not None and (running.is_manual or running.kind != Kind.RESTART)),
             escalation=None if row is None else Escalation(at=row.since, code=row.code, reason=row.reason),
             release=release,
-            watched=_watched(tx, observed) if watched and observed is not None else None,
+            remedy=target,
+            watched=_watched(history, observed) if watched and observed is not None else None,
             verified_at=_verified_at(tx, name) if fault is not None and fault.healthy_since is not None else 0,
             recurs=name in troubled,
             simulated=service.mode is Mode.DRY_RUN or service.substrate not in acting,
             final=observed is not None and observed.source == FROM_ALERTS,
             denial=_denial(tx, inputs, service, observed) if watched else None,
             shortage=shortages.get(name),
-            first_start=name in shortages and observed is not None and _is_first_start(tx, observed),
+            first_start=name in shortages and observed is not None and _is_first_start(history, observed),
         )
 
 
@@ -103,9 +109,9 @@ def _is_granted(approval: ActionApproval) -> bool:
     return approval.status is ApprovalState.GRANTED and approval.request.kind in REPAIRS
 
 
-def _is_first_start(tx: Tx, observed: ObservedService) -> bool:
+def _is_first_start(history: History, observed: ObservedService) -> bool:
     unproven = observed.uid and observed.status is not ServiceStatus.UNKNOWN and not observed.revisions
-    return observed.presence is Presence.NEVER_STARTED or bool(unproven and not tx.releases.of(observed.name).ready)
+    return observed.presence is Presence.NEVER_STARTED or bool(unproven and not history.ready)
 
 
 def _in_progress(record: OutboxRecord, observed: ObservedService | None) -> bool:
@@ -123,10 +129,15 @@ def _needs(service: Service, services: Mapping[str, Service]) -> tuple[str, ...]
     return tuple(found)
 
 
-def _watched(tx: Tx, observed: ObservedService) -> str | None:
-    watch = tx.watches.running(observed.name)
-    runs = watch is not None and watch.version in (observed.version, *versions.running(observed))
-    return watch.version if watch is not None and runs and watch.on_fail is OnFail.ROLLBACK else None
+def _watched(history: History, observed: ObservedService) -> str | None:
+    release = history.watched
+    if release is None or release.origin is Origin.ROLLBACK:
+        return None
+    return (
+        release.revision.version
+        if release.revision.version in (observed.version, *versions.running(observed))
+        else None
+    )
 
 
 def _request(service: Service, kind: Kind, by: Source) -> ActionRequest:
@@ -149,46 +160,11 @@ def _verified_at(tx: Tx, name: str) -> Micros:
     return 0
 
 
-def _failed_change(tx: Tx, name: str, escalation: BlockedRow | None) -> DeployWatch | None:
-    """The newest change if it failed, or else the one that escalated: its rollback may be quicker than a pass."""
-    newest = tx.watches.newest_change(name)
-    if newest is None or newest.status is WatchStatus.FAILED:
-        return newest
-    if escalation is None:
+def _failed(history: History, service: Service, observed: ObservedService) -> Release | None:
+    """The last release that failed, as it is now, unless that was a rollback."""
+    release = next((each for each in as_observed(history, service, observed).releases if each.failure), None)
+    if release is None or release.origin is Origin.ROLLBACK:
         return None
-    recent = tx.watches.list(Page(target=name, limit=10))
-    failed = (each for each in recent if each.changes_version and each.status is WatchStatus.FAILED)
-    return next((each for each in failed if each.ended_at == escalation.since), None)
-
-
-def _failed_release(
-    tx: Tx,
-    service: Service,
-    observed: ObservedService,
-    pending: Collection[ActionApproval],
-    escalation: BlockedRow | None,
-) -> FailedRelease | None:
-    watch = _failed_change(tx, service.name, escalation)
-    if watch is None or watch.follows_rollback:
-        return None
-    revision, at = Revision(version=watch.version, definition=watch.definition), watch.ended_at or 0
-    revisions = running_revisions(observed)
-    runs = any(map(revision.matches, revisions)) if revisions else watch.version in versions.running(observed)
-    waiting = watch.follow_up == PENDING or any(each.request.kind == Kind.ROLLBACK for each in pending)
-    quarantined = bool(service.quarantine_of(revision))
-    rejected = any(each.request.kind == Kind.ROLLBACK for each in tx.approvals.rejected([service.name], at))
-    # Another tool's release has no quarantine that a person could clear.
-    kept = (rejected or watch.source == EXTERNAL or not quarantined) and not waiting
-    return FailedRelease(
-        at=at,
-        version=watch.version,
-        reason=watch.reason,
-        action=watch.action_seq,
-        runs=runs,
-        accepted=kept and observed.status is ServiceStatus.UP and tx.outbox.rollout_of(service.name) is None,
-        rejected=rejected,
-        undecided=watch.follow_up == PENDING,
-        quarantined=quarantined,
-        follow_up=watch.follow_up.removeprefix(NO_ACTION) if watch.follow_up.startswith(NO_ACTION) else "",
-        back_to=rollback_after(tx, watch, service, observed)[0].version if runs and not waiting else "",
-    )
+    running = running_revisions(observed)
+    runs = release.runs and (not running or any(map(release.revision.matches, running)))
+    return replace(release, runs=runs and release.number >= (history.latest or release).number)

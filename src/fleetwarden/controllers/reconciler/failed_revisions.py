@@ -5,18 +5,17 @@ from __future__ import annotations
 import msgspec
 
 from fleetwarden.controllers.admission.context import PolicyInputs
-from fleetwarden.controllers.state.versions import rollback_after
-from fleetwarden.controllers.state.watch_finish import PENDING
-from fleetwarden.domain.actions import ActionRequest, Kind, Revision, Verdict
+from fleetwarden.controllers.state.versions import remedy_of
+from fleetwarden.domain.actions import ActionRequest, Kind, Verdict
 from fleetwarden.domain.blocks import Block, Cause
 from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, Micros
-from fleetwarden.domain.lifecycles import ApprovalState
+from fleetwarden.domain.lifecycles import ApprovalState, Phase
 from fleetwarden.domain.policy.difference import restated
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts import revisions
-from fleetwarden.domain.rollouts.releases import EXTERNAL, Releases, running_revisions
-from fleetwarden.domain.rollouts.watch import OnFail, WatchStatus
+from fleetwarden.domain.rollouts.releases import Origin, running_revisions
+from fleetwarden.domain.rollouts.rollback import Target
 from fleetwarden.ports.stores import Tx
 
 __all__ = ["NeededRollback", "rollback_before"]
@@ -36,20 +35,21 @@ def rollback_before(
     tx: Tx, inputs: PolicyInputs, repair: ActionRequest, service: Service, seen: ObservedService
 ) -> NeededRollback | None:
     """The rollback that would cure what this repair only restarts, if there is one."""
-    watch = tx.watches.newest_change(service.name)
-    if watch is None or watch.status is not WatchStatus.FAILED or watch.on_fail is not OnFail.ROLLBACK:
+    history = tx.releases.open([service.name]).get(service.name)
+    release = None if history is None else next((each for each in history.releases if each.phase is Phase.FAILED), None)
+    if history is None or release is None or release.failure is None or release.rollback is None:
         return None
-    until = (watch.ended_at or 0) + ROLLBACK_FIRST
-    undecided = watch.follow_up == PENDING and tx.now() < until
+    until = release.failure.at + ROLLBACK_FIRST
+    undecided = release.undecided and tx.now() < until
     revision = revisions.to_run(repair, service)
-    useless = watch.source == EXTERNAL and _cures_nothing(tx.releases.of(service.name), revision, service, seen)
+    restarted = running_revisions(seen) if revision is None or _rewrites(service) else [revision]
+    only_failed = len(restarted) == 1 and release.revision.matches(restarted[0])
+    never_ready = only_failed and release.ready_at is None  # one that was ready may work again
+    useless = release.origin is Origin.EXTERNAL and (never_ready or (only_failed and _rewrites(service)))
     condemned = useless or (revision is not None and service.quarantine_of(revision))
-    if not (undecided or condemned):
+    if not (undecided or condemned) or not isinstance(target := remedy_of(tx, history, release, service, seen), Target):
         return None
-    target, params = rollback_after(tx, watch, service, seen)
-    if not target.version:
-        return None
-    failed = f"version {watch.version or 'unversioned'} failed, and its rollback to {target.version}"
+    failed = f"version {release.revision.version or 'unversioned'} failed, and its rollback to {target.name}"
 
     def blocked(cause: Cause, state: str, *, until: Micros | None = None, ref: str = "") -> Block:
         reason = f"{failed} {state}"
@@ -59,7 +59,7 @@ def rollback_before(
     if condemned and running is not None and running.request.kind == Kind.ROLLBACK:
         return NeededRollback(block=blocked(Cause.ROLLBACK, f"is running ({running.id})", ref=running.id), first=True)
     context = inputs.open(tx, [service.name])
-    ruling, own = context.evaluate(restated(repair, Kind.ROLLBACK, params)), context.evaluate(repair).block
+    ruling, own = context.evaluate(restated(repair, Kind.ROLLBACK, target.params)), context.evaluate(repair).block
     spent = own if own is not None and own.cause is Cause.RATE else None  # more restarts would not help either
     first, retry_at = undecided or spent is not None, until if undecided else None if spent is None else spent.until
     for approval in context.ahead.open_approvals(service.name) or ():
@@ -76,17 +76,10 @@ def rollback_before(
         block = blocked(Cause.ROLLBACK, "takes precedence over a repair", until=until)
     else:
         block = blocked(Cause.ROLLBACK, "has not run")
-    return NeededRollback(block=block, first=first, until=retry_at)
+    harmful = never_ready and _rewrites(service) and not release.accepted  # the platform keeps starting it anyway
+    return NeededRollback(block=block, first=first or harmful, until=retry_at)
 
 
 def _rewrites(service: Service) -> bool:
     """Whether a restart updates the whole service, as on Swarm, whose own rollback would then undo only that."""
     return service.capabilities.async_rollout and not service.capabilities.replica_restart
-
-
-def _cures_nothing(known: Releases, revision: Revision | None, service: Service, seen: ObservedService) -> bool:
-    """Whether a repair would only restart another tool's failed release. One that was ready may work again."""
-    if _rewrites(service):
-        return running_revisions(seen) == [known.current] and known.current in known.failed
-    restarted = running_revisions(seen) if revision is None else [revision]
-    return restarted == [known.current] and known.current in known.failed and known.current not in known.ready

@@ -1,6 +1,6 @@
 """Follow-up of a failed watch: propose a rollback to the previous version or replica count.
 
-The proposal goes through its normal gate and is keyed by the watch, so it is idempotent after a crash. If there is
+The proposal goes through its normal gate and is keyed by the release, so it is idempotent after a crash. If there is
 nothing to roll back to, or policy denies it, only a notification is sent.
 """
 
@@ -21,9 +21,8 @@ from fleetwarden.controllers.observation.collector import ObservationCollector
 from fleetwarden.controllers.reconciler.controller import request_for
 from fleetwarden.controllers.runtime.worker import Step
 from fleetwarden.controllers.state.desired import effective_configuration
-from fleetwarden.controllers.state.versions import rollback_after
-from fleetwarden.controllers.state.watch_finish import NO_ACTION, FollowUpResult, describe_failure
-from fleetwarden.controllers.state.watch_start import ATTEMPTS_MAX, key_of_attempt
+from fleetwarden.controllers.state.versions import remedy_of
+from fleetwarden.controllers.state.watch_finish import FollowUpResult, describe_failure
 from fleetwarden.domain.actions import ActionRequest, Kind, LeaseFence, Source
 from fleetwarden.domain.availability.allowance import keeps_crashing
 from fleetwarden.domain.blocks import Block
@@ -32,16 +31,15 @@ from fleetwarden.domain.contract.records import RollbackPolicy
 from fleetwarden.domain.fleet import InstanceStatus, Mode, ObservedInstance, ObservedService, Presence, Service
 from fleetwarden.domain.identifiers import SECOND, Micros, digest, seconds
 from fleetwarden.domain.reconciliation.planner import PlannedAction
-from fleetwarden.domain.rollouts import versions
-from fleetwarden.domain.rollouts.releases import APPROVAL, EXTERNAL, LEAVES, REPLACES
-from fleetwarden.domain.rollouts.rollback import Target
+from fleetwarden.domain.rollouts.progression import ATTEMPTS_MAX
+from fleetwarden.domain.rollouts.releases import APPROVAL, FailureCause, History, Origin, Release
+from fleetwarden.domain.rollouts.rollback import NoRollback, Outlook, Target
 from fleetwarden.domain.rollouts.watch import DeployWatch, OnFail
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store
 
-__all__ = ["AGAIN_S", "AWAITS", "PATIENCE_S", "Refusal", "WatchFollowUp"]
+__all__ = ["AGAIN_S", "PATIENCE_S", "Refusal", "WatchFollowUp"]
 
-AWAITS = "waits for approval"  # in the follow-up of a watch
 AGAIN_S = 5.0  # retry delay when a proposal is not yet possible
 BUSY_S = 1.0  # shorter for a busy target, which may be under continual repair
 PATIENCE_S = 3_600.0  # time from the verdict until the follow-up is left to operators
@@ -80,6 +78,14 @@ class WatchFollowUp:
 
     def step(self, watch: DeployWatch, fence: LeaseFence) -> Step:
         """Run a failed watch's follow-up, or reschedule it. Raises StoreUnavailable or Fenced."""
+        release = self._store.read(lambda tx: tx.releases.of(watch.service)).of_watch(watch.seq)
+        step = self._step(watch, release, fence)
+        if release is None or release.rollback is None or step.after_s is not None:
+            return step
+        result = step if isinstance(step, FollowUpResult) else FollowUpResult(after_s=None, note=step.note)
+        return replace(result, key=release.rollback.key)
+
+    def _step(self, watch: DeployWatch, release: Release | None, fence: LeaseFence) -> Step:
         files = self._store.read(lambda tx: effective_configuration(tx, self._configuration.current(), [watch.service]))
         if files.fleet.error:
             return Step.later(AGAIN_S, f"the registry cannot be read: {files.fleet.error}")
@@ -93,89 +99,73 @@ class WatchFollowUp:
             return self._later(watch, AGAIN_S, f"{watch.service} cannot be observed now")
         if watch.on_fail is OnFail.SCALE_BACK:
             return self._scale_back(watch, service, seen, fence)
-        return self._roll_back(watch, service, seen, fence)
+        if release is None:
+            return self._escalated(watch, "its release is no longer on record")
+        return self._roll_back(watch, release, service, seen, fence)
 
-    def _roll_back(self, watch: DeployWatch, service: Service, seen: ObservedService, fence: LeaseFence) -> Step:
-        if seen.presence is not Presence.STARTED:
-            return self._escalated(watch, f"{watch.service} is no longer running")
-        running = list(versions.running(seen))
-        if versions.unclear(seen):  # a restarting replica's version is unknown
-            return self._later(watch, BUSY_S, f"a replica of {watch.service} has not reported its version yet")
-        if running and watch.version not in running:
-            return self._escalated(watch, f"version {watch.version} is no longer running", severity="warning")
-        newest, (target, params), key = self._store.read(
-            lambda tx: (
-                tx.watches.newest_change(watch.service),
-                rollback_after(tx, watch, service, seen),
-                key_of_attempt(tx, watch),
-            )
+    def _roll_back(
+        self, watch: DeployWatch, release: Release, service: Service, seen: ObservedService, fence: LeaseFence
+    ) -> Step:
+        assert release.rollback is not None
+        history, target = self._store.read(
+            lambda tx: (history := tx.releases.of(service.name), remedy_of(tx, history, release, service, seen))
         )
-        if newest is not None and newest.seq > watch.seq:
-            return Step.done(f"left to watch {newest.id}, which covers a later version change")
-        if not target.version:
-            return self._escalated(watch, target.reason)
-        if key is None:
-            return self._escalated(watch, f"gave up after {ATTEMPTS_MAX} rollbacks to {target.version}")
-        if any(each.status is InstanceStatus.STARTING for each in _protected(watch, seen)):
+        if isinstance(target, NoRollback):
+            if target.outlook is Outlook.WAIT:
+                stopped = seen.presence is not Presence.STARTED
+                return self._later(watch, HELD_S if stopped else BUSY_S, target.reason, held=stopped)
+            if target.outlook is Outlook.SUPERSEDED:
+                return Step.done(f"no rollback is needed: {target.reason}")
+            return self._escalated(
+                watch, target.reason, severity="warning" if target.outlook is Outlook.DONE else "critical"
+            )
+        if release.rollback.attempt >= ATTEMPTS_MAX:
+            return self._escalated(watch, f"gave up after {ATTEMPTS_MAX} rollbacks to {target.name}")
+        if any(each.status is InstanceStatus.STARTING for each in _protected(release, seen)):
             return self._later(watch, AGAIN_S, f"a replica of {watch.service} is within its start allowance", held=True)
-        why = target.reason
-        if watch.source == EXTERNAL:
-            earlier = "its earlier revision" if target.version == watch.version else f"version {target.version}"
-            why = f"{earlier} was the last to be fully ready"
-        reason = f"version {watch.version or 'unversioned'} failed watch {watch.id} ({watch.reason[:300]}); {why}"
-        need = PlannedAction(kind=Kind.ROLLBACK, params=params, reason=reason)
+        failed = f"version {watch.version or 'unversioned'} failed watch {watch.id} ({watch.reason[:300]})"
+        need = PlannedAction(kind=Kind.ROLLBACK, params=target.params, reason=f"{failed}; {target.reason}")
         request = request_for(
             need,
             service,
             seen,
-            key=key,
+            key=release.rollback.key,
             source=Source.DEPLOY_WATCH,
             by=Source.DEPLOY_WATCH,
             acting=self._acting,
         )
-        request = self._with_conditions(request, watch, service, seen)
+        if why := _needs_approval(history, release, service, seen):
+            request = replace(
+                request, evidence=replace(request.evidence, facts={**request.evidence.facts, APPROVAL: why})
+            )
         if (refusal := self._refusal(request, service)) is not None:
             return self._escalated(watch, refusal)
         if (blocker := self._postponed(request)) is not None:
             return self._later(
                 watch,
                 HELD_S,
-                f"rollback of {watch.service} to {target.version} is deferred: {blocker.reason}",
+                f"rollback of {watch.service} to {target.name} is deferred: {blocker.reason}",
                 held=True,
             )
         [admission] = self._gate.admit([request], fence=fence)
         return self._answered(watch, target, admission)
-
-    def _with_conditions(
-        self, request: ActionRequest, watch: DeployWatch, service: Service, seen: ObservedService
-    ) -> ActionRequest:
-        """Bind a rollback to what it replaces, and say why it requires approval."""
-        facts = dict(request.evidence.facts)
-        if watch.source == EXTERNAL:  # the tool that made the release may own it, and would only apply it again
-            facts[LEAVES] = watch.definition
-            if self._store.read(lambda tx: tx.releases.of(service.name)).fails_again:
-                facts[APPROVAL] = "another tool has applied this failed revision again"
-            elif not service.rollout.roll_back_external:
-                facts[APPROVAL] = "another tool made the release, and may own it (see rollout.roll_back_external)"
-        elif service.capabilities.adopts:  # elsewhere a new version changes the request's identity
-            facts[REPLACES] = watch.version
-        if _protected(watch, seen):
-            facts[APPROVAL] = "a new replica has never been ready, and may still be migrating its data"
-        return replace(request, evidence=replace(request.evidence, facts=facts))
 
     def _postponed(self, request: ActionRequest) -> Block | None:
         inputs = PolicyInputs(self._configuration)
         return self._store.read(lambda tx: postponed(inputs.open(tx, [request.target]), request))
 
     def _answered(self, watch: DeployWatch, target: Target, answer: Admission) -> Step:
-        description = f"rollback of {watch.service} to {target.version}"
+        description = f"rollback of {watch.service} to {target.name}"
         if answer.answer in (AdmissionResult.BUSY, AdmissionResult.STALE, AdmissionResult.DEFERRED):
             wait_s = BUSY_S if answer.answer is AdmissionResult.BUSY else AGAIN_S
             return self._later(watch, wait_s, f"{description} waits: {answer.reason}")
         if answer.answer in (AdmissionResult.DENIED, AdmissionResult.REPEATED):
             return self._escalated(watch, f"{description} was not allowed: {answer.reason}")
         if answer.approval is not None:
-            return self._result_with_notice(watch, "warning", f"{description} {AWAITS} {answer.approval.id}")
+            result = self._result_with_notice(
+                watch, "warning", f"{description} waits for approval {answer.approval.id}"
+            )
+            return replace(result, approval=answer.approval.seq)
         if answer.record is None:
             return self._result_with_notice(watch, "warning", f"{description} goes ahead (simulated)")
         return self._result_with_notice(
@@ -266,14 +256,26 @@ class WatchFollowUp:
         return Step.later(wait_s, why)
 
     def _escalated(self, watch: DeployWatch, why: str, *, severity: str = "critical") -> Step:
-        return self._result_with_notice(watch, severity, NO_ACTION + why)
+        return replace(self._result_with_notice(watch, severity, f"no action is taken: {why}"), refusal=why)
 
-    def _result_with_notice(self, watch: DeployWatch, severity: str, what: str, *, action: int = 0) -> Step:
+    def _result_with_notice(self, watch: DeployWatch, severity: str, what: str, *, action: int = 0) -> FollowUpResult:
         summary = f"{describe_failure(watch)}: {what}"
         return FollowUpResult(after_s=None, note=what, severity=severity, told=summary, action=action)
 
 
-def _protected(watch: DeployWatch, seen: ObservedService) -> list[ObservedInstance]:
+def _needs_approval(history: History, release: Release, service: Service, seen: ObservedService) -> str:
+    """Why its rollback requires approval whatever its tier, or ""."""
+    if _protected(release, seen):
+        return "a new replica has never been ready, and may still be migrating its data"
+    if release.origin is not Origin.EXTERNAL:
+        return ""
+    if any(each.has_failed for each in history.before(release) if each.revision == release.revision):
+        return "another tool has applied this failed revision again"
+    owned = "another tool made the release, and may own it (see rollout.roll_back_external)"
+    return "" if service.rollout.roll_back_external else owned
+
+
+def _protected(release: Release, seen: ObservedService) -> list[ObservedInstance]:
     """The replicas that its rollback may not stop unasked."""
     spared = [each for each in seen.instances if each.protected and not keeps_crashing(each, seen.observed_at)]
-    return [] if watch.findings.aborted else spared
+    return [] if release.failure is not None and release.failure.cause is FailureCause.ABORTED else spared

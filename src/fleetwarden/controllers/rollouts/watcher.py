@@ -16,9 +16,10 @@ import structlog
 from fleetwarden.controllers.observation.collector import ObservationCollector
 from fleetwarden.controllers.rollouts.baselines import SignalBaselines
 from fleetwarden.controllers.runtime.worker import Step, retry_later
+from fleetwarden.controllers.state import releases
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.watch_finish import PENDING, FollowUpResult, end_watch, notify_watch
-from fleetwarden.controllers.state.watch_start import WORK_KIND, had_no_effect
+from fleetwarden.controllers.state.watch_start import WORK_KIND, had_no_effect, retry_follow_up
 from fleetwarden.domain.actions import Kind, LeaseFence
 from fleetwarden.domain.errors import FleetError, StoreUnavailable
 from fleetwarden.domain.fleet import Fleet, InstanceStatus, ObservedService, Service
@@ -206,9 +207,13 @@ class DeployWatches:
         def run(tx: Tx) -> None:
             left_to = step.action if isinstance(step, FollowUpResult) else 0
             if left_to and had_no_effect(tx.outbox.get(left_to)):  # it ended before this commit
+                retry_follow_up(tx, tx.outbox.get(left_to))
                 tx.work.again(item.seq, item.token, not_before=tx.now(), error=step.note, count=False)
             elif step.after_s is None:
                 tx.watches.followed(watch.seq, step.note)
+                if isinstance(step, FollowUpResult) and step.key:
+                    links = {"approval_seq": step.approval, "action_seq": step.action or None}
+                    releases.rollback_decided(tx, watch.service, step.key, refusal=step.refusal, **links)
                 if isinstance(step, FollowUpResult) and step.told:
                     notify_watch(tx, watch, step.severity, step.told)
                 tx.work.complete(item.seq, item.token, {"status": watch.status.value, "note": step.note})
@@ -278,6 +283,7 @@ class _Batch:
         adopted = watch if watch.poll else self._adopted(watch, service)
         first = adopted is not watch
         checks = service.watch.checks if service is not None and service.watch is not None else ()
+        checks = () if watch.findings.unchecked else checks
         if first and checks and watch.kind in versions.ROLLOUTS:
             request = None if watch.action_seq is None else self._tx.outbox.get(watch.action_seq).request
             self._baselines.pin(watch, watch.started if request is None else request.evidence.observed_at or 0)

@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Iterable
 
-from fleetwarden.controllers.state.versions import VERDICTS_MAX
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.images import abbreviated, digest_in
 from fleetwarden.domain.policy.rules import VerifiedOn
 from fleetwarden.domain.rollouts.watch import Quarantine
 from fleetwarden.ports.stores import Tx
 
-__all__ = ["has_passed", "quarantined_digests", "shared_quarantine", "unverified"]
+__all__ = ["quarantined_digests", "shared_quarantine", "unverified"]
 
 
 def quarantined_digests(tx: Tx) -> dict[str, Quarantine]:
@@ -28,12 +27,6 @@ def shared_quarantine(tx: Tx, version: str) -> str:
     return f"{abbreviated(version)} failed on {row.service} ({row.id}): to deploy it, clear that with `{clear}`"
 
 
-def has_passed(tx: Tx, service: str, names: Collection[str]) -> bool:
-    """Whether the service's latest verdict on one of these digests or versions is a success."""
-    watches = tx.watches.of_versions(service, VERDICTS_MAX)
-    return next((watch.proven for watch in watches if (digest_in(watch.version) or watch.version) in names), False)
-
-
 def unverified(tx: Tx, required: VerifiedOn, service: Service, version: str, fleet: Iterable[Service]) -> str:
     """Why a deploy of this version does not meet the requirement, or "". A tag may move, so it proves nothing."""
     name = digest_in(version) or ("" if service.capabilities.adopts else version)
@@ -41,7 +34,7 @@ def unverified(tx: Tx, required: VerifiedOn, service: Service, version: str, fle
         return f"{version} names no digest, so it cannot be shown to have passed on {required}: deploy IMAGE:TAG@DIGEST"
     others = [each.name for each in fleet if each.name != service.name and required.matches(each.name, each.group)]
     by_tag = {each.service for each in tx.updates.all().values() if name in each.verified}
-    if any(other in by_tag or has_passed(tx, other, {name}) for other in others):
+    if by_tag.intersection(others) or any(each.has_passed({name}) for each in tx.releases.these(others).values()):
         return ""
     absent = "" if others else ", which matches no other service"
     return f"{abbreviated(version)} has not passed its watch on {required}{absent}"

@@ -1,4 +1,4 @@
-"""Quarantine: a revision that failed its watch is blocked for its service until an operator clears it.
+"""Quarantine: a revision that failed its watch is blocked for its service until it is cleared.
 
 A quarantine is written with the watch's verdict and read in the deciding transaction, so there is no race. It never
 blocks a repair, which restarts the revision already running.

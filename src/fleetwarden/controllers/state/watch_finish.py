@@ -8,6 +8,7 @@ from __future__ import annotations
 import msgspec
 
 from fleetwarden.controllers.runtime.worker import Step
+from fleetwarden.controllers.state import releases
 from fleetwarden.controllers.state.escalations import escalate_service
 from fleetwarden.controllers.state.failure_streaks import escalate
 from fleetwarden.controllers.state.quarantine import quarantine
@@ -15,26 +16,30 @@ from fleetwarden.domain.actions import Kind, Outcome, Revision
 from fleetwarden.domain.identifiers import show_id
 from fleetwarden.domain.incidents.faults import RELAPSE
 from fleetwarden.domain.incidents.wording import action_phrase
-from fleetwarden.domain.rollouts import releases
-from fleetwarden.domain.rollouts.releases import EXTERNAL
-from fleetwarden.domain.rollouts.watch import DeployWatch, OnFail, Sight, WatchStatus, WatchVerdict, proves
+from fleetwarden.domain.lifecycles import Phase
+from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.rollouts.releases import EXTERNAL, Origin, Release
+from fleetwarden.domain.rollouts.watch import RECOVERY, DeployWatch, OnFail, Sight, WatchStatus, WatchVerdict, proves
 from fleetwarden.ports.stores import Tx
 
-__all__ = ["NO_ACTION", "PENDING", "FollowUpResult", "describe_failure", "end_watch", "notify_watch"]
+__all__ = ["PENDING", "FollowUpResult", "describe_failure", "end_watch", "notify_watch"]
 
 PENDING = "pending"
-NO_ACTION = "no action is taken: "  # begins the follow-up that is left to people
 
 
 class FollowUpResult(Step, frozen=True, kw_only=True):
     """The result of a failed watch's follow-up.
 
     `told` is its notice, written once with the step's completion. `action` is the resulting outbox record, or 0.
+    A release's rollback has the `key` of its attempt, and either an action, an `approval` or a `refusal`.
     """
 
     severity: str = ""
     told: str = ""
     action: int = 0
+    key: str = ""
+    approval: int | None = None
+    refusal: str = ""
 
 
 def end_watch(tx: Tx, watch: DeployWatch, verdict: WatchVerdict) -> DeployWatch:
@@ -50,14 +55,15 @@ def end_watch(tx: Tx, watch: DeployWatch, verdict: WatchVerdict) -> DeployWatch:
         ended_at=tx.now(),
     )
     tx.watches.change(ended)
+    release = releases.watch_ended(tx, ended, verdict, rolls_back=watch.on_fail is OnFail.ROLLBACK)
+    if release is not None and release.phase is Phase.KEPT and verdict.status is WatchStatus.SUCCESS:
+        _keep(tx, ended, release)
+    if watch.kind == RECOVERY:  # its release has failed already, and that was reported
+        return ended
     if failed:
-        external = ended.source == EXTERNAL
-        if external:  # its owner decides what runs, so it is no longer a rollback target, and nothing more
-            revision = Revision(version=ended.version, definition=ended.definition)
-            tx.releases.put(releases.failed(tx.releases.of(ended.service), revision))
-        quarantined = None if external or ended.follows_rollback else quarantine(tx, ended, verdict.reason)
+        quarantined = quarantine(tx, ended, verdict.reason) if release is not None and release.quarantines else None
         aside = "" if quarantined is None else f"; version {quarantined.version} is in quarantine ({quarantined.id})"
-        if ended.follows_rollback:
+        if release is not None and release.origin is Origin.ROLLBACK:
             aside = "; that revision worked before, so look at what was not restored, such as its data or a dependency"
         summary = f"{describe_failure(ended)}: {verdict.reason}{aside}"
         crashed = not (follows or ended.changes_version) and ended.last is Sight.DOWN
@@ -71,6 +77,26 @@ def end_watch(tx: Tx, watch: DeployWatch, verdict: WatchVerdict) -> DeployWatch:
             tx, ended, "warning", f"{ended.service} could not be judged after {_occasion(ended)}: {verdict.reason}"
         )
     return ended
+
+
+def _keep(tx: Tx, watch: DeployWatch, release: Release) -> None:
+    """A release that has passed with its checks leaves its quarantine. Its pending rollback is now obsolete."""
+    note = f"it has recovered and passed watch {watch.id}"
+    for row in tx.quarantines.standing([watch.service]):
+        if not release.revision.matches(Revision(version=row.version, definition=row.definition)):
+            continue
+        if release.verified:
+            tx.quarantines.clear(row.seq, by="deploy_watch", note=note)
+        else:
+            note += f" without its checks, so {row.id} stays: fleetwarden quarantine clear {row.service} --reason …"
+    if release.origin is not Origin.ROLLBACK:
+        tx.journal.write(
+            topic="notice",
+            actor="deploy_watch",
+            subject=watch.service,
+            summary=f"{watch.service} {watch.version} had failed, and is kept: {note}",
+            detail={**NoticeKind.ROLLOUT.detail(), "watch": watch.id},
+        )
 
 
 def describe_failure(watch: DeployWatch) -> str:

@@ -7,19 +7,22 @@ notified.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 
 import msgspec
 
+from fleetwarden.controllers.state import releases
 from fleetwarden.controllers.state.watch_finish import end_watch
 from fleetwarden.domain.actions import ActionRequest, Kind, OutboxRecord, Outcome, Source, stands_for_intent
-from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, digest
-from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
+from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros
+from fleetwarden.domain.lifecycles import OutboxState
 from fleetwarden.domain.rollout_state import CheckState, Rollout
-from fleetwarden.domain.rollouts.releases import EXTERNAL
+from fleetwarden.domain.rollouts.releases import EXTERNAL, FailureCause, Origin, Release
 from fleetwarden.domain.rollouts.revisions import DEFINITION, releases_edit, to_watch
 from fleetwarden.domain.rollouts.versions import (
     ABORTED,
+    CHECK_FAILED,
+    FORBIDDEN,
     IMAGE_MISSING,
     ROLLOUTS,
     SHARED_OUTAGE,
@@ -29,6 +32,7 @@ from fleetwarden.domain.rollouts.versions import (
 )
 from fleetwarden.domain.rollouts.watch import (
     CRASHES_MAX,
+    RECOVERY,
     DeployWatch,
     Findings,
     OnFail,
@@ -42,14 +46,12 @@ from fleetwarden.ports.stores import Page, Tx, WorkDraft
 from fleetwarden.ports.watches import WatchDraft
 
 __all__ = [
-    "ATTEMPTS_MAX",
     "GRACE_S",
     "WORK_KIND",
     "begin_watch",
     "fail_rollout",
     "had_no_effect",
     "is_watched",
-    "key_of_attempt",
     "on_trial",
     "open_watch",
     "requeue_rollback",
@@ -61,6 +63,7 @@ __all__ = [
 WORK_KIND = "deploy_watch"
 GRACE_S = 15.0
 CHAIN_MAX = 50  # replaced watches to search
+_CAUSES = {ABORTED: FailureCause.ABORTED, CHECK_FAILED: FailureCause.CHECK, FORBIDDEN: FailureCause.HALTED}
 WATCHED = frozenset({Kind.RESTART, Kind.START, Kind.DEPLOY, Kind.ROLLBACK})
 
 
@@ -80,25 +83,42 @@ def on_trial(request: ActionRequest, to: OutboxState, outcome: Outcome) -> bool:
     return request.kind == Kind.DEPLOY and partial and not dry
 
 
-def begin_watch(tx: Tx, record: OutboxRecord, outcome: Outcome, window_s: float) -> DeployWatch:
+def begin_watch(
+    tx: Tx, record: OutboxRecord, outcome: Outcome, window_s: float, release: Release | None
+) -> DeployWatch:
     """Start the watch for a successful or partly applied action, as part of commit 2 or a settlement."""
     request = record.request
     before = tx.watches.running(request.target)
     if before is not None and (shown := _shown_down(tx, before, request)) is not None:
         _fail(tx, before, shown)
         before = None
-    return open_watch(tx, _draft(tx.now(), record, outcome, before, window_s), before)
+    return open_watch(tx, _of_release(_draft(tx.now(), record, outcome, before, window_s), release), before)
 
 
-def fail_rollout(tx: Tx, record: OutboxRecord, outcome: Outcome, window_s: float) -> DeployWatch:
+def fail_rollout(
+    tx: Tx, record: OutboxRecord, outcome: Outcome, window_s: float, release: Release | None
+) -> DeployWatch:
     """Record an already failed watch for a rollout whose version did not come up, as part of commit 2.
 
     Quarantine and rollback follow as for any failed watch.
     """
     before = tx.watches.running(record.request.target)
-    watch = open_watch(tx, _draft(tx.now(), record, outcome, before, window_s), before)
+    watch = open_watch(tx, _of_release(_draft(tx.now(), record, outcome, before, window_s), release), before)
     reason = f"{'not up: ' * not_up(outcome)}{outcome.detail[:300]}"
-    return end_watch(tx, watch, WatchVerdict(status=WatchStatus.FAILED, reason=reason))
+    cause = next((cause for code, cause in _CAUSES.items() if failed_by(outcome, code)), None)
+    return end_watch(tx, watch, WatchVerdict(status=WatchStatus.FAILED, reason=reason, cause=cause))
+
+
+def _of_release(draft: WatchDraft, release: Release | None) -> WatchDraft:
+    """The rollback to a release that has no verdict yet is followed up like that release."""
+    if release is None or not release.is_rollback:
+        return draft
+    return msgspec.structs.replace(
+        draft,
+        on_fail=OnFail.ESCALATE if release.origin is Origin.ROLLBACK else OnFail.ROLLBACK,
+        source=EXTERNAL if release.origin is Origin.EXTERNAL else draft.source,
+        findings=msgspec.structs.replace(draft.findings, restored=True),
+    )
 
 
 def open_watch(tx: Tx, draft: WatchDraft, before: DeployWatch | None) -> DeployWatch:
@@ -108,6 +128,7 @@ def open_watch(tx: Tx, draft: WatchDraft, before: DeployWatch | None) -> DeployW
     watch = tx.watches.begin(draft)
     if before is not None:
         tx.watches.replaced(before.seq, watch.seq)
+    releases.watch_began(tx, watch, before)
     tx.work.enqueue(step_of(watch, tx.now()))
     return watch
 
@@ -186,7 +207,7 @@ def _carried_over(rollout: Rollout | None) -> Findings:
     """A check that passed beside stable replicas in a pause has shown that the release is not its cause."""
     states = {} if rollout is None or not rollout.paused else rollout.checks
     checks = {name: CheckState(compared=True) for name, state in states.items() if state.compared}
-    return Findings(checks=checks, aborted=bool(rollout and rollout.halt and rollout.halt.code == ABORTED))
+    return Findings(checks=checks)
 
 
 def _crashed(watch: DeployWatch, request: ActionRequest) -> bool:
@@ -195,7 +216,8 @@ def _crashed(watch: DeployWatch, request: ActionRequest) -> bool:
     late = (request.evidence.observed_at or 0) >= watch.grace_until and not facts.get("follows_dependency")
     named = [each for each in facts.get("instances", ()) if str(each.get("id")) == replica]
     down = any(each.get("status") == "down" and each.get("version") == watch.version for each in named)
-    return request.kind == Kind.RESTART and watch.changes_version and late and down
+    shared = watch.findings.partial and not facts.get("ready")
+    return request.kind == Kind.RESTART and watch.changes_version and late and down and not shared
 
 
 def _on_fail(request: ActionRequest, from_replicas: int | None) -> OnFail:
@@ -221,7 +243,9 @@ def _shown_down(tx: Tx, watch: DeployWatch, request: ActionRequest) -> Probe | N
     seen, facts = request.evidence.observed_at, request.evidence.facts
     if request.kind != Kind.RESTART or seen is None or seen <= watch.settled or facts.get("follows_dependency"):
         return None
-    repaired = watch.kind == Kind.RESTART  # no grace after a repair, or a crash loop exhausts the budget
+    if watch.findings.partial and not facts.get("ready"):  # the other replicas share the outage
+        return None
+    repaired = watch.kind in (Kind.RESTART, RECOVERY)  # no grace after a repair, or a crash loop exhausts the budget
     if seen < watch.grace_until and not repaired:
         return None
     instances = [instance for instance in facts.get("instances", ()) if isinstance(instance, Mapping)]
@@ -280,9 +304,7 @@ def _fail(tx: Tx, watch: DeployWatch, probe: Probe) -> None:
     end_watch(tx, seen, WatchVerdict(status=WatchStatus.FAILED, reason=f"down: {probe.detail}"))
 
 
-ATTEMPTS_MAX = 3  # ineffective rollback attempts per watch
 PULL_AGAIN: Micros = 60 * SECOND
-WATCHES_READ = 200
 
 
 def had_no_effect(record: OutboxRecord) -> bool:
@@ -297,14 +319,6 @@ def _pull_failed(record: OutboxRecord) -> bool:
     return record.outcome is not None and record.outcome.code == IMAGE_MISSING
 
 
-def key_of_attempt(tx: Tx, watch: DeployWatch) -> str | None:
-    """Return the idempotency key of the watch's current rollback attempt, or None if attempts are exhausted.
-
-    The key changes only after an attempt has had no effect.
-    """
-    return next((key for key in _keys(watch) if not _lost(tx, key)), None)
-
-
 def retry_follow_up(tx: Tx, record: OutboxRecord) -> None:
     """Requeue the watch's follow-up if this rollback had no effect. Runs in the transaction that ends the record."""
     if had_no_effect(record):
@@ -315,27 +329,9 @@ def requeue_rollback(tx: Tx, request: ActionRequest, delay: Micros = 0) -> None:
     """Requeue the follow-up behind a watch's rollback request, since no pass would propose it again."""
     if request.kind != Kind.ROLLBACK or request.source != Source.DEPLOY_WATCH:
         return
-    first = request.key.partition(".")[0]  # a grant's key is prefixed with the original request's key
-    for watch in tx.watches.of_versions(request.target, WATCHES_READ):
-        failed = watch.status is WatchStatus.FAILED and watch.on_fail is OnFail.ROLLBACK
-        if failed and first in _keys(watch):
+    release = tx.releases.of(request.target).of_rollback(request.key)
+    if release is not None and release.watch_seq is not None:
+        for watch in tx.watches.these([release.watch_seq]).values():
+            releases.rollback_lost(tx, watch)
             tx.watches.follow_again(watch.seq)
             tx.work.enqueue(step_of(watch, tx.now() + delay))
-            return
-
-
-def _keys(watch: DeployWatch) -> Iterator[str]:
-    for attempt in range(ATTEMPTS_MAX):
-        named = ["deploy_watch", watch.service, watch.seq, watch.started]
-        yield digest(named if attempt == 0 else [*named, attempt]).removeprefix("sha256:")
-
-
-def _lost(tx: Tx, key: str) -> bool:
-    decision = tx.decisions.by_key(key)
-    if decision is None:
-        return False
-    approval_seq = decision.approval_seq
-    record = tx.outbox.by_key(key) if approval_seq is None else tx.outbox.by_approval(approval_seq)
-    if record is None:
-        return approval_seq is not None and tx.approvals.get(approval_seq).status is ApprovalState.EXPIRED
-    return had_no_effect(record)

@@ -94,14 +94,14 @@ class ImageCleanup:
 
 def _decision(tx: Tx, service: Service) -> str:
     """The decision of the service's last release, if that has passed its watch and no freeze applies. Otherwise ""."""
-    watch = tx.watches.newest_change(service.name)
-    if watch is None or not watch.proven:
+    release = tx.releases.of(service.name).latest
+    if release is None or not release.verified or release.action_seq is None:
         return ""
     for freeze in tx.freezes.active():
         if covers(freeze.scope, freeze.value, kind=Kind.DEPLOY, target=service.name, group=service.group):
             return ""
     with suppress(NotFound):  # retention has removed it
-        return "" if watch.action_seq is None else show_id("D", tx.outbox.get(watch.action_seq).decision_seq)
+        return show_id("D", tx.outbox.get(release.action_seq).decision_seq)
     return ""
 
 

@@ -1,23 +1,21 @@
-"""The history of a new image on a service, from the ledger: in progress, passed or declined."""
+"""The history of a new image on a service, from its releases and approvals: in progress, passed or declined."""
 
 from __future__ import annotations
 
 from collections.abc import Collection
 from enum import Enum, auto
 
-from fleetwarden.controllers.state.image_verdicts import has_passed
-from fleetwarden.domain.actions import ActionApproval, Kind, Revision, Source
+from fleetwarden.domain.actions import ActionApproval, Kind, Source
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.images import digest_in, same_tag
-from fleetwarden.domain.lifecycles import ApprovalState
+from fleetwarden.domain.lifecycles import ApprovalState, Phase
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.rollouts.releases import running_revisions
+from fleetwarden.domain.rollouts.releases import History, Release, running_revisions
 from fleetwarden.domain.rollouts.versions import IMAGE_MISSING
-from fleetwarden.domain.rollouts.watch import DeployWatch, WatchStatus
 from fleetwarden.domain.updates.candidates import Follower
 from fleetwarden.ports.stores import Tx
 
-__all__ = ["Attempt", "Stage", "attempt_of", "change_in_progress", "watch_of_tag"]
+__all__ = ["Attempt", "Stage", "attempt_of", "change_in_progress", "release_of_tag"]
 
 ASK_AGAIN: Micros = 86_400 * SECOND  # after an approval has expired
 PULL_AGAIN: Micros = 1_800 * SECOND  # so that retries use up no rate limit of the registry or the policy
@@ -47,8 +45,8 @@ def change_in_progress(tx: Tx, name: str) -> tuple[str, str]:
     if record is not None:
         version = str(record.request.params.get("version", ""))
         return version, "it is rolling out" if version else "an action is in progress"
-    watch = tx.watches.running(name)
-    return (watch.version, "it is being watched") if watch is not None and watch.changes_version else ("", "")
+    release = next((history.watched for history in tx.releases.open([name]).values()), None)
+    return ("", "") if release is None else (release.revision.version, "it is being watched")
 
 
 def attempt_of(tx: Tx, follower: Follower, digests: Collection[str], requested_at: Micros) -> Attempt:
@@ -64,69 +62,58 @@ def attempt_of(tx: Tx, follower: Follower, digests: Collection[str], requested_a
                 reason = f"it requires approval: {why}" if why else "it requires approval"
                 return Attempt(stage=Stage.APPROVAL, reason=reason, approval=approval.id)
             return Attempt(stage=Stage.IN_PROGRESS, reason="it is approved", approval=approval.id)
+    history = tx.releases.of(name)
     if any(each in digests for each in follower.image.digests):
-        return _running(tx, follower, digests)
-    return _left(tx, follower, digests) or _answered(tx, name, digests, requested_at) or Attempt()
+        return _present(history, follower, digests)
+    return _absent(history, follower, digests) or _answered(tx, name, digests, requested_at) or Attempt()
 
 
 def _names(approval: ActionApproval, digests: Collection[str]) -> bool:
     return digest_in(str(approval.request.params.get("version", ""))) in digests
 
 
-def watch_of_tag(tx: Tx, follower: Follower) -> DeployWatch | None:
-    """The watch of a release that named only a tag, if its revision shows that it judged the running image."""
-    watch = tx.watches.newest_change(follower.service.name)
-    if watch is None or digest_in(watch.version) or not follower.service.capabilities.resolves_tags:
+def release_of_tag(history: History, follower: Follower) -> Release | None:
+    """The latest release, if it named only a tag and its revision shows that it brought the running image."""
+    release = history.latest
+    if release is None or digest_in(release.revision.version) or not follower.service.capabilities.resolves_tags:
         return None
-    watched = Revision(version=watch.version, definition=watch.definition)
-    return watch if running_revisions(follower.observed) == [watched] else None
+    return release if running_revisions(follower.observed) == [release.revision] else None
 
 
-def _running(tx: Tx, follower: Follower, digests: Collection[str]) -> Attempt:
-    name, watch = follower.service.name, watch_of_tag(tx, follower)
-    if has_passed(tx, name, digests) or (watch is not None and watch.proven):
+def _present(history: History, follower: Follower, digests: Collection[str]) -> Attempt:
+    release = release_of_tag(history, follower)
+    if history.has_passed(digests) or (release is not None and release.verified):
         return Attempt(stage=Stage.PASSED)
-    if watch is not None and watch.status is WatchStatus.RUNNING:
+    if release is not None and release.phase is Phase.WATCHING:
         return Attempt(stage=Stage.IN_PROGRESS, reason="it is being watched")
-    if watch is not None and watch.status is WatchStatus.FAILED:
-        return Attempt(stage=Stage.DECLINED, reason=f"it failed on {name}, where it was released by its tag")
+    if release is not None and release.has_failed:
+        return Attempt(stage=Stage.DECLINED, reason=f"it failed on {history.service}, where it was released by its tag")
     return Attempt()
 
 
-def _left(tx: Tx, follower: Follower, digests: Collection[str]) -> Attempt | None:
+def _absent(history: History, follower: Follower, digests: Collection[str]) -> Attempt | None:
     """The last deploy brought the image, which no longer runs. Deploying it again would fight whoever removed it."""
-    name, rolled_back = follower.service.name, False
-    for ran in tx.versions.of_service(name, 10):
-        if ran.kind != Kind.DEPLOY:
-            rolled_back |= ran.kind == Kind.ROLLBACK
-        elif digest_in(ran.version) not in digests:
-            return None
-        elif follower.observed.observed_at <= ran.at:
-            return Attempt(stage=Stage.IN_PROGRESS, reason="it is rolling out")
-        elif any(
-            row.version == ran.version and (row.cleared_at or 0) >= ran.at
-            for row in tx.quarantines.cleared_last([name])
-        ):
-            return None
-        elif rolled_back:
-            return Attempt(stage=Stage.DECLINED, reason=f"it was rolled back on {name}")
-        elif ran.complete and not _lost_by_accident(tx, follower, ran.version):
-            reason = (
-                "it was deployed, and another tool has replaced it: pull it there, or update the file that names it"
-            )
-            return Attempt(stage=Stage.UNDONE, reason=reason)
-        else:
-            return None
-    return None
-
-
-def _lost_by_accident(tx: Tx, follower: Follower, version: str) -> bool:
-    """Until an update has passed, its tag names the old image on the engine, which any `compose up` returns to."""
-    service, running = follower.service, follower.observed.version
-    if not service.capabilities.stepped or digest_in(running) or not same_tag(running, version):
-        return False
-    deploys = sum(each.version == version for each in tx.versions.of_service(service.name, 10))
-    return deploys == 1 and not has_passed(tx, service.name, {digest_in(version)})
+    deploys = [each for each in history.effective if each.is_deploy and each.action_seq is not None]
+    if not deploys or digest_in((last := deploys[0]).revision.version) not in digests:
+        return None
+    if follower.observed.observed_at <= last.at:
+        return Attempt(stage=Stage.IN_PROGRESS, reason="it is rolling out")
+    if last.cleared:
+        return None
+    if any(each.is_rollback and each.number > last.number for each in history.effective):
+        return Attempt(stage=Stage.DECLINED, reason=f"it was rolled back on {history.service}")
+    running, once = (
+        follower.observed.version,
+        sum(each.revision.version == last.revision.version for each in deploys) == 1,
+    )
+    # Until an update has passed, its tag names the old image on the engine, which any `compose up` returns to.
+    by_tag = (
+        follower.service.capabilities.stepped and not digest_in(running) and same_tag(running, last.revision.version)
+    )
+    if last.partial or (by_tag and once and not last.verified):
+        return None
+    reason = "it was deployed, and another tool has replaced it: pull it there, or update the file that names it"
+    return Attempt(stage=Stage.UNDONE, reason=reason)
 
 
 def _answered(tx: Tx, name: str, digests: Collection[str], requested_at: Micros) -> Attempt | None:

@@ -16,8 +16,7 @@ from fleetwarden.controllers.admission.context import PolicyContext
 from fleetwarden.controllers.admission.gate import precheck
 from fleetwarden.controllers.reconciler.backoff import ProposalFilter
 from fleetwarden.controllers.state.image_verdicts import quarantined_digests
-from fleetwarden.controllers.state.versions import HISTORY_MAX, as_it_ran
-from fleetwarden.controllers.updates.history import Attempt, Stage, attempt_of, change_in_progress, watch_of_tag
+from fleetwarden.controllers.updates.history import Attempt, Stage, attempt_of, change_in_progress, release_of_tag
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, Source, Verdict
 from fleetwarden.domain.blocks import Block, Cause
 from fleetwarden.domain.fleet import DesiredState, Presence, ServiceStatus
@@ -129,7 +128,7 @@ class UpdatePlanner:
             reason = f"it runs an image that has failed on {row.service}: {row.reason[:200]}"
             member.set(UpdateState.FAILED, reason, command=f"fleetwarden explain {member.name}")
         elif not follower.reference.digest:
-            if (watch := watch_of_tag(self._tx, follower)) is not None and watch.proven:
+            if (release := release_of_tag(self._tx.releases.of(member.name), follower)) and release.verified:
                 member.update = replace(member.update, verified=follower.image.digests)
         elif member.update.state is not UpdateState.ERROR:
             version, reason = change_in_progress(self._tx, member.name)
@@ -207,13 +206,10 @@ class UpdatePlanner:
         """A digest that no action of the plane has set is the user's choice, which a whole selector does not undo."""
         if not (follower.block.of_selector and follower.reference.digest):
             return False
-        history = self._tx.versions.of_service(follower.service.name, HISTORY_MAX)
-        running = follower.observed.version
-        deploys = [each for each in history if each.kind == Kind.DEPLOY]
-        restored = (
-            as_it_ran(self._tx, follower.service.name, each.before) for each in deploys if "@" not in each.before
+        running, releases = follower.observed.version, self._tx.releases.of(follower.service.name).effective
+        return not any(
+            each.pinned == running or (each.is_deploy and each.revision.version == running) for each in releases
         )
-        return all(each.version != running for each in deploys) and running not in restored
 
     def _is_permitted(self, member: _Member) -> bool:
         """Whether policy would allow the update or ask for approval. Nothing is written for one that it would deny."""

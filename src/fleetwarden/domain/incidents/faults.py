@@ -28,8 +28,11 @@ from fleetwarden.domain.images import abbreviated
 from fleetwarden.domain.incidents import remedies
 from fleetwarden.domain.incidents.model import Fault, IncidentKind, NextStep, Remedy
 from fleetwarden.domain.incidents.wording import action_phrase, clipped
+from fleetwarden.domain.lifecycles import Phase
 from fleetwarden.domain.reconciliation.planner import still_needed
 from fleetwarden.domain.records import Record
+from fleetwarden.domain.rollouts.releases import Origin, Release, running_revisions
+from fleetwarden.domain.rollouts.rollback import NoRollback, Outlook, Target
 
 __all__ = [
     "RELAPSE",
@@ -37,7 +40,6 @@ __all__ = [
     "REPEATED_FAILURE",
     "Delays",
     "Escalation",
-    "FailedRelease",
     "Situation",
     "assess",
     "assess_invalid",
@@ -79,30 +81,11 @@ class Escalation(Record):
     reason: str
 
 
-class FailedRelease(Record):
-    """The latest release, which failed its watch at `at`.
-
-    `runs`: it still runs. `accepted`: a person has decided to keep it. `undecided`: its rollback is not yet proposed.
-    `follow_up` says why nothing is done, and `back_to` is the version that a rollback would restore.
-    """
-
-    at: Micros
-    version: str
-    reason: str
-    action: int | None = None
-    runs: bool = False
-    accepted: bool = False
-    rejected: bool = False  # its rollback was
-    undecided: bool = False
-    quarantined: bool = False
-    follow_up: str = ""
-    back_to: str = ""
-
-
 class Situation(Record):
     """Everything about one service at `now`.
 
     - `running`: the request that is being executed. `changing`: the observation may show that, and no failure.
+    - `release`: its last release that failed. `remedy`: the rollback for that one.
     - `watched`: the version of a release that is still being judged, or None.
     - `verified_at`: when a watch last succeeded with every replica ready.
     - `recurs`: it had an incident a short while ago.
@@ -120,7 +103,8 @@ class Situation(Record):
     running: ActionRequest | None = None
     changing: bool = False
     escalation: Escalation | None = None
-    release: FailedRelease | None = None
+    release: Release | None = None
+    remedy: Target | NoRollback | None = None
     watched: str | None = None
     verified_at: Micros = 0
     recurs: bool = False
@@ -191,7 +175,7 @@ def _with_shortage(fault: Fault | None, situation: Situation, delays: Delays) ->
         was_failing = known.title and not (known.ready or known.observer) and known.healthy_since is None
         fault = known if was_failing else _unobserved(known, situation, delays)
     elif fault is None or fault.healthy_since is not None or not has_failed(observed):
-        release = situation.release if situation.release is not None and situation.release.runs else None
+        release = situation.release if _is_unresolved(situation, observed) else None
         fault = _failing(_measured(known, situation, observed), situation, observed, release, delays)
     return replace(
         fault,
@@ -240,12 +224,11 @@ def _assess_observed(
         since = now if situation.escalation is None else min(now, situation.escalation.at)
         known = _new(situation, since, opens_at=since + delays.other)
     fault = _measured(known, situation, observed)
-    release = situation.release
-    if release is not None and not (release.runs and not release.accepted) and release.at < fault.since - SHOWN_MIN:
+    release, unresolved = situation.release, _is_unresolved(situation, observed)
+    if release is not None and not unresolved and _failed_at(release) < fault.since - SHOWN_MIN:
         release = None  # it failed before this fault began
     if release is not None:
-        fault = replace(fault, failed_version=release.version, release=release.action)
-    unresolved = release is not None and release.runs and not release.accepted
+        fault = replace(fault, failed_version=release.revision.version, release=release.action_seq)
     if is_healthy(observed) and not unresolved:
         return _recovering(fault, situation, observed, release)
     if fault.title and not (has_failed(observed) or unresolved or situation.escalation):  # it starts, and may fail
@@ -254,7 +237,26 @@ def _assess_observed(
         if not (observed.ready and fault.kind is IncidentKind.DOWN):
             fault = replace(fault, cause=_slow_start(observed) or fault.cause)
             return replace(fault, **_plan(situation, observed, None))
-    return _failing(fault, situation, observed, release if release is not None and release.runs else None, delays)
+    return _failing(fault, situation, observed, release if unresolved else None, delays)
+
+
+def _is_unresolved(situation: Situation, observed: ObservedService) -> bool:
+    """Whether a failed release runs, and nobody has decided to keep it. Another tool's has no quarantine to clear."""
+    release = situation.release
+    if release is None or not release.runs or release.phase is Phase.KEPT:
+        return False
+    waits = release.undecided or any(each.request.kind == Kind.ROLLBACK for each in situation.approvals)
+    tolerated = release.accepted or release.origin is Origin.EXTERNAL or not release.revision.version
+    settled = observed.status is ServiceStatus.UP and situation.running is None and not observed.stepping
+    return not (tolerated and settled and not waits and len(running_revisions(observed)) <= 1)
+
+
+def _failed_at(release: Release) -> Micros:
+    return 0 if release.failure is None else release.failure.at
+
+
+def _failure(release: Release) -> str:
+    return "" if release.failure is None else release.failure.text
 
 
 def _slow_start(observed: ObservedService) -> str:
@@ -330,7 +332,7 @@ def _measured(fault: Fault, situation: Situation, observed: ObservedService) -> 
 
 
 def _failing(
-    fault: Fault, situation: Situation, observed: ObservedService, release: FailedRelease | None, delays: Delays
+    fault: Fault, situation: Situation, observed: ObservedService, release: Release | None, delays: Delays
 ) -> Fault:
     block, failed = _block(situation), failed_replicas(observed)
     kind = IncidentKind.FAILED_RELEASE if release else IncidentKind.DEGRADED if observed.ready else IncidentKind.DOWN
@@ -351,7 +353,7 @@ def _failing(
     if situation.watched is not None and not for_a_person:
         notify_at = max(notify_at, fault.since + VERDICT_MAX)
     if release is not None:
-        notify_at = min(notify_at, release.at + FOLLOW_UP_MAX * release.undecided)
+        notify_at = min(notify_at, _failed_at(release) + FOLLOW_UP_MAX * release.undecided)
         handled = (release.undecided and not frozen) or (situation.running is not None and not _approvals(situation))
     else:
         handled = fault.escalated_at is None or restored
@@ -360,7 +362,7 @@ def _failing(
         fault,
         kind=kind,
         title=_title(fault, observed, release, situation.watched, restored=restored),
-        cause=clipped(cause if release is None or failed else release.reason, TEXT_MAX),
+        cause=clipped(cause if release is None or failed else _failure(release), TEXT_MAX),
         opens_at=fault.opens_at if routine else fault.since,
         notify_at=notify_at,
         critical=not (handled and (observed.ready or restored or release is not None)),
@@ -377,14 +379,16 @@ def _failing(
 
 
 def _title(
-    fault: Fault, observed: ObservedService, release: FailedRelease | None, watched: str | None, *, restored: bool
+    fault: Fault, observed: ObservedService, release: Release | None, watched: str | None, *, restored: bool
 ) -> str:
     if observed.status is ServiceStatus.UNKNOWN and not _exited(observed):
         return f"{fault.service} has failed and cannot be observed"
     if observed.presence is not Presence.STARTED:
         return f"{fault.service} is not started"
     if release is not None:
-        state = f"{abbreviated(release.version)} failed" if release.version else "has a failed release"
+        state = (
+            f"{abbreviated(release.revision.version)} failed" if release.revision.version else "has a failed release"
+        )
     elif watched is not None:
         state = f"{watched} is failing" if watched else "has a failing release"
     elif restored:
@@ -421,7 +425,7 @@ def _left_alone(situation: Situation, observed: ObservedService) -> tuple[str, N
         back = replace(remedies.roll_back(name, ""), label="If it is stuck, roll it back")
         if running is not None and running.kind == Kind.DEPLOY:
             return why, replace(back, command=f"fleetwarden rollout abort {name}")
-        failed = situation.release is not None and situation.release.runs
+        failed = _is_unresolved(situation, observed)
         if situation.watched is not None or (failed and situation.release and situation.release.undecided):
             return why, back
         if running is None and not (replica.incurable or failed):
@@ -437,14 +441,16 @@ def _approvals(situation: Situation) -> list[ActionApproval]:
     useful = [each for each in situation.approvals if each.request.kind in REPAIRS or each.id == ref]
     if judge(None, situation.observed).is_known:  # the grant of an obsolete one would be refused
         useful = [each for each in useful if not still_needed(each.request, situation.service, situation.observed)]
+    if isinstance(situation.remedy, NoRollback) and situation.remedy.outlook in (Outlook.DONE, Outlook.SUPERSEDED):
+        useful = [each for each in useful if each.request.kind != Kind.ROLLBACK or each.request.is_manual]
     return sorted(useful, key=lambda each: (each.request.kind != Kind.ROLLBACK, each.id != ref))
 
 
-def _plan(situation: Situation, observed: ObservedService, release: FailedRelease | None) -> dict[str, object]:
+def _plan(situation: Situation, observed: ObservedService, release: Release | None) -> dict[str, object]:
     """The fields that say what blocks the repair, what the plane is doing, and what a person can do."""
     name, block, running = situation.service.name, _block(situation), situation.running
     failed = failed_replicas(observed)
-    current = observed.version if release is None else release.version
+    current = observed.version if release is None else release.revision.version
     steps: list[NextStep] = [remedies.approve(each, current) for each in _approvals(situation)[:1]]
     progress, blocked_by = "", "" if block is None else block.reason
     if running is not None:
@@ -458,20 +464,19 @@ def _plan(situation: Situation, observed: ObservedService, release: FailedReleas
     if release is not None and running is None:
         if (
             release.undecided
-            and situation.now - release.at > SHOWN_MIN
+            and situation.now - _failed_at(release) > SHOWN_MIN
             and (block is None or block.cause is Cause.ROLLBACK)
         ):
             steps.append(remedies.roll_back(name, ""))
         refused = block is not None and block.kind == Kind.ROLLBACK and block.cause is not Cause.ROLLBACK
         if not (release.undecided or refused or any(step.kind == Kind.ROLLBACK for step in steps)):
-            blocked_by = release.follow_up or blocked_by
-            fix = remedies.inspect(name, "There is no good version to roll back to: deploy a fix")
-            steps.insert(0, remedies.roll_back(name, release.back_to, current) if release.back_to else fix)
+            blocked_by = (release.rollback and release.rollback.refusal) or blocked_by
+            steps = [*_way_out(situation, current), *steps]
     if block is not None and block.cause not in (*_APPROVALS, Cause.ROLLBACK):
         step = remedies.for_block(block, _to_restart(observed, failed))
         steps.insert(0 if block.info.postpones else len(steps), step)
-    if release is not None and release.quarantined and running is None:
-        steps.append(remedies.clear_quarantine(name, release.version))
+    if release is not None and situation.service.quarantine_of(release.revision) and running is None:
+        steps.append(remedies.clear_quarantine(name, release.revision.version))
     if not _approvals(situation) and (left := _left_alone(situation, observed)) is not None:
         progress, steps, blocked_by = left[0], [left[1], remedies.inspect(name)], ""
     steps = _past_denial(steps, situation.denial)
@@ -487,6 +492,14 @@ def _plan(situation: Situation, observed: ObservedService, release: FailedReleas
         "blocked_by": clipped(blocked_by, TEXT_MAX),
         "waits_for": block.ref if block is not None and block.cause is Cause.DEPENDENCY else "",
     }
+
+
+def _way_out(situation: Situation, current: str) -> list[NextStep]:
+    name, remedy = situation.service.name, situation.remedy
+    if isinstance(remedy, Target):
+        return [remedies.roll_back(name, remedy.name, current)]
+    stuck = remedy is None or remedy.outlook is Outlook.ESCALATE
+    return [remedies.inspect(name, "There is no good version to roll back to: deploy a fix")] * stuck
 
 
 def _past_denial(steps: list[NextStep], denial: Block | None) -> list[NextStep]:
@@ -507,9 +520,7 @@ def _runs(observed: ObservedService) -> bool:
     return not observed.template or any(each.starting_since for each in observed.instances)
 
 
-def _recovering(
-    fault: Fault, situation: Situation, observed: ObservedService, release: FailedRelease | None
-) -> Fault | None:
+def _recovering(fault: Fault, situation: Situation, observed: ObservedService, release: Release | None) -> Fault | None:
     now, name, ready = situation.now, fault.service, f"{fault.ready} of {fault.total} ready"
     if fault.opens_at > now:
         return None
@@ -523,7 +534,7 @@ def _recovering(
             )
             title = abbreviated(f"{name} {fault.failed_version or 'had a release that'} failed and {runs}, {ready}")
             if release is not None and situation.escalation is not None:
-                fault = replace(fault, cause=clipped(release.reason, TEXT_MAX))
+                fault = replace(fault, cause=clipped(_failure(release), TEXT_MAX))
         elif fault.observer:
             title = f"{name} is observed again, {ready}"
         elif escalated:

@@ -53,7 +53,7 @@ __all__ = [
 ]
 
 LISTED_MAX = 20
-_KEPT = ("scaling", impact.FACT, releases.APPROVAL, releases.LEAVES, releases.REPLACES)  # by every observation
+_KEPT = ("scaling", impact.FACT, releases.APPROVAL, releases.REPLACES)  # by every observation
 DETAIL_MAX = 300  # limit on observer detail in evidence
 
 
@@ -414,8 +414,8 @@ def _scale_still_needed(request: ActionRequest, service: Service, observed: Obse
 
 
 def _rollout_still_needed(request: ActionRequest, service: Service, observed: ObservedService) -> str | None:
-    if request.kind == Kind.ROLLBACK:
-        return _rollback_still_needed(request, service, observed)
+    if request.kind == Kind.ROLLBACK:  # the rest follows from its release
+        return None if observed.presence is Presence.STARTED else f"{observed.name} is no longer running"
     if service.desired is DesiredState.STOPPED or observed.presence is not Presence.STARTED:
         return f"{service.name} is no longer running"
     if request.source == Source.FOLLOW:
@@ -436,25 +436,6 @@ def _update_still_needed(request: ActionRequest, service: Service, observed: Obs
         return f"{service.name} no longer follows a registry"
     if observed.version != request.evidence.facts.get(releases.REPLACES):
         return f"{service.name} runs another version now"
-    return None
-
-
-def _rollback_still_needed(request: ActionRequest, service: Service, observed: ObservedService) -> str | None:
-    """A watch's rollback stays valid while any version other than its target is running."""
-    wanted = request.params.get("version")
-    if observed.presence is not Presence.STARTED:
-        return f"{observed.name} is no longer running"
-    failed = request.evidence.facts.get(releases.REPLACES)
-    if failed and observed.version not in ("", failed, wanted) and failed not in versions.running(observed):
-        return f"the failed version of {observed.name} no longer runs"
-    leaves = request.evidence.facts.get(releases.LEAVES)
-    if leaves and all(revision.definition != leaves for revision in releases.running_revisions(observed)):
-        return f"the failed revision of {observed.name} no longer runs"
-    if DEFINITION in request.params and not observed.template:
-        restored = all(replica.definition == request.params[DEFINITION] for replica in observed.instances)
-        return f"{observed.name} runs that definition now" if restored else None
-    if DEFINITION not in request.params and list(versions.deployed(service, observed)) == [wanted]:
-        return f"{observed.name} runs version {wanted} now"
     return None
 
 

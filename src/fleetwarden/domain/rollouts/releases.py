@@ -1,87 +1,235 @@
-"""The revisions of a workload that other tools can release too: which one runs, and which have been fully ready."""
+"""The record of a release, and a service's history of them. Pure.
+
+This is the only account of how far a release is, whether it has failed, and which revision is stable. `progression`
+has the events that change it, and `controllers.state.releases` is its only writer.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
-from msgspec.structs import replace
+from collections.abc import Collection, Iterator
+from enum import StrEnum, auto
 
 from fleetwarden.domain.actions import Revision
-from fleetwarden.domain.fleet import ObservedService, Presence, ServiceStatus
+from fleetwarden.domain.fleet import ObservedService
 from fleetwarden.domain.identifiers import Micros
+from fleetwarden.domain.images import digest_in
+from fleetwarden.domain.lifecycles import Phase
 from fleetwarden.domain.records import Record
+from fleetwarden.domain.rollouts import versions
 
 __all__ = [
     "APPROVAL",
     "EXTERNAL",
-    "LEAVES",
     "REPLACES",
-    "Releases",
-    "failed",
-    "observed_in",
+    "Failure",
+    "FailureCause",
+    "History",
+    "Origin",
+    "Release",
+    "Rollback",
     "running_revisions",
-    "stable_before",
 ]
 
 EXTERNAL = "external"  # the source of the watch of a release by another tool
 APPROVAL = "approval"  # in a request's evidence: why it requires approval, whatever its tier
-LEAVES = "leaves"  # in a rollback's evidence: the definition that it is to replace
-REPLACES = "replaces"  # in the evidence of an update or a watch's rollback: the version that it is to replace
-KEPT = 5
+REPLACES = "replaces"  # in the evidence of an update: the version that it is to replace
 
 
-class Releases(Record):
-    """`ready` and `failed` have the latest first. Observations up to `at` are out of date."""
+class Origin(StrEnum):
+    """It decides whether a failure quarantines and a rollback needs approval, and never the rollback's target."""
+
+    FOUND = auto()  # it was running when the plane first saw it, or came with a start
+    DEPLOY = auto()
+    EDIT = auto()  # a restart that applies an edited definition
+    FOLLOW = auto()
+    EXTERNAL = auto()
+    ROLLBACK = auto()
+
+
+class FailureCause(StrEnum):
+    UNHEALTHY = auto()
+    CHECK = auto()
+    ABORTED = auto()  # by a person, so only a person can keep it
+    HALTED = auto()  # its rollout ended halfway, which says nothing about the revision
+
+
+class Failure(Record):
+    cause: FailureCause
+    at: Micros
+    text: str
+
+
+class Rollback(Record, omit_defaults=True):
+    """The automatic rollback of a failed release. `key` is the idempotency key of its current attempt."""
+
+    key: str
+    attempt: int = 0
+    decided: bool = False
+    approval_seq: int | None = None
+    action_seq: int | None = None
+    refusal: str = ""  # why none was proposed or allowed
+
+
+class Release(Record, omit_defaults=True):
+    """One attempt to run a revision. A repair is not a release."""
+
+    number: int  # within its service
+    revision: Revision
+    origin: Origin
+    phase: Phase
+    at: Micros  # when its action ended, or else when it began or was found
+    pinned: str = ""  # its tag with the digest that ran, where the tag has moved since
+    action_seq: int | None = None
+    undoes: int | None = None  # the number of the release that it rolls back automatically
+    runs: bool = False  # on some replica, when that was last known
+    partial: bool = False  # its rollout ended before every replica ran it
+    ready_at: Micros | None = None  # when it was first fully ready, or first again after its failure
+    watch_seq: int | None = None  # the watch that judges it, or that gave its verdict
+    due: bool = False  # it is unverified, and gets another watch once it can be judged
+    resumed: int = 0  # how many such watches it has had
+    failure: Failure | None = None
+    rollback: Rollback | None = None
+    rejected: bool = False  # by a person: its rollback
+    cleared: bool = False  # by a person: its quarantine
+    recheck_at: Micros = 0  # no watch of its recovery begins earlier
+    verified: bool = False  # it has passed a whole watch with its checks
+
+    @property
+    def has_failed(self) -> bool:
+        """Whether a failure counts against its revision."""
+        failure = self.failure
+        if failure is None or failure.cause is FailureCause.HALTED or self.phase is Phase.KEPT:
+            return False
+        return self.origin is not Origin.ROLLBACK or (self.ready_at or 0) <= failure.at  # it worked before
+
+    @property
+    def is_open(self) -> bool:
+        """Whether an observation may have to move it on."""
+        unjudged = self.phase is Phase.WATCHING or self.due
+        return self.phase in (Phase.ROLLING, Phase.FAILED) or (self.runs and unjudged)
+
+    @property
+    def is_rollback(self) -> bool:
+        """A return to a release that had no verdict yet has the origin of that one."""
+        return self.origin is Origin.ROLLBACK or self.undoes is not None
+
+    @property
+    def is_deploy(self) -> bool:
+        return self.origin in (Origin.DEPLOY, Origin.FOLLOW) and not self.is_rollback
+
+    @property
+    def quarantines(self) -> bool:
+        """Another tool's release is for its owner to withdraw."""
+        return self.has_failed and self.origin in (Origin.DEPLOY, Origin.EDIT, Origin.FOLLOW)
+
+    @property
+    def undecided(self) -> bool:
+        """Whether its rollback has yet to be proposed."""
+        return self.phase is Phase.FAILED and self.rollback is not None and not self.rollback.decided
+
+    @property
+    def accepted(self) -> bool:
+        return self.rejected or self.cleared
+
+    @property
+    def may_be_kept(self) -> bool:
+        aborted = self.failure is not None and self.failure.cause is FailureCause.ABORTED
+        return self.phase is Phase.FAILED and (self.accepted or not aborted)
+
+
+class History(Record, omit_defaults=True):
+    """A service's releases, newest first. Observations up to `at` are out of date; 0 before the first."""
 
     service: str
-    current: Revision | None = None
-    ready: tuple[Revision, ...] = ()
-    failed: tuple[Revision, ...] = ()
-    external: bool = False  # another tool released the current one
-    own: bool = False  # the plane did
-    fails_again: bool = False  # the current one had failed before it was released
-    expected: str | None = None  # the version that the plane has just rolled out
+    releases: tuple[Release, ...] = ()
     at: Micros = 0
+    unconfirmed: int | None = None  # the number of an own release that no observation has shown yet
+
+    @property
+    def is_open(self) -> bool:
+        return self.unconfirmed is not None or any(each.is_open for each in self.releases)
+
+    @property
+    def effective(self) -> list[Release]:
+        """Without those that changed nothing."""
+        return [each for each in self.releases if each.phase is not Phase.CANCELLED]
+
+    @property
+    def latest(self) -> Release | None:
+        """The last one that somebody made, and whose rollout has ended."""
+        made = (each for each in self.effective if each.origin is not Origin.FOUND)
+        return next((each for each in made if each.phase is not Phase.ROLLING), None)
+
+    @property
+    def current(self) -> Release | None:
+        """The newest that runs."""
+        return next((each for each in self.releases if each.runs), None)
+
+    @property
+    def rolling(self) -> Release | None:
+        return next((each for each in self.releases if each.phase is Phase.ROLLING), None)
+
+    @property
+    def watched(self) -> Release | None:
+        """The newest that runs and awaits its verdict."""
+        return next((each for each in self.releases if each.runs and each.phase is Phase.WATCHING), None)
+
+    @property
+    def ready(self) -> list[Revision]:
+        """The revisions that have been fully ready."""
+        return list(dict.fromkeys(each.revision for each in self.releases if each.ready_at is not None))
+
+    def numbered(self, number: int | None) -> Release | None:
+        return next((each for each in self.releases if each.number == number), None)
+
+    def of_watch(self, seq: int) -> Release | None:
+        return next((each for each in self.releases if each.watch_seq == seq), None)
+
+    def of_rollback(self, key: str) -> Release | None:
+        """The release whose current rollback attempt has this key. A grant's key is prefixed with it."""
+        key = key.partition(".")[0]
+        return next((each for each in self.releases if each.rollback and each.rollback.key == key), None)
+
+    def of_revision(self, revision: Revision) -> Release | None:
+        matching = (each for each in self.effective if each.revision.matches(revision))
+        return next((each for each in matching if each.phase is not Phase.ROLLING), None)
+
+    def before(self, release: Release) -> list[Release]:
+        return [each for each in self.effective if each.number < release.number]
+
+    def successor(self, release: Release) -> Release | None:
+        """A later release that has taken its place, and answers for the service now."""
+        later = (each for each in self.effective if each.number > release.number and each.origin is not Origin.FOUND)
+        return next((each for each in later if each.runs and each.phase is not Phase.ROLLING), None)
+
+    def candidates(self) -> Iterator[Release]:
+        """For each revision, the latest release that failed or was fully ready."""
+        seen: list[Revision] = []
+        for release in self.effective:
+            decisive = release.has_failed or (release.ready_at is not None and release.phase is not Phase.ROLLING)
+            if decisive and not any(map(release.revision.matches, seen)):
+                seen.append(release.revision)
+                yield release
+
+    def pinned(self, version: str) -> str:
+        """A tag with the digest that it named when it ran, where the platform would resolve it again."""
+        return next((each.pinned for each in self.effective if each.revision.version == version), "") or version
+
+    def has_run(self, revision: Revision) -> bool:
+        ran = (each for each in self.effective if each.phase is not Phase.ROLLING)
+        return any(each.revision.matches(revision) or each.pinned == (revision.version or None) for each in ran)
+
+    def has_passed(self, names: Collection[str]) -> bool:
+        """Whether the latest verdict on one of these digests or versions is a success."""
+        judged = (each for each in self.releases if each.verified or each.has_failed)
+        named = (each for each in judged if (digest_in(each.revision.version) or each.revision.version) in names)
+        return next((each.verified for each in named), False)
 
 
 def running_revisions(observed: ObservedService) -> list[Revision]:
-    """The platform's template, or else those of the replicas."""
+    """The platform's template, or else those of the replicas, or else only their versions."""
     if observed.template:
         return [Revision(version=observed.version, definition=observed.template)]
-    known = (each for each in observed.instances if each.definition)
-    return list(dict.fromkeys(Revision(version=each.version, definition=each.definition) for each in known))
-
-
-def observed_in(known: Releases, observed: ObservedService) -> Releases:
-    """The record after this observation; the same object if nothing is new."""
-    running = running_revisions(observed)
-    usable = observed.presence is Presence.STARTED and observed.status is not ServiceStatus.UNKNOWN and observed.total
-    if not (usable and running) or observed.observed_at <= known.at:
-        return known
-    unseen = (each for each in running if each != known.current and each not in known.ready)
-    stays = known.current if known.current in running else None
-    current = stays if stays is not None and stays not in known.ready else next(unseen, stays or running[0])
-    after = known if known.expected is None else replace(known, expected=None)
-    if current != known.current:
-        own = current.version == known.expected
-        external = known.current is not None and not own and not observed.reverted
-        again = current in known.failed
-        after = replace(after, current=current, own=own, external=external, fails_again=again, at=observed.observed_at)
-    complete = len(running) == 1 and observed.status is ServiceStatus.UP and not observed.rolling_out
-    if complete and after.ready[:1] != (current,):
-        after = replace(after, ready=_first(current, after.ready))
-    return after
-
-
-def failed(known: Releases, revision: Revision) -> Releases:
-    return replace(known, failed=_first(revision, known.failed))
-
-
-def stable_before(known: Releases, is_quarantined: Callable[[Revision], object]) -> Revision | None:
-    """The last revision before the current one that was fully ready and has not failed."""
-    others = (each for each in known.ready if each != known.current and each not in known.failed)
-    return next((each for each in others if not is_quarantined(each)), None)
-
-
-def _first(revision: Revision, others: tuple[Revision, ...]) -> tuple[Revision, ...]:
-    return tuple(dict.fromkeys((revision, *others)))[:KEPT]
+    known = (Revision(version=each.version, definition=each.definition) for each in observed.instances)
+    defined = list(dict.fromkeys(each for each in known if each.definition))
+    return defined or [Revision(version=version) for version in versions.running(observed)]

@@ -28,7 +28,6 @@ __all__ = [
     "Known",
     "applies_edits",
     "as_rebuilt",
-    "before_edit",
     "declared",
     "earlier",
     "is_edited_in_place",
@@ -146,13 +145,6 @@ def earlier(service: Service, facts: Mapping[str, JsonValue], version: str) -> R
     """That version as it last ran without failing if the substrate has it stored, or else as declared."""
     stored = [each.revision for each in known_from(facts) if each.stored and each.revision.version == version]
     return min(stored, key=lambda each: bool(service.quarantine_of(each)), default=declared(service, version))
-
-
-def before_edit(service: Service, facts: Mapping[str, JsonValue], edited: Revision) -> Revision | None:
-    """The last revision before `edited` that has not failed, if it is of the same version."""
-    stored = (each.revision for each in known_from(facts) if each.stored and each.revision != edited)
-    before = next((each for each in stored if not service.quarantine_of(each)), None)
-    return before if before is not None and before.version == edited.version else None
 
 
 def rollback_params(revision: Revision) -> dict[str, JsonValue]:

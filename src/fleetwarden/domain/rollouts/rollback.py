@@ -1,118 +1,149 @@
-"""Selects a rollback target: the stable version, which is the last one that was fully ready and has not failed.
+"""The stable revision, and the remedy for a failed release. Pure.
 
-It is known from a passed watch, or from the observation before the deploy that replaced it. Used after a failed watch,
-for manual rollbacks without a version, and for new replicas of a service whose revision has failed. Irreversible
-versions are skipped, and there is no target if the failed version is irreversible.
+`stable` chooses for automatic and manual rollbacks, for new replicas and for incidents alike.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
-from typing import TypedDict, Unpack
+from collections.abc import Collection, Mapping
+from enum import Enum, auto
 
-from fleetwarden.domain.actions import Kind
-from fleetwarden.domain.fleet import Service
-from fleetwarden.domain.identifiers import Micros
+from fleetwarden.domain.actions import Revision
+from fleetwarden.domain.fleet import ObservedService, Presence, Service
+from fleetwarden.domain.identifiers import JsonValue, show_id
+from fleetwarden.domain.lifecycles import Phase
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.rollouts import versions
-from fleetwarden.domain.rollouts.watch import DeployWatch, WatchStatus
+from fleetwarden.domain.rollouts import progression, revisions, versions
+from fleetwarden.domain.rollouts.releases import History, Origin, Release, running_revisions
 
-__all__ = ["UNRESTORED", "KnownVersions", "Target", "rollback_target", "verified_before", "way_back"]
+__all__ = [
+    "UNRESTORED",
+    "NoRollback",
+    "Outlook",
+    "Restorable",
+    "Target",
+    "as_observed",
+    "obsolete",
+    "remedy",
+    "revision_named",
+    "stable",
+]
 
 UNRESTORED = "unrestored"  # in a rollback's evidence: a part of the release that a person has to take back
 
 
 class Target(Record):
-    """A rollback target. `reason` cites the evidence that it worked, or explains an empty `version`."""
+    """A rollback to the revision of `release`. `reason` cites the evidence that it worked."""
 
-    version: str
+    release: Release
+    params: Mapping[str, JsonValue]
     reason: str
 
-
-class KnownVersions(TypedDict, total=False):
-    """What is known about a service's versions."""
-
-    verdicts: Sequence[DeployWatch]  # the watches that proved or failed one, newest first
-    quarantined: Collection[str]
-    complete: Mapping[str, bool]  # whether its latest rollout finished
-    ready_at: Mapping[str, Micros]  # when a deploy last found it fully ready
-    stored: Collection[str]  # the substrate can start it as it ran
-    irreversible: Collection[str]  # besides those that the registry marks now
+    @property
+    def name(self) -> str:
+        return self.release.revision.version or "its last definition"
 
 
-def rollback_target(
-    watch: DeployWatch, service: Service, *, running: Collection[str], **known: Unpack[KnownVersions]
-) -> Target:
-    """Select the rollback target for a failed watch."""
-    if watch.kind == Kind.ROLLBACK:
-        return Target(version="", reason="the failed action was a rollback, and a rollback is not rolled back")
-    return verified_before(service, leaving={watch.version}, running=running, **known)
+class Outlook(Enum):
+    ESCALATE = auto()  # only a person can help
+    WAIT = auto()  # for a better observation
+    DONE = auto()  # nothing is left to take back
+    SUPERSEDED = auto()  # a later release answers for the service
 
 
-def way_back(
-    service: Service, *, last: str, rolled_back: bool, running: Collection[str], **known: Unpack[KnownVersions]
-) -> Target:
-    """Select the default target of a manual rollback.
-
-    `last` is the latest rollout's version, or "", and `rolled_back` says whether that was a rollback. It is the version
-    to leave, unless it no longer runs. After a partial rollout, the other running version can be the target.
-    """
-    if rolled_back:
-        return Target(version="", reason=f"{service.name} was rolled back, and a rollback is not rolled back")
-    leaving = {last} if last and (last in running or not running) else running
-    return verified_before(service, leaving=leaving, running=running, **known)
+class NoRollback(Record):
+    reason: str
+    outlook: Outlook = Outlook.ESCALATE
 
 
-def verified_before(
-    service: Service, *, leaving: Collection[str], running: Collection[str], **known: Unpack[KnownVersions]
-) -> Target:
-    """Return the stable version among those not in `leaving`."""
-    for version in leaving:
-        if _irreversible(service, version, known):
-            return Target(version="", reason=f"version {version}, which it would leave, is marked irreversible")
-    latest: dict[str, DeployWatch] = {}
-    ready_at = known.get("ready_at", {})
-    for watch in known.get("verdicts", ()):
-        recovered = watch.status is WatchStatus.FAILED and ready_at.get(watch.version, 0) > (watch.ended_at or 0)
-        if not (watch.follows_rollback and recovered):
-            latest.setdefault(watch.version, watch)
-    seen_at = {version: watch.ended_at or 0 for version, watch in latest.items()}
-    seen_at |= {version: max(at, seen_at.get(version, 0)) for version, at in ready_at.items()}
+class Restorable(Record):
+    """What is known of a service's revisions besides their releases."""
+
+    stored: Collection[Revision] = ()  # the substrate can start these as they ran
+    irreversible: Collection[str] = ()  # versions
+
+
+def stable(history: History, leaving: Revision, service: Service, known: Restorable) -> Target | NoRollback:
+    """The newest other revision that was fully ready, and whose latest release did not fail or was kept."""
+    if leaving.version in known.irreversible:
+        return NoRollback(reason=f"version {leaving.version}, which it would leave, is marked irreversible")
     skipped: list[str] = []
-    for version in sorted((each for each in seen_at if each not in leaving), key=lambda each: -seen_at[each]):
-        verdict = latest.get(version)
-        if not (reason := _unfit(version, verdict, service, running, known)):
-            evidence = "was healthy before the deploy" if verdict is None else f"passed watch {verdict.id}"
-            return Target(version=version, reason=f"version {version} {evidence}")
-        skipped.append(reason)
+    for release in (each for each in history.candidates() if not each.revision.matches(leaving)):
+        if not (reason := _unfit(release, service, known)):
+            return _target(release, history.of_revision(leaving), leaving)
+        skipped.append(f"{release.revision.version or 'an earlier definition'} {reason}")
     detail = f" ({'; '.join(skipped[:5])})" if skipped else ""
-    return Target(version="", reason=f"no other version of {service.name} was verified healthy here{detail}")
+    return NoRollback(reason=f"no other version of {service.name} was verified healthy here{detail}")
 
 
-def _unfit(
-    version: str, watch: DeployWatch | None, service: Service, running: Collection[str], known: KnownVersions
-) -> str:
-    """Return why this version is not a valid rollback target, or ""."""
-    if watch is not None and watch.status is WatchStatus.FAILED:
-        return f"{version} failed watch {watch.id}"
-    if version in known.get("quarantined", ()):
-        return f"{version} is in quarantine"
-    if set(running) == {version}:
-        return f"{version} is already running"
-    if not known.get("complete", {}).get(version, True):
-        return f"the last roll-out of {version} was aborted"
-    if _irreversible(service, version, known):
-        return f"{version} is marked irreversible"
-    if version in known.get("stored", ()):
+def _unfit(release: Release, service: Service, known: Restorable) -> str:
+    revision = release.revision
+    if release.has_failed:
+        return f"failed watch {show_id('V', release.watch_seq)}" if release.watch_seq else "has failed"
+    if service.quarantine_of(revision):
+        return "is in quarantine"
+    if revision.version in known.irreversible:
+        return "is marked irreversible"
+    if any(map(revision.matches, known.stored)):
         return ""
-    if not versions.runnable(service, version):
-        return f"{version} is no longer in the registry"
-    now = versions.definition(service, version)
-    if watch is not None and watch.definition and now and watch.definition != now:
-        return f"{version} has a different definition than when it passed"
-    return ""
+    if not versions.runnable(service, revision.version):
+        return "is no longer in the registry"
+    same = revision.matches(revisions.declared(service, revision.version))
+    return "" if same else "has a different definition than when it passed"
 
 
-def _irreversible(service: Service, version: str, known: KnownVersions) -> bool:
-    spec = service.versions.get(version)
-    return version in known.get("irreversible", ()) or (spec is not None and spec.irreversible)
+def _target(release: Release, left: Release | None, leaving: Revision) -> Target:
+    """A version is enough unless it names both revisions, or another tool may have changed more than the image."""
+    revision, external = release.revision, left is not None and left.origin is Origin.EXTERNAL
+    edit = revision.version == leaving.version
+    exact = revision.definition and (external or edit)
+    params = revisions.rollback_params(revision) if exact else {"version": release.pinned or revision.version}
+    name = "its earlier revision" if edit else f"version {revision.version}"
+    watched = release.verified and release.watch_seq and release.failure is None and not external
+    evidence = f"passed watch {show_id('V', release.watch_seq or 0)}" if watched else "was the last to be fully ready"
+    return Target(release=release, params=params, reason=f"{name} {evidence}")
+
+
+def revision_named(history: History, version: str, service: Service) -> Revision | None:
+    """The revision that a rollback to this version restores: its last good one, other than the one that runs."""
+    current = history.current
+    good = (each for each in history.candidates() if not (each.has_failed or service.quarantine_of(each.revision)))
+    return next((each.revision for each in good if each.revision.version == version and each is not current), None)
+
+
+def as_observed(history: History, service: Service, seen: ObservedService) -> History:
+    """The history as the next pass will record it."""
+    if history.rolling is not None or seen.observed_at <= history.at:
+        return history
+    running = progression.Running.of(seen)
+    return progression.observed(history, running, seen.observed_at, external=service.capabilities.adopts)
+
+
+def obsolete(history: History, number: int, service: Service, seen: ObservedService | None) -> NoRollback | None:
+    """Why a failed release no longer needs its rollback, or None."""
+    history = history if seen is None else as_observed(history, service, seen)
+    if (release := history.numbered(number)) is None:
+        return NoRollback(reason="its release is no longer on record", outlook=Outlook.SUPERSEDED)
+    version = release.revision.version
+    if release.phase is Phase.KEPT:
+        return NoRollback(reason=f"version {version} has recovered and passed a watch", outlook=Outlook.SUPERSEDED)
+    if (later := history.successor(release)) is not None and (later.watch_seq or later.origin is Origin.EXTERNAL):
+        by = "another tool has released" if later.origin is Origin.EXTERNAL else "there is a later release of"
+        return NoRollback(reason=f"{by} {service.name} since", outlook=Outlook.SUPERSEDED)
+    running = [] if seen is None or history.rolling is None else running_revisions(seen)
+    gone = len(running) == 1 and not release.revision.matches(running[0])
+    if release.phase is not Phase.FAILED or gone:
+        return NoRollback(reason=f"version {version} is no longer running", outlook=Outlook.DONE)
+    return None
+
+
+def remedy(
+    history: History, release: Release, service: Service, seen: ObservedService, known: Restorable
+) -> Target | NoRollback:
+    """The rollback that ends a failed release on one revision, or why there is none."""
+    if seen.presence is not Presence.STARTED:
+        outlook = Outlook.ESCALATE if seen.presence is Presence.STOPPED_BY_US else Outlook.WAIT
+        return NoRollback(reason=f"{service.name} is no longer running", outlook=outlook)
+    if versions.unclear(seen):
+        return NoRollback(reason=f"a replica of {service.name} has not reported its version yet", outlook=Outlook.WAIT)
+    return obsolete(history, release.number, service, seen) or stable(history, release.revision, service, known)

@@ -109,12 +109,16 @@ class View(Record):
 
 
 class Situation(Record):
-    """`held` is why nothing may begin now, such as a freeze. `outage` names a dependency that is down."""
+    """`held` is why nothing may begin now, such as a freeze. `outage` names a dependency that is down.
+
+    `unapproved` is why the next replica requires an approval that the rollout does not have.
+    """
 
     now: Micros
     block: RolloutBlock = RolloutBlock()
     held: str = ""
     outage: str = ""
+    unapproved: str = ""
 
 
 def is_rolling(request: ActionRequest) -> bool:
@@ -122,8 +126,8 @@ def is_rolling(request: ActionRequest) -> bool:
     return request.kind in ROLLOUTS or (request.kind == Kind.RESTART and "replica" not in request.params)
 
 
-def begun(request: ActionRequest) -> Rollout:
-    return Rollout(release=request.kind == Kind.DEPLOY or releases_edit(request))
+def begun(request: ActionRequest, *, returns: bool = False) -> Rollout:
+    return Rollout(release=request.kind == Kind.DEPLOY or releases_edit(request), returns=returns)
 
 
 def halted(rollout: Rollout, code: str, reason: str) -> Rollout:
@@ -138,7 +142,7 @@ def leaves_gap(rollout: Rollout) -> bool:
 
 def next_step(kind: str, rollout: Rollout, view: View, situation: Situation) -> tuple[Rollout, Step | None]:
     """The rollout's new state and its next step. Without a step it is `waiting`, or else it has finished."""
-    rollout = replace(rollout, waiting="", until=None, needs_person=False, protected=False)
+    rollout = replace(rollout, waiting="", until=None, needs_person=False, protected=False, unapproved=False)
     if not rollout.total:
         restarts = tuple(each.id for each in view.replicas if kind == Kind.RESTART)
         ready = tuple(each.id for each in view.replicas if _is(each.old, Life.READY))
@@ -159,6 +163,8 @@ def next_step(kind: str, rollout: Rollout, view: View, situation: Situation) -> 
         return waiting, None
     if not view.prepared:
         return rollout, Step(verb=Verb.PREPARE)
+    if situation.unapproved:
+        return replace(rollout, waiting=situation.unapproved, needs_person=True, unapproved=True), None
     replica = min(pending, key=lambda each: (not each.leftover, not view.ordered and _is(each.old, Life.READY)))
     start_first = view.start_first and _is(replica.old, Life.READY, Life.STARTING)
     passed = rollout.updated if rollout.replaced else 0  # replicas that an earlier rollout left skip no pause
@@ -195,11 +201,16 @@ def _after_failures(rollout: Rollout, view: View, situation: Situation) -> Rollo
     replaced = [each for each in view.replicas if rollout.replaced.get(each.id)]
     if undone := next((each for each in replaced if rollout.release and not each.current), None):
         return halted(rollout, SUPERSEDED, f"another tool has given {_named(undone.id)} a different revision")
-    for name, copy in ((each.id, each.new or each.old) for each in replaced):
+    copies = {each.id: each.new or each.old for each in replaced}
+    for name, copy in copies.items():
         if copy is None or (copy.life is Life.READY and copy.identity == rollout.replaced[name]):
             continue
         if outage := _shared_outage(rollout, view, situation):
-            return replace(rollout, excused_at=situation.now, waiting=f"{_named(name)} fails, but {outage}")
+            excused = tuple(each.identity for each in copies.values() if each is not None)
+            waiting = f"{_named(name)} fails, but {outage}"
+            return replace(rollout, excused_at=situation.now, excused=excused, waiting=waiting)
+        if copy.life is Life.EXITED and copy.identity in rollout.excused:  # its repair may be in backoff
+            return replace(rollout, excused_at=situation.now, waiting=f"{_named(name)} awaits its repair")
         if situation.now >= rollout.excused_at + RECOVERY:
             detail = copy.detail or ("it was restarted" if copy.identity != rollout.replaced[name] else copy.life.value)
             return halted(rollout, NOT_UP, f"{_named(name)} failed after its replacement: {detail}")
@@ -219,7 +230,8 @@ def _wait_between_replicas(
     if rollout.retries and (outage := _shared_outage(rollout, view, situation)):
         return replace(rollout, waiting=f"a new replica could not be judged, because {outage}")
     protects = any(_is(each.old, Life.READY) for each in pending)  # otherwise waiting only prolongs an outage
-    if rollout.waiting or not protects or kind == Kind.ROLLBACK or any(each.leftover for each in pending):
+    returns = kind == Kind.ROLLBACK or rollout.returns
+    if rollout.waiting or not protects or returns or any(each.leftover for each in pending):
         return rollout if rollout.waiting else None
     if problem := next((state.problem for state in rollout.checks.values() if state.problem and not state.shared), ""):
         return replace(rollout, waiting=f"a check fails: {problem}")
@@ -426,7 +438,7 @@ def settled(rollout: Rollout, outcome: Outcome | None, now: Micros) -> Rollout:
     if not outcome.ok:  # it cannot be tidied up either, so it is left to a repair
         return _released(halted(rollout, outcome.code, f"{_named(rollout.replica)} could not be completed"))
     if step.verb is Verb.COMMIT:
-        return _released(replace(rollout, replaced_at=now))
+        return _released(replace(rollout, replaced_at=now, approvers={}))
     if step.verb is Verb.RESTORE:
         return _released(rollout)
     return replace(rollout, done_at={**rollout.done_at, step.name: now})

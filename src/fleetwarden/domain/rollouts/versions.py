@@ -14,6 +14,7 @@ from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedS
 __all__ = [
     "ABORTED",
     "CHECK_FAILED",
+    "FORBIDDEN",
     "IMAGE_MISSING",
     "NOT_UP",
     "ROLLOUTS",
@@ -35,7 +36,7 @@ __all__ = [
 ROLLOUTS = frozenset({Kind.DEPLOY, Kind.ROLLBACK})
 # Among the codes in `evidence["failures"]` of a rollout's outcome. The first three count against its revision.
 NOT_UP, CHECK_FAILED, ABORTED = "not_up", "check_failed", "aborted"
-SUPERSEDED, SHARED_OUTAGE = "superseded", "shared_outage"
+SUPERSEDED, SHARED_OUTAGE, FORBIDDEN = "superseded", "shared_outage", "forbidden"
 IMAGE_MISSING = "image_missing"  # the code of a rollout that could not pull its image, and so changed nothing
 
 

@@ -12,13 +12,14 @@ from enum import StrEnum
 
 from msgspec.structs import replace
 
-from fleetwarden.domain.actions import Revision
+from fleetwarden.domain.actions import Kind, Revision
 from fleetwarden.domain.availability.judgement import Availability, is_healthy, judge
 from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService
 from fleetwarden.domain.identifiers import SECOND, Micros, show_id
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollout_state import CheckState
 from fleetwarden.domain.rollouts.checks import Poll, polled, violation
+from fleetwarden.domain.rollouts.releases import FailureCause
 from fleetwarden.domain.rollouts.versions import running
 from fleetwarden.domain.signals.model import Reading
 from fleetwarden.domain.specs.watch import SignalCheck
@@ -26,6 +27,7 @@ from fleetwarden.domain.specs.watch import SignalCheck
 __all__ = [
     "CRASHES_MAX",
     "PROBES_MAX",
+    "RECOVERY",
     "DeployWatch",
     "Findings",
     "OnFail",
@@ -43,6 +45,7 @@ __all__ = [
     "with_probe",
 ]
 
+RECOVERY = "recovery"  # the kind of a watch of a failed release that serves again
 PROBES_MAX = 40  # changes that are kept: the first few and the newest
 FIRST_KEPT = 8
 REPLACED_WITHIN: Micros = 5 * SECOND  # a replacement may start just before its watch does
@@ -101,7 +104,10 @@ class Findings(Record, omit_defaults=True):
     restarts: Mapping[str, int] = {}
     crashes: int = 0
     overdue: bool = False  # it was reported for having no ready replica at the end of its window
-    aborted: bool = False  # by a person
+    aborted: bool = False  # by a person; only in watches from before schema 0022
+    partial: bool = False  # its version runs on some replicas only, so it can fail and cannot be verified
+    restored: bool = False  # its signals may still show the errors of a release that has failed
+    unchecked: bool = False  # a person has accepted the failure of its checks
 
 
 class DeployWatch(Record):
@@ -153,11 +159,6 @@ class DeployWatch(Record):
         return show_id("V", self.seq)
 
     @property
-    def follows_rollback(self) -> bool:
-        """Whether it judges a revision that a rollback has restored, also if a repair has come between."""
-        return self.changes_version and self.on_fail is OnFail.ESCALATE and self.action_seq is not None
-
-    @property
     def last(self) -> Sight | None:
         """The latest probe's result."""
         return self.probes[-1].sight if self.probes else None
@@ -207,10 +208,12 @@ DETAIL_MAX = 300
 
 
 class WatchVerdict(Record):
-    """A watch's final status and reason."""
+    """A watch's final status and reason. `repeatable`: it lacked an observation that a later watch may have."""
 
     status: WatchStatus
     reason: str
+    cause: FailureCause | None = None  # of a failure that its probes do not explain
+    repeatable: bool = False
 
 
 def probe_observation(watch: DeployWatch, observed: ObservedService | None, at: Micros) -> Probe:
@@ -250,15 +253,22 @@ def _classify(watch: DeployWatch, observed: ObservedService) -> tuple[Sight, str
         if observed.reverted:
             return Sight.DOWN, observed.reverted
         return Sight.AWAY, f"version {', '.join(versions)} runs"
+    return _of_service(watch, observed, availability)
+
+
+def _of_service(watch: DeployWatch, observed: ObservedService, availability: Availability) -> tuple[Sight, str]:
     ours = _of_version(watch, observed)
+    others = [each for each in observed.instances if watch.findings.partial and each not in ours]
+    if others and all(each.status is not InstanceStatus.UP for each in others):
+        return Sight.AWAY, "the other replicas are not ready either"
     if ours and all(instance.status is InstanceStatus.DOWN for instance in ours):
         return Sight.DOWN, _because(ours) or observed.detail or "all of its replicas are down"
     if availability is Availability.DOWN and observed.total > 0:
         if any(each.status in (InstanceStatus.STARTING, InstanceStatus.UNKNOWN) for each in observed.instances):
             return Sight.DEGRADED, observed.detail or "still starting"
         return Sight.DOWN, _because(observed.instances) or observed.detail or "down"
-    mixed = watch.changes_version and watch.version and len(versions) > 1
-    if is_healthy(observed) and not mixed:
+    mixed = watch.changes_version and watch.version and len(running(observed)) > 1
+    if is_healthy(observed) and (watch.findings.partial or not mixed):
         return Sight.HEALTHY, ""
     return Sight.DEGRADED, observed.detail or f"{observed.ready} of {observed.total} ready"
 
@@ -306,6 +316,8 @@ def with_crashes(watch: DeployWatch, probe: Probe, observed: ObservedService | N
     if watch.changes_version:
         ours = _of_version(watch, observed)
         limit = min(CRASHES_MAX, len(ours))
+    elif watch.kind == RECOVERY:
+        ours, limit = observed.instances, 1
     else:
         ours = [each for each in observed.instances if watch.replica in ("", each.id)]
         limit = CRASHES_MAX * len(ours)
@@ -352,7 +364,7 @@ def checked(
         version=watch.version,
         stable=probe.version.split(", ") if watch.changes_version else (),
         excused=probe.at < watch.grace_until or not probe.sight.usable,
-        inherits_all=watch.follows_rollback,
+        inherits_all=watch.findings.restored or watch.kind == Kind.ROLLBACK,
     )
     after = {  # only a rollout's pause is long enough for a comparison to count later
         name: replace(state, passed_at=0, compared=states[name].compared)
@@ -375,24 +387,26 @@ def verdict(watch: DeployWatch, now: Micros, checks: Sequence[SignalCheck] = ())
         return None
     if watch.usable == 0:
         detail = f" ({watch.probes[-1].detail})" if watch.probes and watch.probes[-1].detail else ""
-        return WatchVerdict(status=WatchStatus.UNOBSERVED, reason=f"no usable observation{detail}")
+        return _interrupted(f"no usable observation{detail}")
     if watch.last is Sight.AWAY:
-        reason = f"it could not be evaluated when the watch ended ({watch.probes[-1].detail})"
-        return WatchVerdict(status=WatchStatus.UNOBSERVED, reason=reason)
+        return _interrupted(f"it could not be evaluated when the watch ended ({watch.probes[-1].detail})")
     if watch.healthy == 0:
         return WatchVerdict(status=WatchStatus.FAILED, reason=f"never healthy in {watch.usable} checks")
     seen_at = max((probe.at for probe in watch.probes if probe.sight is not Sight.BLIND), default=0)
     if not watch.serves or (watch.last is Sight.BLIND and now - seen_at >= BLIND_MAX):
-        reason = f"no replica was known to be ready when the watch ended ({watch.probes[-1].detail})"
-        return WatchVerdict(status=WatchStatus.UNOBSERVED, reason=reason)
+        return _interrupted(f"no replica was known to be ready when the watch ended ({watch.probes[-1].detail})")
     if now < watch.grace_until and 2 * watch.healthy < watch.made:  # its own failures would have been excused
-        return WatchVerdict(status=WatchStatus.UNOBSERVED, reason="a dependency kept failing until the watch ended")
+        return _interrupted("a dependency kept failing until the watch ended")
     if silent := [check.signal for check in checks if check.signal not in watch.judged]:
         reason = f"no value of {', '.join(silent)} since the action was within bounds: the version could not be judged"
         return WatchVerdict(status=WatchStatus.UNOBSERVED, reason=reason)
     return WatchVerdict(
         status=WatchStatus.SUCCESS, reason=f"healthy in {watch.healthy} of {watch.made} checks, never down"
     )
+
+
+def _interrupted(reason: str) -> WatchVerdict:
+    return WatchVerdict(status=WatchStatus.UNOBSERVED, reason=reason, repeatable=True)
 
 
 def proves(watch: DeployWatch) -> bool:

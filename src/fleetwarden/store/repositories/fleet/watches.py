@@ -92,21 +92,6 @@ _FOLLOW_AGAIN = Statement(
     .where(_W.c.seq == param("of"), _W.c.status == sa.literal_column("'failed'"))
     .returning(_W.c.seq)
 )
-_OF_VERSIONS = Statement(
-    sa.select(*_W.c)
-    .where(
-        _W.c.service == param("service", str),
-        sa.literal_column("(proven = 1 OR (changes_version = 1 AND status = 'failed'))"),
-    )
-    .order_by(_W.c.seq.desc())
-    .limit(param("limit"))
-)
-_NEWEST_CHANGE = Statement(
-    sa.select(*_W.c)
-    .where(_W.c.service == param("service", str), sa.literal_column("changes_version = 1"))
-    .order_by(_W.c.seq.desc())
-    .limit(1)
-)
 _COUNT = Statement(sa.select(sa.func.count()).where(_W.c.status == param("status", str)))
 _LISTING = Listing(_W, at="started", target="service", kind="kind", state="status")
 _PROBES = msgspec.json.Decoder(tuple[Probe, ...])
@@ -264,13 +249,6 @@ class StoredWatches:
     def follow_again(self, seq: int) -> None:
         if not self._session.change(_FOLLOW_AGAIN, of=seq):
             raise Conflict(f"watch {show_id('V', seq)} has not failed: nothing follows it", hint="drop it")
-
-    def of_versions(self, service: str, limit: int) -> Sequence[DeployWatch]:
-        return [_watch(row) for row in self._session.rows(_OF_VERSIONS, service=service, limit=limit)]
-
-    def newest_change(self, service: str) -> DeployWatch | None:
-        row = self._session.row(_NEWEST_CHANGE, service=service)
-        return None if row is None else _watch(row)
 
     def list(self, page: Page) -> Sequence[DeployWatch]:
         statement, values = _LISTING.ask(page)

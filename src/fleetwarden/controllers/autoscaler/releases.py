@@ -1,0 +1,28 @@
+"""The releases that hold the autoscaler back."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from fleetwarden.domain.identifiers import show_id
+from fleetwarden.domain.lifecycles import OPEN_RECORDS, OutboxState
+from fleetwarden.domain.rollouts.versions import ROLLOUTS
+from fleetwarden.ports.stores import Tx
+
+__all__ = ["releases_in_progress"]
+
+
+def releases_in_progress(tx: Tx) -> tuple[Mapping[str, str], Mapping[str, str]]:
+    """Descriptions by service: of the actions that allow no scaling, and of the releases that allow only growth."""
+    exclusive: dict[str, str] = {}
+    growing: dict[str, str] = {}
+    for name, history in tx.releases.open().items():
+        if release := history.watched or next((each for each in history.releases if each.undecided), None):
+            watched = show_id("X", release.action_seq) if release.action_seq else f"version {release.revision.version}"
+            growing[name] = f"the watch of {watched} is still running"
+    for record in tx.outbox.in_state(*OPEN_RECORDS):
+        stepped = record.rollout is not None and record.state is OutboxState.RUNNING
+        if record.request.kind in ROLLOUTS or (record.rollout is not None and record.rollout.release):
+            found = growing if stepped else exclusive
+            found[record.request.target] = f"{record.id} ({record.request.kind}) is in progress"
+    return exclusive, growing

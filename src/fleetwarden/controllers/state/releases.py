@@ -1,0 +1,93 @@
+"""The only writer of release histories. Each event is applied in the transaction that causes it."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from fleetwarden.domain.actions import ActionRequest, OutboxRecord, Outcome, Revision
+from fleetwarden.domain.fleet import ObservedService, Service
+from fleetwarden.domain.rollouts import progression
+from fleetwarden.domain.rollouts.releases import History, Release
+from fleetwarden.domain.rollouts.revisions import releases_edit
+from fleetwarden.domain.rollouts.rollback import as_observed
+from fleetwarden.domain.rollouts.versions import ROLLOUTS
+from fleetwarden.domain.rollouts.watch import RECOVERY, DeployWatch, WatchVerdict
+from fleetwarden.ports.stores import Tx
+
+__all__ = [
+    "action_began",
+    "action_ended",
+    "is_release",
+    "observed",
+    "quarantine_cleared",
+    "rollback_decided",
+    "rollback_lost",
+    "rollback_rejected",
+    "watch_began",
+    "watch_ended",
+]
+
+
+def is_release(request: ActionRequest) -> bool:
+    return not request.dry_run and (request.kind in ROLLOUTS or releases_edit(request))
+
+
+def action_began(tx: Tx, record: OutboxRecord) -> None:
+    """Part of commit 1."""
+    if is_release(record.request):
+        tx.releases.change(record.request.target, lambda history: progression.action_began(history, record, tx.now()))
+
+
+def action_ended(tx: Tx, record: OutboxRecord, outcome: Outcome | None, *, watched: bool = False) -> Release | None:
+    """Part of commit 2 or a settlement. Returns the action's release, if it has one."""
+    if not is_release(record.request):
+        return None
+    after = tx.releases.change(
+        record.request.target,
+        lambda history: progression.action_ended(history, record, outcome, tx.now(), watched=watched),
+    )
+    return next((each for each in after.releases if each.action_seq == record.seq), None)
+
+
+def observed(tx: Tx, service: Service, seen: ObservedService) -> History:
+    return tx.releases.change(service.name, lambda history: as_observed(history, service, seen))
+
+
+def watch_began(tx: Tx, watch: DeployWatch, replaced: DeployWatch | None) -> None:
+    if watch.changes_version or watch.kind == RECOVERY:
+        tx.releases.change(watch.service, lambda history: progression.watch_began(history, watch, replaced))
+
+
+def watch_ended(tx: Tx, watch: DeployWatch, verdict: WatchVerdict, *, rolls_back: bool) -> Release | None:
+    """Returns the release that this watch has judged or kept, if any."""
+    if not (watch.changes_version or watch.proven):
+        return None
+    before = tx.releases.of(watch.service)
+    after = tx.releases.change(
+        watch.service, lambda history: progression.watch_ended(history, watch, verdict, rolls_back=rolls_back)
+    )
+    moved = (each for each in after.releases if each.runs and each != before.numbered(each.number))
+    return after.of_watch(watch.seq) or next(moved, None)
+
+
+def rollback_decided(
+    tx: Tx, service: str, key: str, *, approval_seq: int | None, action_seq: int | None, refusal: str
+) -> None:
+    tx.releases.change(
+        service,
+        lambda history: progression.rollback_decided(
+            history, key, approval_seq=approval_seq, action_seq=action_seq, refusal=refusal
+        ),
+    )
+
+
+def rollback_lost(tx: Tx, watch: DeployWatch) -> None:
+    tx.releases.change(watch.service, lambda history: progression.rollback_lost(history, watch))
+
+
+def rollback_rejected(tx: Tx, service: str) -> None:
+    tx.releases.change(service, progression.rollback_rejected)
+
+
+def quarantine_cleared(tx: Tx, service: str, cleared: Collection[Revision]) -> None:
+    tx.releases.change(service, lambda history: progression.quarantine_cleared(history, cleared))

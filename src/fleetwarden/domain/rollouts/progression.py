@@ -1,0 +1,296 @@
+"""The events in the life of a release. Each is a pure function from a service's history to the next one."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping
+
+from msgspec.structs import replace
+
+from fleetwarden.domain.actions import Kind, OutboxRecord, Outcome, Revision, Source
+from fleetwarden.domain.fleet import ObservedService, Presence, ServiceStatus
+from fleetwarden.domain.identifiers import JsonValue, Micros, digest
+from fleetwarden.domain.images import parse_reference, same_tag
+from fleetwarden.domain.lifecycles import RELEASE, Phase
+from fleetwarden.domain.records import Record
+from fleetwarden.domain.rollouts import revisions, versions
+from fleetwarden.domain.rollouts.releases import (
+    Failure,
+    FailureCause,
+    History,
+    Origin,
+    Release,
+    Rollback,
+    running_revisions,
+)
+from fleetwarden.domain.rollouts.watch import DeployWatch, WatchStatus, WatchVerdict
+
+__all__ = [
+    "ATTEMPTS_MAX",
+    "Running",
+    "action_began",
+    "action_ended",
+    "observed",
+    "quarantine_cleared",
+    "rollback_decided",
+    "rollback_lost",
+    "rollback_rejected",
+    "watch_began",
+    "watch_ended",
+]
+
+KEPT_MAX = 100  # besides those that run, and the last that can be restored
+TEXT_MAX = 400
+ATTEMPTS_MAX = 3  # of a rollback that has no effect
+RESUMED_MAX = 3
+
+
+class Running(Record):
+    """The revisions that a service runs. `complete`: it has only one, and every replica is ready."""
+
+    revisions: tuple[Revision, ...]
+    complete: bool = False
+    reverted: bool = False  # by its platform
+
+    @classmethod
+    def of(cls, seen: ObservedService) -> Running:
+        """Without revisions if the observation does not show them."""
+        known = seen.presence is Presence.STARTED and seen.status is not ServiceStatus.UNKNOWN and seen.total
+        running = running_revisions(seen) if known and not versions.unclear(seen) else ()
+        complete = len(running) == 1 and seen.status is ServiceStatus.UP and not seen.rolling_out
+        return cls(revisions=tuple(running), complete=complete, reverted=bool(seen.reverted))
+
+    @classmethod
+    def in_evidence(cls, facts: Mapping[str, JsonValue]) -> Running:
+        running = [each.revision for each in revisions.known_from(facts) if each.replicas]
+        complete = len(running) <= 1 and facts.get("status") == ServiceStatus.UP
+        if facts.get("template") or (facts.get("version") and not running):
+            running = [Revision(version=facts.get("version", ""), definition=facts.get("template", ""))]
+        return cls(revisions=tuple(running), complete=complete)
+
+
+def action_began(history: History, record: OutboxRecord, now: Micros) -> History:
+    """Commit 1 of a deploy, a rollback or the release of an edit. Its evidence is an observation too."""
+    request, facts = record.request, record.request.evidence.facts
+    history = observed(history, Running.in_evidence(facts), now, external=False)
+    revision, current = request.revision or Revision(), history.current
+    if current is not None and request.kind == Kind.DEPLOY and facts.get(revisions.DIGEST):
+        reference = parse_reference(current.revision.version)
+        if reference is not None and not reference.digest and same_tag(current.revision.version, revision.version):
+            history = _with(history, replace(current, pinned=reference.pinned(reference.tag, facts[revisions.DIGEST])))
+    origins = {Kind.ROLLBACK.value: Origin.ROLLBACK, Kind.RESTART.value: Origin.EDIT}
+    origin = origins.get(request.kind, Origin.FOLLOW if request.source == Source.FOLLOW else Origin.DEPLOY)
+    failed = history.of_rollback(request.key) if request.kind == Kind.ROLLBACK else None
+    if failed is not None and (target := history.of_revision(revision)) and target.phase is Phase.WATCHING:
+        origin = target.origin  # it has no verdict yet, so it is judged like a release
+    release = replace(_next(history, revision, origin, Phase.ROLLING, now), action_seq=record.seq)
+    return _added(history, replace(release, undoes=None if failed is None else failed.number))
+
+
+def action_ended(
+    history: History, record: OutboxRecord, outcome: Outcome | None, now: Micros, *, watched: bool
+) -> History:
+    """Without an outcome, its call did not begin. If it is `watched`, its watch begins in the same transaction."""
+    if (release := history.rolling) is None or release.action_seq != record.seq:
+        return history
+    history = replace(history, at=now)
+    if outcome is None or not (watched or outcome.code == "partial"):
+        return _with(history, _moved(release, Phase.CANCELLED, runs=False, at=now))
+    definition = str(outcome.evidence.get(revisions.DEFINITION, release.revision.definition))
+    release = replace(
+        release, revision=replace(release.revision, definition=definition), at=now, partial=not outcome.ok
+    )
+    if not watched:
+        release = _moved(release, Phase.UNVERIFIED, due=True)
+    if outcome.ok:
+        history = _each(history, lambda other: replace(other, runs=False, due=False))
+    history = _with(history, release)
+    return replace(_closed(history), unconfirmed=release.number)
+
+
+def observed(history: History, running: Running, at: Micros, *, external: bool) -> History:
+    """No action is open. With `external`, other tools can release the service too."""
+    if not running.revisions or at < history.at:
+        return history
+    after = _each(history, lambda each: _moved(each, Phase.CANCELLED, runs=False) if each is history.rolling else each)
+    own, owners = after.numbered(history.unconfirmed), set[int]()
+    for revision in running.revisions:
+        known = (each for each in after.releases if each.runs and each.number not in owners)
+        same = sorted(known, key=lambda each: each.revision != revision)
+        owner = next((each for each in same if each.revision.matches(revision)), None)
+        is_own = own is not None and own.revision.version == revision.version
+        if owner is None and own is not None and is_own and own.number not in owners and not own.partial:
+            owner = own  # the platform has completed its definition
+        if owner is None and (running.reverted or not external):
+            owner = _returned(after, revision, owners, reverted=running.reverted)
+        if owner is None:
+            released = external and revision.definition and history.at and not (is_own or running.reverted)
+            if released and not any(each.due and each.at == at for each in after.releases):  # one is enough to watch
+                owner = replace(_next(after, revision, Origin.EXTERNAL, Phase.UNVERIFIED, at), due=True)
+            else:
+                owner = _next(after, revision, Origin.FOUND, Phase.UNVERIFIED, at)
+            after = _added(after, owner)
+        since = 0 if owner.failure is None else owner.failure.at
+        ready_at = at if running.complete and (owner.ready_at or 0) <= since else owner.ready_at
+        completed = revision if revision.definition else owner.revision
+        after = _with(after, replace(owner, revision=completed, runs=True, ready_at=ready_at))
+        owners.add(owner.number)
+    after = _closed(_each(after, lambda each: each if each.number in owners else replace(each, runs=False)))
+    after = replace(after, unconfirmed=None)
+    return history if after == history else replace(after, at=at)
+
+
+def _returned(history: History, revision: Revision, taken: Collection[int], *, reverted: bool) -> Release | None:
+    """The earlier release that runs again without a new one, after the platform's own rollback or a start."""
+    known = history.of_revision(revision)
+    return known if known is not None and known.number not in taken and (reverted or known.has_failed) else None
+
+
+def watch_began(history: History, watch: DeployWatch, replaced: DeployWatch | None) -> History:
+    """Link a watch to the release that it judges. One that a program has started reports a release."""
+    revision = Revision(version=watch.version, definition=watch.definition)
+    if not watch.changes_version:
+        failed = history.current
+        return history if failed is None else _with(history, replace(failed, recheck_at=watch.deadline))
+    release = history.rolling if history.rolling and history.rolling.action_seq == watch.action_seq else None
+    if release is None and replaced is not None and replaced.version == watch.version and watch.action_seq:
+        release = history.of_watch(replaced.seq)
+    if release is None:
+        unjudged = (each for each in history.releases if each.runs and (each.due or each.phase is Phase.WATCHING))
+        release = next((each for each in unjudged if each.revision.matches(revision)), None)
+    if release is None:
+        release = _next(history, revision, Origin.DEPLOY, Phase.ROLLING, watch.started)
+        history = _each(history, lambda each: replace(each, runs=False))
+        history = _closed(_added(history, release := replace(release, action_seq=watch.action_seq)))
+    number, resumed = release.number, release.resumed + (release.due and release.watch_seq is not None)
+
+    def outdated(other: Release) -> Release:
+        again = other.number < number and other.phase is Phase.WATCHING and other.revision.matches(revision)
+        return _moved(other, Phase.SUPERSEDED) if again and not other.runs else other
+
+    release = _moved(release, Phase.WATCHING, watch_seq=watch.seq, due=False, resumed=resumed)
+    return _with(_each(history, outdated), release)
+
+
+def watch_ended(history: History, watch: DeployWatch, verdict: WatchVerdict, *, rolls_back: bool) -> History:
+    now = watch.ended_at or 0
+    if not watch.changes_version:
+        return _passed_again(history, watch) if watch.proven else history
+    if (release := history.of_watch(watch.seq)) is None or release.phase is not Phase.WATCHING:
+        return history
+    if watch.healthy and not (release.ready_at or watch.findings.partial):
+        release = replace(release, ready_at=now)
+    if not release.revision.version:  # a watch adopts the version that it finds
+        release = replace(release, revision=replace(release.revision, version=watch.version))
+    if watch.status is WatchStatus.FAILED:
+        failing = any(each.problem and not each.shared for each in watch.findings.checks.values())
+        cause = verdict.cause or (FailureCause.CHECK if failing else FailureCause.UNHEALTHY)
+        failure = Failure(cause=cause, at=now, text=watch.reason[:TEXT_MAX])
+        rollback = Rollback(key=_key(watch, 0)) if rolls_back else None
+        return _with(history, _moved(release, Phase.FAILED, failure=failure, rollback=rollback))
+    if watch.proven or (watch.status is WatchStatus.SUCCESS and not (watch.version or watch.findings.partial)):
+        return _after_success(history, _moved(release, Phase.PASSED, verified=True))
+    if watch.status is WatchStatus.REPLACED:
+        return _with(history, release)
+    due = verdict.repeatable and release.resumed < RESUMED_MAX
+    return _with(history, _moved(release, Phase.UNVERIFIED, due=due))
+
+
+def _passed_again(history: History, watch: DeployWatch) -> History:
+    """A watch of the whole service after a start, a repair or a recovery verifies what runs."""
+    now, revision = watch.ended_at or 0, Revision(version=watch.version, definition=watch.definition)
+    if history.rolling is not None:
+        return history
+    release = next((each for each in history.releases if each.runs and each.revision.matches(revision)), None)
+    if release is None:
+        history = _closed(_each(history, lambda each: replace(each, runs=False)))
+        history = _added(history, release := _next(history, revision, Origin.FOUND, Phase.UNVERIFIED, now))
+    release = replace(release, ready_at=release.ready_at or now)
+    if release.phase is Phase.UNVERIFIED:
+        return _after_success(history, _moved(release, Phase.PASSED, verified=True, due=False))
+    if release.may_be_kept and not watch.findings.crashes:
+        return _after_success(history, _moved(release, Phase.KEPT, verified=not watch.findings.unchecked))
+    return _with(history, release)
+
+
+def _after_success(history: History, release: Release) -> History:
+    def superseded(other: Release) -> Release:
+        waits = other.number < release.number and other.phase is Phase.WATCHING
+        return _moved(other, Phase.SUPERSEDED, runs=False) if waits else other
+
+    return _with(_each(history, superseded), release)
+
+
+def rollback_decided(
+    history: History, key: str, *, approval_seq: int | None = None, action_seq: int | None = None, refusal: str = ""
+) -> History:
+    if (release := history.of_rollback(key)) is None or release.rollback is None:
+        return history
+    links = {"approval_seq": approval_seq, "action_seq": action_seq}
+    rollback = replace(release.rollback, decided=True, refusal=refusal[:TEXT_MAX], **links)
+    return _with(history, replace(release, rollback=rollback))
+
+
+def rollback_lost(history: History, watch: DeployWatch) -> History:
+    """The attempt had no effect, so the next one gets another key."""
+    if (release := history.of_watch(watch.seq)) is None or release.rollback is None:
+        return history
+    attempt = release.rollback.attempt + 1
+    return _with(history, replace(release, rollback=Rollback(key=_key(watch, attempt), attempt=attempt)))
+
+
+def rollback_rejected(history: History) -> History:
+    return _each(
+        history, lambda each: replace(each, rejected=True, recheck_at=0) if each.phase is Phase.FAILED else each
+    )
+
+
+def quarantine_cleared(history: History, cleared: Collection[Revision]) -> History:
+    def forgiven(release: Release) -> Release:
+        named = release.failure is not None and any(map(release.revision.matches, cleared))
+        return replace(release, cleared=True, recheck_at=0) if named else release
+
+    return _each(history, forgiven)
+
+
+def _key(watch: DeployWatch, attempt: int) -> str:
+    named = ["deploy_watch", watch.service, watch.seq, watch.started]
+    return digest([*named, attempt] if attempt else named).removeprefix("sha256:")
+
+
+def _closed(history: History) -> History:
+    """End the failed releases that no longer run. One whose rollback is still to be decided may have left a mixture."""
+    current = history.current
+    mixed = sum(each.runs for each in history.releases) > 1
+
+    def closed(release: Release) -> Release:
+        if release.phase is not Phase.FAILED or release.runs or current is None:
+            return release
+        if current.number < release.number and mixed and release.rollback is not None:
+            return release
+        back = current.number < release.number or current.is_rollback
+        return _moved(release, Phase.ROLLED_BACK if back else Phase.SUPERSEDED)
+
+    return _each(history, closed)
+
+
+def _moved(release: Release, to: Phase, **changes: object) -> Release:
+    return replace(release, phase=to if to is release.phase else RELEASE.advance(release.phase, to), **changes)
+
+
+def _next(history: History, revision: Revision, origin: Origin, phase: Phase, at: Micros) -> Release:
+    number = history.releases[0].number + 1 if history.releases else 1
+    return Release(number=number, revision=revision, origin=origin, phase=phase, at=at, runs=True)
+
+
+def _added(history: History, release: Release) -> History:
+    last_good = next((each for each in history.candidates() if not (each.has_failed or each.runs)), None)
+    newer, older = history.releases[: KEPT_MAX - 1], history.releases[KEPT_MAX - 1 :]
+    return replace(history, releases=(release, *newer, *(each for each in older if each.runs or each is last_good)))
+
+
+def _with(history: History, release: Release) -> History:
+    return _each(history, lambda each: release if each.number == release.number else each)
+
+
+def _each(history: History, change: Callable[[Release], Release]) -> History:
+    return replace(history, releases=tuple(map(change, history.releases)))
