@@ -543,7 +543,7 @@ def test_an_image_change_needs_a_verified_release_is_recorded_first_and_ends_at_
         raise Retryable("refused")
 
     fleet.start()
-    changes = [ImageChange("remove", fail)]
+    changes = [ImageChange("remove", fail, removes=True)]
     cleanup = ImageCleanup(fleet.plane.store, fleet.plane.configuration, lambda _: iter(changes))
     assert cleanup.run() == 0
     fleet.push("2")
@@ -553,6 +553,18 @@ def test_an_image_change_needs_a_verified_release_is_recorded_first_and_ends_at_
     fleet.push("3")
     fleet.run(24)
     assert ([cleanup.run() for _ in range(2)], recorded()[6:]) == ([1, 0], ["started", "done"])
+
+
+def test_a_tag_moves_as_soon_as_its_update_is_ready_and_an_image_is_removed_after_the_watch(fleet):
+    done = []
+    changes = [ImageChange(name, partial(done.append, name), removes=name == "remove") for name in ("tag", "remove")]
+    fleet.start()
+    cleanup = ImageCleanup(fleet.plane.store, fleet.plane.configuration, lambda _: iter(changes))
+    fleet.push("2")
+    for _ in range(24):
+        fleet.run(2)
+        cleanup.run()
+    assert done == ["tag", "tag", "remove"]
 
 
 def test_an_image_of_unproven_origin_is_held_unless_the_registry_has_it(fleet):

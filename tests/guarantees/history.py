@@ -50,7 +50,7 @@ class History:
             schema = max(each.schema for each in builds) + (event.value == "migrates")
             builds.append(build := Build(len(builds) + 1, event.value, schema))
         elif event.kind == "revert":
-            builds.append(build := builds[-2:][0])
+            builds.append(build := builds[-1 if event.value == "again" else -2 :][0])
         self._registry_down |= event.kind == "registry_outage"
         if self._registry_down and build and self.story.shape(event.service).released_by != "hand":
             self._unpulled[event.service] = build

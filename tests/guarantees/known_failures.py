@@ -7,7 +7,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from tests.guarantees.oracle import RELEASES
-from tests.guarantees.story import COMPOSE, FOREVER, PROCESS, SWARM, Event, Shape, Story, single
+from tests.guarantees.story import COMPOSE, FOREVER, Event, Shape, Story, single
 
 
 @dataclass(frozen=True)
@@ -36,26 +36,6 @@ def _crashes_after_migration(events):
 
 KNOWN = (
     KnownFailure(
-        "a stop or pause by hand cancels a rollout",
-        "unsettled",
-        r"runs (\d)-[^(]*, (?!\1)\d-[^(]*$",
-        lambda events: _releases(1)(events) and any(event.kinds & {"stop", "stop_one", "pause"} for event in events),
-        single(COMPOSE, Shape("web", 3, released_by="hand", pause_s=600), (3, "release", 0, "good"), (40, "stop", 30)),
-    ),
-    KnownFailure(
-        "a rollback can restore a release that never passed its watch",
-        "worse_than_twin",
-        "after a return to a bad release",
-        _releases(2),
-        single(
-            COMPOSE,
-            Shape("web", probed_by=""),
-            (34, "failing_starts", 400, "times_out"),
-            (211, "release", 0, "crash"),
-            (245, "release", 0, "good"),
-        ),
-    ),
-    KnownFailure(
         "a release that migrates and then crashes is taken back",
         "worse_than_twin",
         "after a return to an older schema",
@@ -83,32 +63,11 @@ KNOWN = (
         single(COMPOSE, Shape("web"), (3, "registry_outage", FOREVER), (20, "release", 0, "good")),
     ),
     KnownFailure(
-        "a failed release that serves again is never kept",
-        "stale_incident",
-        r" failed, (\d+) of \1 ready",
-        _releases(1),
-        single(SWARM, Shape("web", released_by="hand"), (3, "outside_release", 0, "good"), (74, "crash")),
-    ),
-    KnownFailure(
         "a container's earlier configuration is lost when the plane restarts",
         "bad_step",
         "configuration_changed",
         lambda events: any(event.kind == "edit" for event in events),
         single(COMPOSE, Shape("web", released_by="hand"), (3, "edit", FOREVER), (300, "vote", 0, "reject")),
-    ),
-    KnownFailure(
-        "a service does not grow during a rollout",
-        "not_scaled",
-        "",
-        _releases(1),
-        single(PROCESS, Shape("web", 2, pause_s=600, autoscaled=True), (3, "release", 0, "good"), (37, "load", 0, 60)),
-    ),
-    KnownFailure(
-        "a later release leaves an earlier one without a verdict",
-        "unsettled",
-        r"runs \d",
-        _releases(2),
-        single(COMPOSE, Shape("web", 3, pause_s=600), (3, "release", 0, "good"), (74, "release", 0, "crash")),
     ),
 )
 

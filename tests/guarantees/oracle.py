@@ -185,7 +185,8 @@ class Oracle:
     def _is_as_declared(self, shape, for_s=0):
         states = self._runs_between(shape.name, self.world.now() - for_s)
         stopped = "stop_one" in self._kinds(shape.name)
-        if "recycling" in self._kinds(shape.name, self.world.now() - for_s - 30):  # its runs are new, and as good
+        recent = self._kinds(shape.name, self.world.now() - for_s - 30)
+        if "recycling" in recent and "failing_starts" not in recent:  # its runs are new, and as good
             states = list({tuple((run.build, run.ready) for run in runs): runs for runs in states}.values())
         ready = len(states[0]) >= shape.replicas - stopped and all(run.ready for run in states[0])
         return len(states) == 1 and ready and len({run.build for run in states[0]}) == 1

@@ -121,7 +121,7 @@ COMMON = {
     "release": Kind("a new build is declared, deployed by command, or pushed to its tag", 8, values=_RELEASES),
     "outside_release": Kind("the platform's tool releases a new build", 6, values=_RELEASES, platforms=_ENGINES),
     "edit": Kind("the platform's tool sets a variable that crashes it", 2, (100, FOREVER), platforms=_ENGINES),
-    "revert": Kind("the build before the last release is declared again", 1),
+    "revert": Kind("the build before the last release is declared again; with `again`, the last one", 1),
     "rollout": Kind("a person gives this rollout command", 2, values=("pause", "pause", "promote", "abort")),
     "vote": Kind("a person answers its pending approvals", 1.5, values=("grant", "grant", "reject")),
     "freeze": Kind("a person freezes the fleet", 0.7, (60, 400, FOREVER), fleet_wide=True),

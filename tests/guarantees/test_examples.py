@@ -29,6 +29,7 @@ def outcome(story, *, waived=()):
             messages=[each for _, each in world.messages],
             pages=[each["text"] for _, each in world.messages if each["severity"] == "critical"],
             serving=[run.build.behaviour for run in world.runs(name) if run.ready],
+            builds=[run.build.number for run in world.runs(name) if run.ready],
             stopped_after_s=[each.at - each.started_at for each in world.interruptions if each.phase != "serving"],
             service=world.get(f"/services/{name}"),
             watches=[each["status"] for each in reversed(world.get("/watches")["items"])],
@@ -50,6 +51,45 @@ def test_a_long_migration_is_paged_and_completes(released_by, kind, actions):
 def test_a_migration_beside_the_old_container_completes_without_a_page():
     result = outcome(single(COMPOSE, replace(APP, rollout=(("order", "start-first"),)), (3, "release", 0, "migrates")))
     assert (result.serving, result.actions, result.pages) == (["migrates"], ["deploy"], [])
+
+
+@pytest.mark.parametrize("platform", [PROCESS, COMPOSE])
+def test_a_service_grows_with_its_stable_revision_in_the_pause_of_a_rollout(platform):
+    shape = Shape("web", 2, pause_s=600, autoscaled=True)
+    result = outcome(single(platform, shape, (3, "release", 0, "good"), (37, "load", 0, 60)))
+    assert (result.actions, result.serving) == (["deploy", "scale"], ["good"] * 6)
+
+
+@pytest.mark.parametrize(
+    ("kinds", "more"),
+    [
+        (("release", "release"), ((130, "vote", 0, "reject"), (140, "clear"))),
+        (("outside_release", "release"), ((130, "vote", 0, "reject"),)),
+        (("outside_release", "outside_release"), ((130, "vote", 0, "grant"), (300, "revert", 0, "again"))),
+    ],
+    ids=["cleared", "rejected", "released again"],
+)
+def test_a_release_that_crashed_once_and_then_ran_well_is_the_next_rollback_target(kinds, more):
+    events = (
+        (3, kinds[0], 0, "good"),
+        (90, "crash", 0, 1),
+        *more,
+        (1400, kinds[1], 0, "late"),
+        (1700, "vote", 0, "grant"),
+    )
+    result = outcome(single(COMPOSE, Shape("web", released_by="hand"), *events, needs_approval=("rollback",)))
+    assert result.builds == [2]
+
+
+def test_a_rollout_that_a_stop_by_hand_has_cancelled_ends_on_one_revision():
+    shape = Shape("web", 3, released_by="hand", pause_s=600)
+    assert outcome(single(COMPOSE, shape, (3, "release", 0, "good"), (40, "stop", 30))).builds == [1, 1, 1]
+
+
+def test_the_page_names_a_failed_update_when_the_restored_container_fails_too():
+    events = (3, "release", 0, "crash"), (10, "failing_starts", 400)
+    [page, *_] = outcome(single(COMPOSE, Shape("web"), *events)).pages
+    assert "2-crash-0 failed" in page
 
 
 @pytest.mark.parametrize("kind", ["recovery", "replay"])

@@ -7,7 +7,7 @@ import pytest
 
 from tests.guarantees.known_failures import KNOWN, cause_of
 from tests.guarantees.simulated.world import play
-from tests.guarantees.story import COMMON, KINDS, generate, shrink
+from tests.guarantees.story import COMMON, KINDS, generate, generate_releases, shrink
 
 IN_CI = 200
 # Rare overlaps of common events, valid while the generator's draws for those are unchanged.
@@ -15,7 +15,8 @@ REGRESSIONS = (
     (221, 329, 2483, 10017, 10212, 10230, 10278, 30062, 30160),
     (30255, 30558, 30653, 30655, 31897, 32405, 32707, 33190, 33364),
 )
-WITH_RARE_EVENTS = (343, 387, 1271, 40226, 41012)
+WITH_RARE_EVENTS = (343, 387, 1271, 40226, 41012, 42223)
+OF_RELEASES = (0, 1, 2, 3, 4, 11, 46, 58, 66)  # the last four found wrong targets and stale rollbacks
 
 
 @pytest.mark.parametrize(
@@ -35,6 +36,21 @@ def test_the_guarantees_hold(seeds):
         assert not unknown, f"{trace}\nshrink it: python -m tests.guarantees {seed}"
 
 
+@pytest.mark.parametrize(
+    "seeds",
+    [
+        pytest.param(OF_RELEASES, marks=pytest.mark.slow),
+        *(pytest.param(range(first, first + 50), marks=pytest.mark.deep) for first in range(0, 200, 50)),
+    ],
+    ids=str,
+)
+def test_the_guarantees_hold_through_several_releases(seeds):
+    for seed in seeds:
+        findings, trace = play(story := generate_releases(seed))
+        unknown = [str(each) for each in findings if not cause_of(story, each)]
+        assert not unknown, f"{trace}\nshrink it: python -m tests.guarantees --releases {seed}"
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("known", KNOWN, ids=lambda known: known.cause)
 def test_a_known_failure_still_fails_and_is_in_the_manual(known):
@@ -44,7 +60,8 @@ def test_a_known_failure_still_fails_and_is_in_the_manual(known):
 
 
 def test_the_fixed_seeds_have_every_kind_of_event():
-    assert {event.kind for seed in range(IN_CI) for event in generate(seed).events} == set(KINDS)
+    stories = (*map(generate, range(IN_CI)), *map(generate_releases, OF_RELEASES))
+    assert {event.kind for story in stories for event in story.events} == set(KINDS)
 
 
 def test_a_story_shrinks_to_the_event_that_matters():

@@ -144,6 +144,8 @@ class ImagePlanner(Protocol):
     def image_changes(self, verified: Service, /) -> Iterator[ImageChange]:
         """Yield the move of its tag and the removals of its old updates. Each is applied before the next is read.
 
+        It is called once the latest release is fully ready, and again when that has passed its watch.
+
         Raises FleetError to be retried.
         """
 

@@ -46,6 +46,7 @@ class ImageChange:
 
     description: str
     apply: Callable[[], None]
+    removes: bool = False  # an image, so it waits until the release has passed its watch
 
 
 class UpdateRecords(Protocol):

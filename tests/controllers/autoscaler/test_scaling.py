@@ -19,6 +19,7 @@ from fleetwarden.controllers.autoscaler.intent_writer import WriteStatus
 from fleetwarden.controllers.autoscaler.proposals import ProposalBuilder, ScaleCandidate
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.overrides import note_override
+from fleetwarden.controllers.state.watch_start import open_watch
 from fleetwarden.domain.actions import Kind, Source, Tier, Verdict
 from fleetwarden.domain.autoscaling.parser import read_block
 from fleetwarden.domain.fleet import DesiredState, Mode
@@ -31,7 +32,8 @@ from fleetwarden.domain.signals.model import Aggregation, SampleFault
 from fleetwarden.domain.specs.scaling import ScalingBlock
 from fleetwarden.ports.desired import OverrideDraft
 from fleetwarden.ports.intents import IntentRow
-from fleetwarden.ports.stores import Page, WorkDraft
+from fleetwarden.ports.stores import Page
+from fleetwarden.ports.watches import WatchDraft
 from fleetwarden.store.factory import open_store
 from fleetwarden.testing import Answer, Delivery, FakeClock, FakeSignals, a_fleet, a_policy, a_request, a_service
 from tests.controllers.conftest import Bench
@@ -747,8 +749,8 @@ def test_during_the_watch_of_a_rollout_nothing_shrinks(bench: Bench) -> None:
     world.load(1)
 
     def deploy(tx):
-        payload = {"action": 7, "service": "web", "kind": "deploy_service"}
-        tx.work.enqueue(WorkDraft(kind="deploy_watch", key="deploy_watch:X-7", payload=payload, target="web"))
+        fields = {"kind": "deploy_service", "source": "api", "grace_until": 0, "deadline": 0}
+        open_watch(tx, WatchDraft(service="web", action_seq=7, version="2", changes_version=True, **fields), None)
 
     bench.store.transact("watch", deploy)
     world.tick()

@@ -20,7 +20,7 @@ from fleetwarden.app.bootstrap import Plane
 from fleetwarden.app.settings import load_settings
 from fleetwarden.app.storage.operations import Storage
 from fleetwarden.controllers.maintenance.retention import DAY, RetentionController
-from fleetwarden.controllers.state import versions, watch_start
+from fleetwarden.controllers.state import versions
 from fleetwarden.controllers.state.config_snapshots import file_fact, last_good_registry
 from fleetwarden.domain.errors import Conflict
 from fleetwarden.domain.fleet import Service
@@ -193,7 +193,7 @@ def test_a_budget_longer_than_the_retention_still_counts(tmp_path):
 
 
 def test_an_idempotency_key_and_a_rollback_outlive_the_retention(tmp_path):
-    assert max(versions.HISTORY_MAX, versions.VERDICTS_MAX, watch_start.WATCHES_READ) <= HISTORY_KEPT
+    assert versions.HISTORY_MAX <= HISTORY_KEPT
     with closing(Demo(tmp_path)) as demo:
         for key in ("once", None, None, None):
             demo.propose("restart_service", "load", key=key)

@@ -189,10 +189,11 @@ class ProposalOperations:
                 if open_now.rollout
                 else "try again later, or name the version",
             )
-        current, running = history.current, running_revisions(seen)
+        unfinished = (each for each in history.releases if each.runs and not (each.is_rollback and each.partial))
+        current, running = next(unfinished, history.current), running_revisions(seen)
         leaving = current.revision if current else next(iter(running), revisions.declared(service, service.version))
         target = stable(history, leaving, service, known)
-        if current is not None and current.origin is Origin.ROLLBACK and not current.partial:
+        if current is not None and current.origin is Origin.ROLLBACK:
             target = NoRollback(reason=f"{service.name} was rolled back, and a rollback is not rolled back")
         if isinstance(target, NoRollback):
             raise Refused(

@@ -21,7 +21,7 @@ from fleetwarden.domain.lifecycles import OPEN_RECORDS, ApprovalState, OutboxSta
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts import revisions, versions
 from fleetwarden.domain.rollouts.releases import History, Origin, Release, Rollback
-from fleetwarden.domain.rollouts.rollback import UNRESTORED, as_observed
+from fleetwarden.domain.rollouts.rollback import as_observed
 from fleetwarden.domain.rollouts.steps import is_rolling
 from fleetwarden.domain.rollouts.summary import activity, is_paused
 from fleetwarden.domain.rollouts.watch import DeployWatch, OnFail, WatchStatus
@@ -235,8 +235,8 @@ def _rollback_result(record: OutboxRecord, restored: Release | None) -> str:
         return "it is being rolled back"
     if record.state is not OutboxState.SUCCEEDED:
         return f"its rollback ended as {record.state} ({record.id})"
-    if record.outcome is not None and (rest := record.outcome.evidence.get(UNRESTORED)):
-        return f"it was rolled back in part: {rest}"
+    if restored is not None and restored.unrestored:
+        return f"it was rolled back in part: {restored.unrestored}"
     if restored is not None and restored.verified:
         return "its rollback has succeeded"
     if restored is not None and restored.failure is not None:

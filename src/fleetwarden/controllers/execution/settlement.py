@@ -28,7 +28,6 @@ from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.notifications.wording import headline
 from fleetwarden.domain.rollout_state import Rollout
 from fleetwarden.domain.rollouts.revisions import releases_edit
-from fleetwarden.domain.rollouts.rollback import UNRESTORED
 from fleetwarden.domain.rollouts.steps import outcome_of
 from fleetwarden.domain.rollouts.versions import (
     ABORTED,
@@ -37,6 +36,7 @@ from fleetwarden.domain.rollouts.versions import (
     NOT_UP,
     ROLLOUTS,
     SUPERSEDED,
+    UNRESTORED,
     failed_by,
     not_up,
 )

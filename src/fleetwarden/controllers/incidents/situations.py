@@ -12,6 +12,7 @@ from fleetwarden.controllers.observation.collector import SOURCE as FROM_ALERTS
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.versions import remedy_of
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, OutboxRecord, Source
+from fleetwarden.domain.availability.judgement import has_failed
 from fleetwarden.domain.availability.outages import Shortage
 from fleetwarden.domain.blocks import Block, Cause
 from fleetwarden.domain.fleet import Mode, ObservedService, Presence, Service, ServiceStatus
@@ -94,6 +95,7 @@ def situations(
             escalation=None if row is None else Escalation(at=row.since, code=row.code, reason=row.reason),
             release=release,
             remedy=target,
+            rollback=_rollback(history) if judged else None,
             watched=_watched(history, observed) if watched and observed is not None else None,
             verified_at=_verified_at(tx, name) if fault is not None and fault.healthy_since is not None else 0,
             recurs=name in troubled,
@@ -133,6 +135,9 @@ def _watched(history: History, observed: ObservedService) -> str | None:
     release = history.watched
     if release is None or release.origin is Origin.ROLLBACK:
         return None
+    started = has_failed(observed) or any(each.starting_since for each in observed.instances)
+    if release.ready_at and observed.template and not started:  # it has served, and its platform has no room for it
+        return None
     return (
         release.revision.version
         if release.revision.version in (observed.version, *versions.running(observed))
@@ -161,10 +166,14 @@ def _verified_at(tx: Tx, name: str) -> Micros:
 
 
 def _failed(history: History, service: Service, observed: ObservedService) -> Release | None:
-    """The last release that failed, as it is now, unless that was a rollback."""
-    release = next((each for each in as_observed(history, service, observed).releases if each.failure), None)
-    if release is None or release.origin is Origin.ROLLBACK:
+    """The last release that failed, as it is now. The failure of a rollback is no release's."""
+    failed = (each for each in as_observed(history, service, observed).releases if each.failure is not None)
+    if (release := next((each for each in failed if each.origin is not Origin.ROLLBACK), None)) is None:
         return None
     running = running_revisions(observed)
-    runs = release.runs and (not running or any(map(release.revision.matches, running)))
-    return replace(release, runs=runs and release.number >= (history.latest or release).number)
+    return replace(release, runs=release.runs and (not running or any(map(release.revision.matches, running))))
+
+
+def _rollback(history: History) -> Release | None:
+    release = history.latest
+    return release if release is not None and release.is_rollback else None

@@ -135,7 +135,8 @@ def _accepted(
     rest of a wave is already authorised.
     """
     rows = [row for row in tx.intents.in_state(IntentState.INTENT_ACCEPTED) if row.intent.service in services]
-    records = {record.request.target: record for record in tx.outbox.in_state(*OPEN_RECORDS)} if rows else {}
+    found = tx.outbox.in_state(*OPEN_RECORDS) if rows else ()
+    records = {each.request.target: each for each in found if each.rollout is None}  # a rollout admits growth
     busy = {name: busy_with(record, Kind.SCALE) for name, record in records.items()}
     waiting = [
         record

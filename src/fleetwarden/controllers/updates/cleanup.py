@@ -1,4 +1,4 @@
-"""Move the tags of verified updates and remove old images, under the decision of each release and on record."""
+"""Move the tags of updates and remove old images, under the decision of each release and on record."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ ATTEMPTS_MAX = 3  # of a failing change, until the next watch ends
 
 
 class ImageCleanup:
-    """`changes` gets each service whose latest change has passed its watch."""
+    """`changes` gets each service whose latest release is fully ready."""
 
     def __init__(
         self, store: Store, configuration: ConfigurationSource, changes: Callable[[Service], Iterator[ImageChange]]
@@ -42,25 +42,31 @@ class ImageCleanup:
         if not followers or self._configuration.freeze_file():
             return 0
         due = self._store.read(lambda tx: self._due(tx, followers))
-        for service, decision in due:
+        for service, decision, verified in due:
             with suppress(FleetError):  # nothing is changed without the engine or the store, and the next pass retries
-                results = [self._apply(service, decision, change) for change in self._changes(service)]
+                changes = (each for each in self._changes(service) if verified or not each.removes)
+                results = [self._apply(service, decision, change) for change in changes]
                 self._attempts_left[service.name] = 0 if all(results) else self._attempts_left[service.name] - 1
         return len(due)
 
-    def _due(self, tx: Tx, followers: Sequence[Service]) -> list[tuple[Service, str]]:
+    def _due(self, tx: Tx, followers: Sequence[Service]) -> list[tuple[Service, str, bool]]:
         freezes, last = tx.freezes.active(), tx.watches.list(Page(limit=1))
         mark = (
             [each.seq for each in last],
             tx.watches.count(WatchStatus.RUNNING),
             [each.seq for each in freezes],
             [each.name for each in followers],
+            [name for name, history in tx.releases.open().items() if history.watched and history.watched.ready_at],
         )
         if mark != self._mark:
             self._attempts_left = {each.name: ATTEMPTS_MAX for each in followers if _decision(tx, each)}
             self._mark = mark
         waiting = [each for each in followers if self._attempts_left.get(each.name)]
-        return [] if not waiting or _is_rolling_out(tx) else [(each, _decision(tx, each)) for each in waiting]
+        if not waiting or _is_rolling_out(tx):
+            return []
+        latest = {name: history.latest for name, history in tx.releases.these([each.name for each in waiting]).items()}
+        verified = {name for name, release in latest.items() if release is not None and release.verified}
+        return [(each, _decision(tx, each), each.name in verified) for each in waiting]
 
     def _apply(self, service: Service, decision: str, change: ImageChange) -> bool:
         """Record the change first, so that a crash cannot hide it. Raises Conflict if it is no longer covered."""
@@ -93,9 +99,9 @@ class ImageCleanup:
 
 
 def _decision(tx: Tx, service: Service) -> str:
-    """The decision of the service's last release, if that has passed its watch and no freeze applies. Otherwise ""."""
+    """The decision of the service's last release, if that runs, has been ready, and no freeze applies. Otherwise ""."""
     release = tx.releases.of(service.name).latest
-    if release is None or not release.verified or release.action_seq is None:
+    if release is None or not (release.runs and release.ready_at) or release.action_seq is None:
         return ""
     for freeze in tx.freezes.active():
         if covers(freeze.scope, freeze.value, kind=Kind.DEPLOY, target=service.name, group=service.group):

@@ -106,7 +106,7 @@ def _absent(history: History, follower: Follower, digests: Collection[str]) -> A
         follower.observed.version,
         sum(each.revision.version == last.revision.version for each in deploys) == 1,
     )
-    # Until an update has passed, its tag names the old image on the engine, which any `compose up` returns to.
+    # Until an update has been ready, its tag names the old image on the engine, which any `compose up` returns to.
     by_tag = (
         follower.service.capabilities.stepped and not digest_in(running) and same_tag(running, last.revision.version)
     )

@@ -24,7 +24,7 @@ from fleetwarden.domain.fleet import (
     ServiceStatus,
 )
 from fleetwarden.domain.identifiers import SECOND, Micros
-from fleetwarden.domain.images import abbreviated
+from fleetwarden.domain.images import abbreviated, same_tag
 from fleetwarden.domain.incidents import remedies
 from fleetwarden.domain.incidents.model import Fault, IncidentKind, NextStep, Remedy
 from fleetwarden.domain.incidents.wording import action_phrase, clipped
@@ -86,6 +86,7 @@ class Situation(Record):
 
     - `running`: the request that is being executed. `changing`: the observation may show that, and no failure.
     - `release`: its last release that failed. `remedy`: the rollback for that one.
+    - `rollback`: its latest release, if that is a rollback.
     - `watched`: the version of a release that is still being judged, or None.
     - `verified_at`: when a watch last succeeded with every replica ready.
     - `recurs`: it had an incident a short while ago.
@@ -105,6 +106,7 @@ class Situation(Record):
     escalation: Escalation | None = None
     release: Release | None = None
     remedy: Target | NoRollback | None = None
+    rollback: Release | None = None
     watched: str | None = None
     verified_at: Micros = 0
     recurs: bool = False
@@ -229,7 +231,7 @@ def _assess_observed(
         release = None  # it failed before this fault began
     if release is not None:
         fault = replace(fault, failed_version=release.revision.version, release=release.action_seq)
-    if is_healthy(observed) and not unresolved:
+    if is_healthy(observed) and not (unresolved or _unrestored(situation, observed)):
         return _recovering(fault, situation, observed, release)
     if fault.title and not (has_failed(observed) or unresolved or situation.escalation):  # it starts, and may fail
         if fault.healthy_since is not None:
@@ -249,6 +251,19 @@ def _is_unresolved(situation: Situation, observed: ObservedService) -> bool:
     tolerated = release.accepted or release.origin is Origin.EXTERNAL or not release.revision.version
     settled = observed.status is ServiceStatus.UP and situation.running is None and not observed.stepping
     return not (tolerated and settled and not waits and len(running_revisions(observed)) <= 1)
+
+
+def _unrestored(situation: Situation, observed: ObservedService) -> str:
+    """What its rollback could not restore, until a replica has started without harm from that."""
+    if (rollback := situation.rollback) is None:
+        return ""
+    new = (each for each in observed.instances if (each.started_at or 0) > rollback.at)
+    return "" if any(each.status is InstanceStatus.UP for each in new) else rollback.unrestored
+
+
+def _is_restoring(situation: Situation) -> bool:
+    rollback = situation.rollback
+    return rollback is not None and rollback.phase is Phase.WATCHING and rollback.ready_at is None
 
 
 def _failed_at(release: Release) -> Micros:
@@ -340,6 +355,7 @@ def _failing(
     earlier = fault.cause if unready and not (failed or fault.observer or unready[0].protected) else ""
     cause = next((each.detail for each in unready if each.detail), earlier or observed.detail) or fault.cause
     rolling_back = observed.rolling_out or (situation.running is not None and situation.running.kind == Kind.ROLLBACK)
+    rolling_back = rolling_back or (_is_restoring(situation) and not observed.stepping and bool(observed.template))
     restored = fault.failed_version is not None and (rolling_back or not has_failed(observed))
     proposed = any(not each.request.is_manual for each in _approvals(situation))
     for_a_person = proposed or (block is not None and block.cause in _FOR_A_PERSON)
@@ -393,6 +409,10 @@ def _title(
         state = f"{watched} is failing" if watched else "has a failing release"
     elif restored:
         state = f"{abbreviated(fault.failed_version or 'had a release that')} failed"
+    elif fault.failed_version is not None:
+        state = (
+            f"{abbreviated(fault.failed_version or 'had a release that')} failed, and its earlier revision fails too"
+        )
     elif fault.escalation == REPEATED_FAILURE or (fault.escalation and fault.relapsed):
         state = "keeps failing"
     elif fault.relapsed or fault.healthy_since is not None:
@@ -479,6 +499,8 @@ def _plan(situation: Situation, observed: ObservedService, release: Release | No
         steps.append(remedies.clear_quarantine(name, release.revision.version))
     if not _approvals(situation) and (left := _left_alone(situation, observed)) is not None:
         progress, steps, blocked_by = left[0], [left[1], remedies.inspect(name)], ""
+    progress, steps = _after_rollback(situation, observed) or (progress, steps)
+    progress = progress or _tag_in_quarantine(situation.service, release)
     steps = _past_denial(steps, situation.denial)
     if situation.simulated or situation.service.mode is Mode.OBSERVE:
         how = "observes" if situation.service.mode is Mode.OBSERVE else "simulates actions on"
@@ -492,6 +514,23 @@ def _plan(situation: Situation, observed: ObservedService, release: Release | No
         "blocked_by": clipped(blocked_by, TEXT_MAX),
         "waits_for": block.ref if block is not None and block.cause is Cause.DEPENDENCY else "",
     }
+
+
+def _after_rollback(situation: Situation, observed: ObservedService) -> tuple[str, list[NextStep]] | None:
+    name, rollback = situation.service.name, situation.rollback
+    if situation.running is not None or _approvals(situation):
+        return None
+    if rest := _unrestored(situation, observed):
+        return f"It was rolled back in part: {rest}", [remedies.restore_rest(name), remedies.inspect(name)]
+    if rollback is not None and _is_restoring(situation) and observed.template:  # its platform is at work
+        return f"It is being rolled back to {abbreviated(rollback.revision.version)}", [remedies.inspect(name)]
+    return None
+
+
+def _tag_in_quarantine(service: Service, release: Release | None) -> str:
+    tag = release.revision.version if release is not None and release.origin is Origin.EXTERNAL else ""
+    failed = next((each for each in service.aside if tag and each != tag and same_tag(each, tag)), "")
+    return failed and f"Its tag may still name {abbreviated(failed)}, which is in quarantine"
 
 
 def _way_out(situation: Situation, current: str) -> list[NextStep]:

@@ -19,6 +19,7 @@ __all__ = [
     "for_block",
     "inspect",
     "restart",
+    "restore_rest",
     "roll_back",
 ]
 
@@ -90,6 +91,11 @@ def roll_back(service: str, version: str, current: str = "") -> NextStep:
         service=service,
         kind=Kind.ROLLBACK,
     )
+
+
+def restore_rest(service: str) -> NextStep:
+    label = "Restore the rest with the tool that released it, then restart a replica to confirm"
+    return NextStep(action=Remedy.INSPECT, label=label, command="helm rollback …", service=service)
 
 
 def restart(service: str, replica: str, label: str) -> NextStep:

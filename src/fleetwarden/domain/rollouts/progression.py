@@ -45,27 +45,31 @@ RESUMED_MAX = 3
 
 
 class Running(Record):
-    """The revisions that a service runs. `complete`: it has only one, and every replica is ready."""
+    """The revisions that a service runs. `healthy`: every replica is ready."""
 
     revisions: tuple[Revision, ...]
-    complete: bool = False
+    healthy: bool = False
     reverted: bool = False  # by its platform
+
+    @property
+    def complete(self) -> bool:
+        return self.healthy and len(self.revisions) == 1
 
     @classmethod
     def of(cls, seen: ObservedService) -> Running:
         """Without revisions if the observation does not show them."""
         known = seen.presence is Presence.STARTED and seen.status is not ServiceStatus.UNKNOWN and seen.total
         running = running_revisions(seen) if known and not versions.unclear(seen) else ()
-        complete = len(running) == 1 and seen.status is ServiceStatus.UP and not seen.rolling_out
-        return cls(revisions=tuple(running), complete=complete, reverted=bool(seen.reverted))
+        healthy = seen.status is ServiceStatus.UP and not seen.rolling_out
+        return cls(revisions=tuple(running), healthy=healthy, reverted=bool(seen.reverted))
 
     @classmethod
     def in_evidence(cls, facts: Mapping[str, JsonValue]) -> Running:
         running = [each.revision for each in revisions.known_from(facts) if each.replicas]
-        complete = len(running) <= 1 and facts.get("status") == ServiceStatus.UP
+        healthy = facts.get("status") == ServiceStatus.UP and not (facts.get("template") and len(running) > 1)
         if facts.get("template") or (facts.get("version") and not running):
             running = [Revision(version=facts.get("version", ""), definition=facts.get("template", ""))]
-        return cls(revisions=tuple(running), complete=complete)
+        return cls(revisions=tuple(running), healthy=healthy)
 
 
 def action_began(history: History, record: OutboxRecord, now: Micros) -> History:
@@ -99,6 +103,7 @@ def action_ended(
     release = replace(
         release, revision=replace(release.revision, definition=definition), at=now, partial=not outcome.ok
     )
+    release = replace(release, unrestored=str(outcome.evidence.get(versions.UNRESTORED, ""))[:TEXT_MAX])
     if not watched:
         release = _moved(release, Phase.UNVERIFIED, due=True)
     if outcome.ok:
@@ -130,7 +135,8 @@ def observed(history: History, running: Running, at: Micros, *, external: bool) 
                 owner = _next(after, revision, Origin.FOUND, Phase.UNVERIFIED, at)
             after = _added(after, owner)
         since = 0 if owner.failure is None else owner.failure.at
-        ready_at = at if running.complete and (owner.ready_at or 0) <= since else owner.ready_at
+        ready = running.healthy if owner.origin is Origin.ROLLBACK else running.complete  # that one has proved itself
+        ready_at = at if ready and (owner.ready_at or 0) <= since else owner.ready_at
         completed = revision if revision.definition else owner.revision
         after = _with(after, replace(owner, revision=completed, runs=True, ready_at=ready_at))
         owners.add(owner.number)

@@ -81,6 +81,7 @@ class Release(Record, omit_defaults=True):
     pinned: str = ""  # its tag with the digest that ran, where the tag has moved since
     action_seq: int | None = None
     undoes: int | None = None  # the number of the release that it rolls back automatically
+    unrestored: str = ""  # what this rollback has left for a person to take back
     runs: bool = False  # on some replica, when that was last known
     partial: bool = False  # its rollout ended before every replica ran it
     ready_at: Micros | None = None  # when it was first fully ready, or first again after its failure
@@ -199,8 +200,9 @@ class History(Record, omit_defaults=True):
 
     def successor(self, release: Release) -> Release | None:
         """A later release that has taken its place, and answers for the service now."""
-        later = (each for each in self.effective if each.number > release.number and each.origin is not Origin.FOUND)
-        return next((each for each in later if each.runs and each.phase is not Phase.ROLLING), None)
+        later = (each for each in self.releases if each.number > release.number and each.runs)
+        judged = (each for each in later if each.watch_seq or each.origin is Origin.EXTERNAL)
+        return next((each for each in judged if not (each.origin is Origin.ROLLBACK and each.partial)), None)
 
     def candidates(self) -> Iterator[Release]:
         """For each revision, the latest release that failed or was fully ready."""

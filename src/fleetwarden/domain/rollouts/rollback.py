@@ -17,7 +17,6 @@ from fleetwarden.domain.rollouts import progression, revisions, versions
 from fleetwarden.domain.rollouts.releases import History, Origin, Release, running_revisions
 
 __all__ = [
-    "UNRESTORED",
     "NoRollback",
     "Outlook",
     "Restorable",
@@ -28,8 +27,6 @@ __all__ = [
     "revision_named",
     "stable",
 ]
-
-UNRESTORED = "unrestored"  # in a rollback's evidence: a part of the release that a person has to take back
 
 
 class Target(Record):
@@ -101,7 +98,10 @@ def _target(release: Release, left: Release | None, leaving: Revision) -> Target
     name = "its earlier revision" if edit else f"version {revision.version}"
     watched = release.verified and release.watch_seq and release.failure is None and not external
     evidence = f"passed watch {show_id('V', release.watch_seq or 0)}" if watched else "was the last to be fully ready"
-    return Target(release=release, params=params, reason=f"{name} {evidence}")
+    moved = "; its tag still names the failed image, which applying the manifest again would bring back"
+    return Target(
+        release=release, params=params, reason=f"{name} {evidence}{moved if release.pinned and not exact else ''}"
+    )
 
 
 def revision_named(history: History, version: str, service: Service) -> Revision | None:
@@ -127,7 +127,7 @@ def obsolete(history: History, number: int, service: Service, seen: ObservedServ
     version = release.revision.version
     if release.phase is Phase.KEPT:
         return NoRollback(reason=f"version {version} has recovered and passed a watch", outlook=Outlook.SUPERSEDED)
-    if (later := history.successor(release)) is not None and (later.watch_seq or later.origin is Origin.EXTERNAL):
+    if (later := history.successor(release)) is not None:
         by = "another tool has released" if later.origin is Origin.EXTERNAL else "there is a later release of"
         return NoRollback(reason=f"{by} {service.name} since", outlook=Outlook.SUPERSEDED)
     running = [] if seen is None or history.rolling is None else running_revisions(seen)

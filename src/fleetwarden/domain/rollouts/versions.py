@@ -20,6 +20,7 @@ __all__ = [
     "ROLLOUTS",
     "SHARED_OUTAGE",
     "SUPERSEDED",
+    "UNRESTORED",
     "definition",
     "deployed",
     "differing",
@@ -37,6 +38,7 @@ ROLLOUTS = frozenset({Kind.DEPLOY, Kind.ROLLBACK})
 # Among the codes in `evidence["failures"]` of a rollout's outcome. The first three count against its revision.
 NOT_UP, CHECK_FAILED, ABORTED = "not_up", "check_failed", "aborted"
 SUPERSEDED, SHARED_OUTAGE, FORBIDDEN = "superseded", "shared_outage", "forbidden"
+UNRESTORED = "unrestored"  # in a rollback's evidence: a part of the release that a person has to take back
 IMAGE_MISSING = "image_missing"  # the code of a rollout that could not pull its image, and so changed nothing
 
 

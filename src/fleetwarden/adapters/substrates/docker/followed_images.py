@@ -1,7 +1,7 @@
 """The images of services that follow a registry: where the running one came from, its tag, and old ones.
 
-An update is pulled by its digest. Its tag moves on the engine only once it has passed its watch, so that
-`docker compose up` then keeps it, and never spreads an image that has not passed.
+An update is pulled by its digest. Its tag moves on the engine once every replica is ready, and back after a
+rollback, so that `docker compose up` keeps what runs.
 """
 
 from __future__ import annotations
@@ -110,7 +110,9 @@ def old_image_removals(endpoint: Endpoint, selector: str) -> Iterator[ImageChang
     old = {image: version for image, version in pulled if _repository(version) in own and definition(image) not in kept}
     used = {entry["ImageID"] for entry in endpoint.engine.get("/containers/json", all=1)} if old else set()
     for image_id in sorted(old.keys() - used):
-        yield ImageChange(f"remove the image {old[image_id]}", partial(_remove, endpoint, image_id, old[image_id]))
+        yield ImageChange(
+            f"remove the image {old[image_id]}", partial(_remove, endpoint, image_id, old[image_id]), removes=True
+        )
 
 
 def _repository(version: str) -> str:

@@ -35,8 +35,7 @@ from fleetwarden.domain.actions import ACTUATED_KINDS, ActionRequest, Kind, Outc
 from fleetwarden.domain.errors import Conflict, FleetError, NotCalled, OutcomeUnknown, Refused, Retryable
 from fleetwarden.domain.fleet import InstanceStatus, Service
 from fleetwarden.domain.reconciliation.ownership import not_ours
-from fleetwarden.domain.rollouts.rollback import UNRESTORED
-from fleetwarden.domain.rollouts.versions import ROLLOUTS
+from fleetwarden.domain.rollouts.versions import ROLLOUTS, UNRESTORED
 from fleetwarden.ports.actuation import ActuationCall
 from fleetwarden.ports.drain import DrainEvidence, DrainProvider
 from fleetwarden.ports.system import Clock
