@@ -47,7 +47,9 @@ def registry(names, version):
 
 
 @pytest.mark.parametrize(("release", "database"), CASES)
-def test_a_release_in_progress_is_rolled_back_to_the_version_before(request, tmp_path, tmp_path_factory, release, database):
+def test_a_release_in_progress_is_rolled_back_to_the_version_before(
+    request, tmp_path, tmp_path_factory, release, database
+):
     names = ["watched", "asking", *["paused"] * (release == STEPPED)]
     with world_in(tmp_path) as world:
         if database == "postgresql":
@@ -55,7 +57,9 @@ def test_a_release_in_progress_is_rolled_back_to_the_version_before(request, tmp
             world.env["FLEET_STORE_URL"] = cluster.url(cluster.empty_database())
 
         def watched(state, version):
-            return {each["service"] for each in world.ask(f"/watches?state={state}")["items"] if each["version"] == version}
+            return {
+                each["service"] for each in world.ask(f"/watches?state={state}")["items"] if each["version"] == version
+            }
 
         def running(name):
             return sorted(world.ask(f"/services/{name}/versions")["running"])

@@ -455,7 +455,9 @@ class Oracle:
         self._require(not (down and status == "up") or kinds & DELIBERATE, "false_status", name, "is shown as up")
         if steady and "lost_route" not in kinds and len(self.world.runs(name)) >= self._needed(shape):
             self._require(status == "up", "false_status", name, f"serves, and is shown as {status}")
-            stale = [each["title"] for each in incidents if name in _failing(each)]
+            aborted = any((each.service, each.value) == (name, "abort") for each in self.story.events)
+            own = (each for each in incidents if name in _failing(each))
+            stale = [each["title"] for each in own if not (aborted and each["kind"] == "failed_release")]
             self._require(not stale, "stale_incident", name, f"serves, and has the incident {stale}")
 
     def _compare_with_twin(self, shape, twin, actions):

@@ -14,8 +14,8 @@ ROLLBACK = "rollback_service"
 ALLOWS = ("allow", "allow_notify", "queue_approval")
 ATTEMPTS_MAX = 3
 LEFT_ALONE = (  # notification texts of the valid alternatives to a rollback
-    "no longer running", "mode is observe", "no longer in the registry", "left to watch", "was not allowed",
-    "gave up after",
+    "no longer running", "mode is observe", "no longer in the registry", "was not allowed",
+    "gave up after", "no rollback is needed",
 )  # fmt: skip
 Row = Mapping[str, Any]
 Rows = Mapping[int, dict[str, Any]]
@@ -41,9 +41,11 @@ class VersionsAuditor:
         self._proposed: dict[int, list[int]] = {}  # failed watch → decisions to roll back
         self._of: dict[int, int] = {}  # decision → its failed watch
         self._back: dict[int, set[str]] = {}  # failed watch → valid rollback targets at its failure
+        self._ready: set[tuple[str, str]] = set()  # service and version, once an observation has shown all ready
         self.figures: Counter[str] = Counter()
         self.handlers: dict[str, Callable[[Any], None]] = {
             "versioned": self._on_versioned,
+            "ready": self._on_ready,
             "cleared": self._on_cleared,
             "quarantines": self._on_quarantine,
             "ran_versions": self._on_ran,
@@ -54,6 +56,9 @@ class VersionsAuditor:
         }
 
     # ------------------------------------------------------------------------------------------------- inputs
+    def _on_ready(self, event: Any) -> None:
+        self._ready.add((event.data["service"], event.data["version"]))
+
     def _on_versioned(self, event: Any) -> None:
         self._declared[event.data["service"]] = event.data["version"]
         self._final[event.data["service"]] = set(event.data["irreversible"])
@@ -72,6 +77,10 @@ class VersionsAuditor:
             watch = self._watches.get(row["watch_seq"])
             if watch is None or (watch["status"], watch["version"]) != ("failed", row["version"]):
                 self._find(f"{name} sets {row['version']} of {row['service']} aside, and no watch of it failed")
+        elif row["cleared_by"] == "deploy_watch":
+            later = (each for each in self._watches.values() if each["seq"] > row["watch_seq"] and each["proven"])
+            if not any((each["service"], each["version"]) == (row["service"], row["version"]) for each in later):
+                self._find(f"{name} was cleared, and its version has not passed a watch since")
         elif not self._cleared[row["service"]] or not row["cleared_by"]:
             self._find(f"{name} was cleared, and nobody asked for that")
 
@@ -120,7 +129,7 @@ class VersionsAuditor:
 
     def _judge_watch(self, row: Row) -> None:
         name = f"V-{row['seq']}"
-        if row["kind"] == ROLLBACK and row["on_fail"] == "rollback":
+        if row["kind"] == ROLLBACK and row["on_fail"] == "rollback" and not self._lacked_verdict(row):
             self._find(f"{name} would roll back a rollback")
         if row["status"] != "failed" or row["seq"] in self._failed:
             return
@@ -128,16 +137,39 @@ class VersionsAuditor:
         if not row["changes_version"] or not row["version"]:
             return
         self.figures["failed"] += 1
-        restored = row["on_fail"] == "escalate" and row["action_seq"] is not None
+        restored = row["on_fail"] == "escalate"
         if not restored and row["version"] not in self._standing(row["service"]):
             self._find(f"{name} failed, and version {row['version']} of {row['service']} is not set aside")
         self._back[row["seq"]] = self._fit(row)
 
+    def _lacked_verdict(self, watch: Row) -> bool:
+        """Whether the last watch of its version's release ended without one."""
+        same = (each for each in self._watches.values() if each["changes_version"] and each["seq"] < watch["seq"])
+        same = (each for each in same if (each["service"], each["version"]) == (watch["service"], watch["version"]))
+        last = max(same, key=lambda each: int(each["seq"]), default=None)
+        return last is not None and last["on_fail"] == "rollback" and last["status"] in ("replaced", "unobserved")
+
+    def _allowed(self, watch: Row) -> set[str]:
+        """Also those that were only seen ready. The plane need not have made that observation in a pass."""
+        service, held = watch["service"], self._final.get(watch["service"], set())
+        seen = {version for name, version in self._ready if name == service and watch["version"] not in held}
+        return self._fit(watch) | (
+            seen - self._standing(service) - held - {watch["version"]} - self._condemned(service)
+        )
+
+    def _condemned(self, service: str) -> set[str]:
+        """The versions whose release has failed, and that have not been released or verified since."""
+        last: dict[str, bool] = {}
+        for each in sorted(self._watches.values(), key=lambda entry: int(entry["seq"])):
+            if each["service"] == service and (each["proven"] or each["on_fail"] == "rollback"):
+                last[each["version"]] = each["status"] == "failed"
+        return {version for version, failed in last.items() if failed}
+
     def _fit(self, watch: Row) -> set[str]:
-        """A failed watch's valid rollback targets: those that were fully deployed and ready, and have not failed."""
+        """A failed watch's certain rollback targets: those that were fully deployed and ready, and have not failed."""
         service = watch["service"]
         final = self._final.get(service, set())
-        if watch["kind"] == ROLLBACK or watch["version"] in final:
+        if watch["on_fail"] != "rollback" or watch["version"] in final:
             return set()
         newest: dict[str, bool] = {}
         for one in sorted(self._watches.values(), key=lambda entry: -int(entry["seq"])):
@@ -202,7 +234,7 @@ class VersionsAuditor:
         asked.append(row["seq"])
         if len(asked) > ATTEMPTS_MAX:
             self._find(f"{name} is the {len(asked)}th rollback after V-{last['seq']}")
-        fit = self._fit(last)
+        fit = self._allowed(last)
         if version not in fit:
             self._find(f"{name} rolls {service} back to {version}, and {sorted(fit) or 'nothing'} was well here")
 

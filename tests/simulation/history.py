@@ -458,7 +458,7 @@ class History:
                 f"the rollback after {watch.id} is pending"
                 for watch in watches
                 if (watch.follow_up, watch.on_fail) == ("pending", "rollback")
-                and tx.now() - watch.ended_at < 60 * SECOND
+                and tx.now() - watch.ended_at < 180 * SECOND
             ]
             return [*records, *asked, *work, *rollbacks, *overdue(tx)]
 

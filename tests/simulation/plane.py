@@ -246,7 +246,20 @@ class SimPlane:
             acting=frozenset(substrates),
             actions_max=4,
             condition=ReportedCondition(store, history),
+            watch_window_s=WATCH_S,
         )
+
+        ready = set()
+
+        def look(services):
+            observation = ObservationCollector.look(self.sightings, services)
+            for each in observation.seen.values():
+                if each.status == "up" and each.version and (each.name, each.version) not in ready:
+                    ready.add((each.name, each.version))
+                    history.journal.event("ready", service=each.name, version=each.version)
+            return observation
+
+        self.sightings.look = look
         handlers = {APPROVED_ACTION: self.readiness.gated(self.desk.carry_out)}
         if history.alerts.busy:
             self.admission = admission_of(self)

@@ -53,7 +53,7 @@ BEGIN_AT = {
     "SuccessBeforeDeadline": 9,
     "UnobservedIsSuccess": 125,
     "BackToAnotherCount": 1194,
-    "StormNotRechecked": 210,
+    "StormNotRechecked": 317,
     "StormNeverOpens": 15,
     "UnknownIsHandedOut": 12,
     "RolledBackIsDeployed": 45,

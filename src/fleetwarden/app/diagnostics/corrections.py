@@ -145,6 +145,20 @@ CORRECTIONS = (
         affects=lambda subject: judge(subject.service, subject.observed) is Availability.PRESUMED_JOB,
     ),
     Correction(
+        code="stable_revision",
+        release="0.4.0",
+        wrong="a release that failed once was never a rollback target again, and an interrupted one got no verdict",
+        right="it is kept and leaves its quarantine once it passes a watch, and every running release is judged",
+        affects=lambda subject: bool(subject.service.version or subject.service.capabilities.adopts),
+    ),
+    Correction(
+        code="long_rollout",
+        release="0.4.0",
+        wrong="a running rollout ignored load, windows and approvers",
+        right="the service grows, and each step and promotion follows the policy in force",
+        affects=lambda subject: subject.service.capabilities.stepped and subject.service.replicas > 1,
+    ),
+    Correction(
         code="celery_eta",
         release="0.4.0",
         wrong="a Celery task for later counted as load, which kept idle workers running",

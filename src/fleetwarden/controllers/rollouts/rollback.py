@@ -28,7 +28,7 @@ from fleetwarden.domain.availability.allowance import keeps_crashing
 from fleetwarden.domain.blocks import Block
 from fleetwarden.domain.contract.lifecycle import IntentOperation, SignalSummaryRef
 from fleetwarden.domain.contract.records import RollbackPolicy
-from fleetwarden.domain.fleet import InstanceStatus, Mode, ObservedInstance, ObservedService, Presence, Service
+from fleetwarden.domain.fleet import InstanceStatus, Mode, ObservedInstance, ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, Micros, digest, seconds
 from fleetwarden.domain.reconciliation.planner import PlannedAction
 from fleetwarden.domain.rollouts.progression import ATTEMPTS_MAX
@@ -112,8 +112,7 @@ class WatchFollowUp:
         )
         if isinstance(target, NoRollback):
             if target.outlook is Outlook.WAIT:
-                stopped = seen.presence is not Presence.STARTED
-                return self._later(watch, HELD_S if stopped else BUSY_S, target.reason, held=stopped)
+                return self._later(watch, BUSY_S, target.reason)
             if target.outlook is Outlook.SUPERSEDED:
                 return Step.done(f"no rollback is needed: {target.reason}")
             return self._escalated(

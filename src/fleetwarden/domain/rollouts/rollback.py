@@ -142,8 +142,7 @@ def remedy(
 ) -> Target | NoRollback:
     """The rollback that ends a failed release on one revision, or why there is none."""
     if seen.presence is not Presence.STARTED:
-        outlook = Outlook.ESCALATE if seen.presence is Presence.STOPPED_BY_US else Outlook.WAIT
-        return NoRollback(reason=f"{service.name} is no longer running", outlook=outlook)
+        return NoRollback(reason=f"{service.name} is no longer running")
     if versions.unclear(seen):
         return NoRollback(reason=f"a replica of {service.name} has not reported its version yet", outlook=Outlook.WAIT)
     return obsolete(history, release.number, service, seen) or stable(history, release.revision, service, known)
