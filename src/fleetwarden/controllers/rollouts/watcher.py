@@ -224,7 +224,7 @@ class DeployWatches:
         self._store.transact("watch_followed", run)
 
     def _retry_later(self, item: WorkItem, error: str) -> None:
-        """Retry a failed step later. If it is dead-lettered, end its watch too."""
+        """Retry a failed step later. If it is dead-lettered, end its watch or its follow-up too."""
 
         def run(tx: Tx) -> None:
             if retry_later(tx, item, error):
@@ -232,6 +232,13 @@ class DeployWatches:
             watch = tx.watches.these([seq]).get(seq) if (seq := _watch_seq(item)) is not None else None
             if watch is not None and watch.status is WatchStatus.RUNNING:
                 end_watch(tx, watch, WatchVerdict(status=WatchStatus.UNOBSERVED, reason=f"its steps failed: {error}"))
+            elif (
+                watch is not None
+                and (release := tx.releases.of(watch.service).of_watch(watch.seq))
+                and release.rollback
+            ):
+                refusal = f"its rollback could not be proposed: {error}"
+                releases.rollback_decided(tx, watch.service, release.rollback.key, refusal=refusal)
 
         self._store.transact("watch_put_off", run)
 

@@ -71,7 +71,7 @@ def watch_ended(tx: Tx, watch: DeployWatch, verdict: WatchVerdict, *, rolls_back
 
 
 def rollback_decided(
-    tx: Tx, service: str, key: str, *, approval_seq: int | None, action_seq: int | None, refusal: str
+    tx: Tx, service: str, key: str, *, approval_seq: int | None = None, action_seq: int | None = None, refusal: str
 ) -> None:
     tx.releases.change(
         service,
