@@ -12,6 +12,10 @@ LENGTH = re.compile(rb"\r\nContent-Length: *(\d+)", re.IGNORECASE)
 DENIED = b"HTTP/1.1 403 Forbidden\r\nContent-Length: 6\r\n\r\ndenied"
 
 
+def is_write(method, path):
+    return method != "GET" and "fleetwarden-rollback" not in path
+
+
 def whole_request(data, client):
     """Read the rest of a request. A response before that would let its body arrive together with the next request."""
     while True:
@@ -60,12 +64,13 @@ class Proxy(socketserver.ThreadingTCPServer):
 
     @property
     def writes(self):
-        return [path for method, path in self.requests if method != "GET"]
+        """Without the tags of rollback images, which any observation may write."""
+        return [path for method, path in self.requests if is_write(method, path)]
 
     def fail_write(self, number, fault):
         """Inject the fault into the nth write from now."""
         number += len(self.writes)
-        self.fault = lambda method, _: fault if method != "GET" and len(self.writes) == number else None
+        self.fault = lambda *request: fault if is_write(*request) and len(self.writes) == number else None
 
 
 @contextmanager

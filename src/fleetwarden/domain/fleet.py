@@ -42,6 +42,7 @@ __all__ = [
     "ObservedService",
     "Presence",
     "ProcessSpec",
+    "RestorePoint",
     "ScalingBlock",
     "ScalingError",
     "Selector",
@@ -477,6 +478,17 @@ class ObservedInstance(Record, gc=False):  # 10,000 per pass, and never in a ref
     protected: bool = False  # only a person may have it stopped
 
 
+class RestorePoint(Record, gc=False):
+    """What a rollback to a revision would do. See `domain.rollouts.restoring`.
+
+    One whose definition is a prefix of a running revision's stands for all others with that prefix that are not listed.
+    """
+
+    revision: Revision
+    obstacle: str = ""  # why it cannot be made, with the next step
+    note: str = ""  # what it restores besides the version, or leaves as it is
+
+
 class ObservedService(Record, gc=False):
     """An observation of one service, from a read that began at `observed_at`."""
 
@@ -517,6 +529,8 @@ class ObservedService(Record, gc=False):
     has_volume: bool = False  # its replicas can write to a volume or bind mount
     needs_volume: bool = False  # it depends on a workload that can, or names a database
     ephemeral: bool = False  # its platform removes it when it ends, or has done so after a crash at `since`
+    restore_points: tuple[RestorePoint, ...] = ()  # the latest first, where the substrate checks them
+    rollout_paused: bool = False  # its template has not reached all replicas, and will not until a person resumes it
 
     @property
     def follows_dependency(self) -> bool:

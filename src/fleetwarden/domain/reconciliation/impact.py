@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from fleetwarden.domain.actions import ACTUATED_KINDS, ActionRequest, Kind, Revision
 from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService, Service
+from fleetwarden.domain.rollouts.restoring import rollback_effect
 from fleetwarden.domain.rollouts.revisions import DEFINITION, applies_edits
 
 __all__ = ["FACT", "summary_of", "with_impact"]
@@ -42,7 +43,7 @@ def with_impact(request: ActionRequest, service: Service, observed: ObservedServ
     else:
         chosen = [each for each in observed.instances if str(params.get("replica", each.id)) == each.id]
         if kind == Kind.ROLLBACK and service.capabilities.stepped:  # it skips those that run the revision already
-            target = Revision(version=str(params.get("version", "")), definition=str(params.get(DEFINITION, "")))
+            target = _target(request)
             others = [
                 each
                 for each in chosen
@@ -61,16 +62,24 @@ def with_impact(request: ActionRequest, service: Service, observed: ObservedServ
             fewest = 0 if kind == Kind.STOP or not observed.ready else observed.ready_in_rollout
         if not (observed.total or chosen):
             change, notes = "it has no replicas, so none is touched", []
-        notes[:0] = filter(None, [_definition_change(request, service, chosen)])
+        notes[:0] = filter(None, [_definition_change(request, service, observed, chosen)])
     summary = "; ".join(filter(None, [change, _availability(fewest, observed, stops_ready=stops_ready), *notes]))
     fact = {"summary": summary, "replicas": touched[:LISTED_MAX], "fewest_ready": fewest, "notes": notes}
     return replace(request, evidence=replace(request.evidence, facts={**request.evidence.facts, FACT: fact}))
 
 
-def _definition_change(request: ActionRequest, service: Service, replicas: Sequence[ObservedInstance]) -> str:
+def _target(rollback: ActionRequest) -> Revision:
+    params = rollback.params
+    return Revision(version=str(params.get("version", "")), definition=str(params.get(DEFINITION, "")))
+
+
+def _definition_change(
+    request: ActionRequest, service: Service, observed: ObservedService, replicas: Sequence[ObservedInstance]
+) -> str:
     """Whether the replicas change in more than their version shows."""
     if request.kind == Kind.ROLLBACK:
-        return "it restores an earlier definition" if DEFINITION in request.params else ""
+        named = "it restores an earlier definition" if DEFINITION in request.params else ""
+        return rollback_effect(_target(request), service, observed) or named
     if service.spec is None or not (request.kind == Kind.DEPLOY or applies_edits(request)):
         return ""
     same = (

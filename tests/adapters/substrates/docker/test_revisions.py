@@ -1,6 +1,7 @@
 """A container's revision is its image id and configuration, and an action runs the one that its request names."""
 
 import json
+import shutil
 from contextlib import closing
 
 import pytest
@@ -8,7 +9,9 @@ from msgspec.structs import replace
 
 from fleetwarden.domain.actions import Kind, Revision
 from fleetwarden.domain.fleet import InstanceStatus, Presence
+from fleetwarden.domain.reconciliation.impact import summary_of, with_impact
 from fleetwarden.domain.reconciliation.planner import converge
+from fleetwarden.domain.rollouts.restoring import cannot_restore
 from fleetwarden.domain.rollouts.revisions import to_run
 from tests.acceptance.cli.world import eventually
 from tests.adapters.substrates.docker.benches import DockerBench, container
@@ -27,6 +30,15 @@ def named(bench, kind, service, **params):
 
 def act(bench, kind, service, **params):
     return bench.actuator.actuate(named(bench, kind, service, **params))
+
+
+def impact(bench, service, version, definition):
+    call = bench.call(Kind.ROLLBACK, service, version=version, definition=definition)
+    return summary_of(with_impact(call.request, service, call.observed))
+
+
+def obstacle(bench, service, version, definition):
+    return cannot_restore(Revision(version=version, definition=definition), service, bench.see(service))
 
 
 def definitions(bench, service):
@@ -133,7 +145,7 @@ def test_a_rollback_restores_the_settings_that_compose_has_changed_and_each_repl
         rig.docker("exec", name, "sh", "-c", f"echo {name} >/own/file")
     bad = {"environment": {"MODE": "bad"}, "networks": {"front": {"aliases": ["other"]}}, "tmpfs": ["/scratch"]}
     compose(rig, "up", "--detach", "--wait", scale=2, **bad)
-    assert "its settings are restored too (Env, Memory" in " ".join(bench.see(service).side_effects[Kind.ROLLBACK])
+    assert "its settings are restored too (Env, Memory" in impact(bench, service, IMAGE, stable)
     outcome = act(bench, Kind.ROLLBACK, service, version=IMAGE, definition=stable)
     assert outcome.detail.startswith(f"rolled back to version {IMAGE} of web; replaced web-web-1, web-web-2")
     assert definitions(bench, service) == [stable] * 2
@@ -178,20 +190,24 @@ def test_a_container_that_compose_cannot_start_is_a_failed_release_that_can_be_r
 
 
 @pytest.mark.deep
-def test_after_a_restart_of_the_plane_a_rollback_says_what_it_cannot_restore(bench, rig, tmp_path):
+def test_without_its_stored_configuration_a_rollback_says_what_it_cannot_restore(bench, rig, tmp_path):
     service = bench.service()
     rig.compose("web", replicas=1, probe=False, environment={"MODE": "good"})
     [good] = definitions(bench, service)
     bench.close()
+    shutil.rmtree(tmp_path / "docker" / "revisions")  # as after an upgrade
     rig.compose("web", replicas=1, probe=False, environment={"MODE": "bad"})
     with closing(DockerBench(tmp_path, rig)) as restarted:
-        assert "only the image is restored" in restarted.see(service).side_effects[Kind.ROLLBACK]
+        assert obstacle(restarted, service, IMAGE, good).endswith("Env; undo the edit and run docker compose up -d")
         refused = act(restarted, Kind.ROLLBACK, service, version=IMAGE, definition=good)
         assert refused.code == "configuration_changed"
-        assert "in ComposeFile, Env; run docker compose up" in refused.detail
+        assert "in ComposeFile, Env; undo the edit" in refused.detail
         rig.compose("web", replicas=1, probe=False, environment={"MODE": "bad"}, image=NEXT_IMAGE)
+        assert obstacle(restarted, service, IMAGE, good) == ""
+        assert "only the image is restored" in impact(restarted, service, IMAGE, good)
         partly = act(restarted, Kind.ROLLBACK, service, version=IMAGE, definition=good)
         assert "only the image was restored: web-web-1 differs from that revision in ComposeFile, Env;" in partly.detail
+        assert "ComposeFile, Env" in partly.evidence["unrestored"]
         assert (releases(rig), [partly.evidence["definition"]]) == (["1"], definitions(restarted, service))
 
 

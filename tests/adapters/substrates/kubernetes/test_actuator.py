@@ -119,6 +119,18 @@ def test_a_rollback_to_a_template_that_is_gone_sets_the_image_and_says_so(bench,
     kube.kubectl("set", "image", "deployment/web", f"*={V2}")
     outcome = rollback_to(bench, bench.declare(), "0" * 32)
     assert (outcome.ok, "were not restored" in outcome.detail, kube.image()) == (True, True, V1)
+    assert "were not restored" in outcome.evidence["unrestored"]
+
+
+def test_a_rollback_that_pins_the_tag_of_its_revision_restores_the_rest_of_the_template(bench, kube):
+    kube.create(replicas=0)
+    service, pinned = bench.declare(), f"{V1}@sha256:{'1' * 64}"
+    stable = Revision(version=pinned, definition=bench.see(service).template)
+    kube.kubectl("set", "env", "deployment/web", "MODE=bad")
+    call = bench.call(Kind.ROLLBACK, service, version=pinned)
+    outcome = bench.actuator.actuate(replace(call, request=replace(call.request, revision=stable)))
+    assert (outcome.ok, "unrestored" in outcome.evidence, kube.image()) == (True, False, pinned)
+    assert "MODE" not in str(kube.get()["spec"]["template"])
 
 
 def test_an_annotation_raises_the_generation_so_the_write_is_refused_and_can_be_requested_again(bench, kube):

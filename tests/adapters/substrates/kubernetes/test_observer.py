@@ -253,3 +253,27 @@ def test_a_rollout_lasts_until_its_last_pod_is_ready(bench, kube, kind, spec):
     assert not bench.see(service).rolling_out
     assert bench.act(Kind.DEPLOY, service, version=MISSING).ok
     assert wait_for(bench, service, "ErrImageNeverPull").rolling_out
+
+
+def test_a_deleted_workload_is_missing_in_the_watch_cache_and_in_a_direct_read(bench, kube, pair):
+    assert not until(lambda: observed(bench, pair))["web"].missing
+    kube.delete()
+    until(lambda: bench.see_all(*pair)["web"].missing)
+    assert [bench.see(service).missing for service in pair] == [True, False]
+
+
+def test_a_template_that_a_paused_deployment_has_not_rolled_out_is_reported_until_it_resumes(bench, kube):
+    kube.create(replicas=1)
+    service = bench.declare()
+
+    def paused():
+        until(lambda: kube.get()["status"]["observedGeneration"] == kube.generation())
+        return bench.see(service).rollout_paused
+
+    kube.kubectl("rollout", "pause", "deployment/web")
+    assert not paused()
+    kube.kubectl("set", "image", "deployment/web", f"*={V2}")
+    assert bench.see(service).rollout_paused
+    assert paused()
+    kube.kubectl("rollout", "resume", "deployment/web")
+    assert not paused()

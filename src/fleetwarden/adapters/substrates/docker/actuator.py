@@ -105,7 +105,7 @@ class DockerActuator:
             cause = "timed_out" if isinstance(error, NotCalled) else error.code
             code = "partial" if operation.completed else cause
             return Outcome(ok=False, code=code, detail=detail, evidence={"failures": [cause]})
-        return Outcome(ok=True, detail=_summary(operation) or "already as requested")
+        return Outcome(ok=True, detail=_summary(operation) or "already as requested", evidence=operation.evidence)
 
     def _roll_out(self, operation: Operation) -> Outcome:
         endpoint = operation.endpoint
@@ -135,7 +135,7 @@ class DockerActuator:
 
     def _run(self, operation: Operation) -> None:
         endpoint, spec, request = operation.endpoint, operation.spec, operation.call.request
-        swarm = read_services(endpoint.engine, [spec.swarm]).get(spec.swarm) if spec.swarm else None
+        swarm = read_services(endpoint.engine, [spec.swarm], endpoint.state).get(spec.swarm) if spec.swarm else None
         # The restart of one replica depends on no other, and inspects that one again before the write.
         single = request.kind == Kind.RESTART and "replica" in request.params and operation.call.observed is not None
         replicas = () if spec.swarm else endpoint.replicas_of(spec, observed=single)

@@ -117,6 +117,10 @@ class ComposeFiles:
             resolving.wait(max(0.0, self._known.get(key, (0.0,))[0] + WAIT_S - time.monotonic()))
         return self.known(container) or _PENDING
 
+    def recall(self, container: Container, declared: Declared) -> None:
+        """Take over what an earlier plane has resolved for this container's hash."""
+        self._remember(_key(container.labels), declared)
+
     def _resolve_and_remember(self, container: Container, done: Event) -> None:
         key = _key(container.labels)
         try:

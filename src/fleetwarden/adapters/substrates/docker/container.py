@@ -167,6 +167,13 @@ class Container(Record):
             ),
         )
 
+    @classmethod
+    def removed(cls, inspection: bytes, image_id: str) -> Self:
+        """One that may no longer exist, from its `inspection` field."""
+        never = "0001-01-01T00:00:00Z"
+        state = {"Status": "removing", "ExitCode": 0, "OOMKilled": False, "StartedAt": never, "FinishedAt": never}
+        return cls.from_inspection(json.loads(inspection) | {"Image": image_id, "State": state, "RestartCount": 0})
+
     @property
     def version(self) -> str:
         return self.revision.version

@@ -14,10 +14,13 @@ from fleetwarden.adapters.substrates.docker.container import UNFINISHED, Contain
 from fleetwarden.adapters.substrates.docker.engine import Engine
 from fleetwarden.adapters.substrates.docker.events import EventWatcher
 from fleetwarden.adapters.substrates.docker.inventory import Inventory, Listed, jobs_among
+from fleetwarden.adapters.substrates.docker.kept_images import KeptImages
 from fleetwarden.adapters.substrates.docker.recovering import is_recovering
 from fleetwarden.adapters.substrates.docker.replicas import Replica
+from fleetwarden.adapters.substrates.docker.revision_files import RevisionFiles
 from fleetwarden.adapters.substrates.docker.secrets import container_variables
 from fleetwarden.adapters.substrates.docker.served import ServedRevisions
+from fleetwarden.adapters.substrates.docker.served_templates import ServedTemplates
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec
 from fleetwarden.adapters.substrates.docker.state import EndpointState
 from fleetwarden.domain.availability.crash_loops import is_crash_loop, typical_s
@@ -53,7 +56,10 @@ class Endpoint:
         self.state = EndpointState(state_file)
         self.checks = ExternalChecks(self.state, clock, environment)
         self.compose = ComposeFiles(environment)
-        self.served = ServedRevisions(engine, self.compose)
+        self.revision_files = RevisionFiles(state_file, clock)
+        self.served = ServedRevisions(engine, self.compose, self.revision_files)
+        self.templates = ServedTemplates(self.revision_files)
+        self.kept_images = KeptImages(engine, self.state, clock)
         self.pruned: dict[str, set[str]] = {}  # by selector, as of its latest read alone
         self.uninspectable: set[str] = set()  # the ids of images whose defaults are unknown
         self.resolving: dict[str, bool] = {}  # by selector: its latest observation lacked its Compose files

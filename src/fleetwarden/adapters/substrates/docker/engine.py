@@ -90,6 +90,15 @@ class Engine:
                 return None
             raise
 
+    def exists(self, path: str) -> bool:
+        """True also if a proxy hides the object."""
+        try:
+            return self.find(path) is not None
+        except EngineError as error:
+            if error.status not in (401, 403):
+                raise
+            return True
+
     def write(
         self,
         method: str,

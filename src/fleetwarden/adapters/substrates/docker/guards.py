@@ -115,13 +115,14 @@ def _named(request: ActionRequest) -> Revision:
 
 
 def configuration_difference(endpoint: Endpoint, spec: DockerSpec, revision: Revision, container: Container) -> str:
-    """For a revision whose configuration the plane has lost by a restart. It is not stored, since it holds secrets."""
+    """For a revision whose configuration the plane does not have."""
     recorded = endpoint.state.settings(spec.selector, revision)
     names = (
         "its configuration" if recorded is None else ", ".join(configuration.differences(recorded, container.settings))
     )
-    remedy = "run the container again" if spec.container else "run docker compose up"
-    return f"{replica_name(container.name)} differs from that revision in {names}; {remedy} with the earlier settings"
+    remedy = "run the container again with the earlier settings"
+    remedy = remedy if spec.container else "undo the edit and run docker compose up -d"
+    return f"{replica_name(container.name)} differs from that revision in {names}; {remedy}"
 
 
 def _on_request_only(request: ActionRequest, what: str, reason: str) -> Refused:

@@ -17,7 +17,6 @@ from fleetwarden.adapters.substrates.docker.replicas import Replica
 from fleetwarden.domain.actions import Kind, Revision
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.fleet import Service
-from fleetwarden.domain.identifiers import digest
 from fleetwarden.domain.images import digest_in, parse_reference
 
 __all__ = [
@@ -36,12 +35,12 @@ __all__ = [
     "pull",
     "record_defaults",
     "record_source",
+    "recorded",
     "registry_digests",
     "removed",
     "swarm_image",
 ]
 
-KEPT = "localhost/fleetwarden-rollback"
 _PLATFORM = ("os", "architecture", "variant")
 
 
@@ -109,7 +108,7 @@ def container_image(operation: Operation, pinned: str = "") -> str:
     if named := pinned or operation.revision.definition:
         return _present(operation, configuration.image_in(named))
     if operation.call.request.kind == Kind.ROLLBACK:
-        return _recorded(operation)
+        return _present(operation, recorded(operation.endpoint, operation.spec.selector, operation.version))
     running = operation.endpoint.last[operation.spec.selector][0].container
     return _id_for(operation.engine, operation.version, pinned_platform(operation, running))
 
@@ -192,11 +191,9 @@ def _why_absent(engine: Engine, pinned: str, platform: str) -> str:
 
 def _wanted(operation: Operation) -> str:
     """The short id of the image that a request is bound to, or "" if its version decides."""
-    recorded = operation.endpoint.state.image(operation.spec.selector, operation.version)
+    last = operation.endpoint.state.image(operation.spec.selector, operation.version)
     rollback = operation.call.request.kind == Kind.ROLLBACK
-    return configuration.image_in(
-        operation.revision.definition or (configuration.definition(recorded) if rollback else "")
-    )
+    return configuration.image_in(operation.revision.definition or (configuration.definition(last) if rollback else ""))
 
 
 def record_source(endpoint: Endpoint, selector: str) -> None:
@@ -237,23 +234,19 @@ def is_moving(operation: Operation) -> bool:
         return False
     body = operation.engine.find(f"/images/{operation.version}/json") or {}
     running = {each.container.image_id for each in operation.endpoint.last[operation.spec.selector]}
-    tagged = (body.get("Metadata") or {}).get("LastTagTime", "0001")[:4] != "0001" and body["Id"] not in running
+    tagged = operation.endpoint.kept_images.tagged_by_others(body) and body["Id"] not in running
     built = tagged and proves_pull(operation.engine, body)
     return not operation.revision.definition and not built and bool(registry_digests(body, operation.version))
 
 
-def keep(operation: Operation, image_id: str) -> None:
-    """Tag a workload's rollback image, so that it is not dangling. The next deploy moves the tag."""
-    name = re.sub(r"[^\w.-]", "-", operation.call.service.name, flags=re.ASCII)[:100]
-    operation.write(f"/images/{image_id}/tag", repo=KEPT, tag=f"{name}-{digest(operation.spec.selector)[-6:]}")
+def keep(endpoint: Endpoint, service: Service) -> None:
+    """Tag the images that a rollback of these containers may need."""
+    endpoint.kept_images.keep(service, lambda revision: configuration.image_in(revision.definition))
 
 
 def swarm_image(operation: Operation) -> str:
-    """The reference for the task template, pinned to a digest where a registry has one."""
+    """The reference for the task template of a deploy, pinned to a digest where a registry has one."""
     version = operation.version
-    if operation.call.request.kind == Kind.ROLLBACK:
-        image = _recorded(operation)
-        return version if image == local_id(operation.engine, version) else image
     try:
         return f"{version.partition('@')[0]}@{operation.engine.registry_digest(version)}"
     except EngineError as error:
@@ -262,26 +255,26 @@ def swarm_image(operation: Operation) -> str:
     return version
 
 
-def _recorded(operation: Operation) -> str:
-    version = operation.version
-    image = operation.endpoint.state.image(operation.spec.selector, version)
-    if not image:
+def recorded(endpoint: Endpoint, selector: str, version: str) -> str:
+    """The image id or digest reference that last ran healthy as this version. Raises Refused."""
+    if not (image := endpoint.state.image(selector, version)):
         raise Refused(f"{version} was never seen healthy here; deploy it instead", code="unknown_version")
-    return _present(operation, image) if image.startswith("sha256:") else image
+    return image
 
 
 def _present(operation: Operation, image: str) -> str:
     if not image:
         raise Refused("invalid definition; expected sha256:IMAGE+CONFIGURATION", code="unknown_version")
     found = local_id(operation.engine, image)
-    if found or (not operation.spec.swarm and operation.endpoint.state.source(configuration.definition(image))):
+    if found or operation.endpoint.state.source(configuration.definition(image)):
         return found
     raise removed(image, operation.version)
 
 
-def removed(image: str, version: str) -> Refused:
+def removed(image: str, version: str, detail: str = "") -> Refused:
     remedy = "load or pull that image again, or deploy a version that is available"
-    return Refused(f"image {image[:19]} of {version} was removed; {remedy}", code="image_missing")
+    cause = f"image {image[:19]} of {version} was removed" + f", and {detail}" * bool(detail)
+    return Refused(f"{cause}; {remedy}", code="image_missing")
 
 
 def pruned(endpoint: Endpoint, selector: str, replicas: Sequence[Replica]) -> set[str]:

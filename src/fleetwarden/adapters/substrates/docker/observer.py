@@ -11,19 +11,24 @@ from threading import Lock
 from msgspec.structs import replace
 
 from fleetwarden.adapters.substrates.docker.compose_files import Declared
+from fleetwarden.adapters.substrates.docker.container import micros
 from fleetwarden.adapters.substrates.docker.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.engine import Engine, EngineError
 from fleetwarden.adapters.substrates.docker.evidence import Capture
 from fleetwarden.adapters.substrates.docker.followed_images import image_of_containers, image_of_swarm
 from fleetwarden.adapters.substrates.docker.followers import followers_by_workload
-from fleetwarden.adapters.substrates.docker.images import deployable, pruned, record_defaults, record_source
+from fleetwarden.adapters.substrates.docker.images import deployable, keep, pruned, record_defaults, record_source
 from fleetwarden.adapters.substrates.docker.order import starts_first
 from fleetwarden.adapters.substrates.docker.replicas import Replica, observe_containers, observe_vanished, record_stable
+from fleetwarden.adapters.substrates.docker.restore_points import HEALTHY_AGE_S, UNHEALTHY_AGE_S, RestorePoints
+from fleetwarden.adapters.substrates.docker.revision_files import RENEW_S, remove_expired
+from fleetwarden.adapters.substrates.docker.served_templates import ServedTemplate
 from fleetwarden.adapters.substrates.docker.side_effects import side_effects, unconfirmed
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec, spec_of
+from fleetwarden.adapters.substrates.docker.state import STEADY
 from fleetwarden.adapters.substrates.docker.swarm import SwarmService, container_of, image_of, read_services
 from fleetwarden.adapters.system import SystemClock
-from fleetwarden.domain.fleet import ObservedInstance, ObservedService, Presence, Service, ServiceStatus
+from fleetwarden.domain.fleet import Mode, ObservedInstance, ObservedService, Presence, Service, ServiceStatus
 from fleetwarden.domain.identifiers import Micros, digest
 from fleetwarden.ports.evidence import InstanceEvidence
 from fleetwarden.ports.system import Clock
@@ -35,6 +40,7 @@ class DockerFleetObserver:
     """A `FleetObserver` and `EvidenceSource` for services with a `docker:` block.
 
     `state_dir` keeps exit causes and revisions across restarts.  With `host`, services of other hosts are skipped.
+    With `keep_images`, the images of live services' rollback targets are tagged, which is its only write to an engine.
     """
 
     name = substrate = DockerSpec.substrate
@@ -48,7 +54,9 @@ class DockerFleetObserver:
         host: str | None = None,
         clock: Clock | None = None,
         on_change: Callable[[str], None] = lambda _: None,
+        keep_images: bool = False,
     ) -> None:
+        self._keep_images = keep_images
         self._environment = environment
         self._state_dir = state_dir
         self._host = host
@@ -56,6 +64,8 @@ class DockerFleetObserver:
         self._on_change = on_change
         self._lock = Lock()
         self._endpoints: dict[tuple[str, str], Endpoint] = {}
+        self._restore_points: dict[Endpoint, RestorePoints] = {}
+        self._expire_at = self._clock.monotonic() + RENEW_S  # by then, the files of managed workloads are renewed
         self._failing_since: dict[str, Micros | None] = {}
         self._recorded_task: dict[str, str] = {}
         self.swarm_services: dict[str, SwarmService] = {}  # the latest read, by registry name
@@ -71,6 +81,7 @@ class DockerFleetObserver:
                 file = self._state_dir / f"{digest(key)[-16:]}.json" if self._state_dir else None
                 engine = Engine(self._environment, *key)
                 self._endpoints[key] = Endpoint(engine, self._clock, file, self._on_change, self._environment)
+                self._restore_points[self._endpoints[key]] = RestorePoints(self._endpoints[key])
             return self._endpoints[key]
 
     def batches(self, services: Sequence[Service]) -> list[list[Service]]:
@@ -89,16 +100,21 @@ class DockerFleetObserver:
             spec = spec_of(batch[0])
             endpoint = self.endpoint(spec)
             try:
-                return list((self._swarm if spec.swarm else self._containers)(endpoint, batch, at))
+                found = list((self._swarm if spec.swarm else self._containers)(endpoint, batch, at))
             except EngineError as error:
                 errors.append(error)
-                return [self._unknown(service, str(error), at) for service in batch]
+                found = [self._unknown(service, str(error), at) for service in batch]
             finally:
                 endpoint.state.save()
+            for service, observed in zip(batch, found, strict=True):
+                if service.mode is not Mode.OBSERVE and not observed.missing:
+                    endpoint.revision_files.renew(spec_of(service).selector)
+            return found
 
         batches = self.batches(services)
         with ThreadPoolExecutor(len(batches) or 1, "docker-read") as pool:
             results = list(pool.map(read, batches) if len(batches) > 1 else map(read, batches))
+        self._expire_files()
         if errors and len(errors) == len(batches):
             raise EngineError("; ".join(sorted({str(error) for error in errors})))
         return {observed.name: observed for result in results for observed in result}
@@ -113,6 +129,12 @@ class DockerFleetObserver:
     def close(self) -> None:
         for endpoint in list(self._endpoints.values()):
             endpoint.close()
+        self._expire_files()  # a plane that no longer has Docker services never observes
+
+    def _expire_files(self) -> None:
+        if self._state_dir is not None and (now := self._clock.monotonic()) >= self._expire_at:
+            self._expire_at = now + RENEW_S
+            remove_expired(self._state_dir, self._clock.now())
 
     def _containers(self, endpoint: Endpoint, services: Sequence[Service], at: Micros) -> Iterator[ObservedService]:
         names = {spec_of(service).selector: service.name for service in services}
@@ -138,11 +160,8 @@ class DockerFleetObserver:
             if not replicas:
                 yield replace(self._unknown(service, endpoint.not_found(spec), at), missing=True)
                 continue
-            record_stable(endpoint.state, spec.selector, replicas)
-            record_source(endpoint, spec.selector)
+            self._keep_revision(endpoint, service, replicas)
             record_defaults(endpoint, replicas, retry=len(services) == 1)
-            serving = {each.name: each.container for each in replicas if each.container.serving and not each.leftover}
-            endpoint.served.record(spec.selector, serving, endpoint.state.revisions(spec.selector))
             endpoint.pruned[spec.selector] = pruned(endpoint, spec.selector, replicas) if len(services) == 1 else set()
             declared = _declared(endpoint, service, replicas, alone=len(services) == 1)
             endpoint.resolving[spec.selector] = declared is not None and declared.pending
@@ -160,10 +179,22 @@ class DockerFleetObserver:
                 observed = replace(observed, ready_in_rollout=observed.ready)
             if service.follow is not None:
                 observed = replace(observed, image=image_of_containers(endpoint, replicas))
+            containers, age_s = [each.container for each in replicas], _age_s(observed, services)
+            points = self._restore_points[endpoint].of_containers(spec, containers, age_s)
+            observed = replace(observed, restore_points=points)
             yield _with_probes(endpoint, observed, replicas) if service.name in suspects else observed
 
+    def _keep_revision(self, endpoint: Endpoint, service: Service, replicas: Sequence[Replica]) -> None:
+        selector, store = spec_of(service).selector, service.mode is not Mode.OBSERVE
+        record_stable(endpoint.state, selector, replicas, self._clock.now())
+        record_source(endpoint, selector)
+        serving = {each.name: each.container for each in replicas if each.container.serving and not each.leftover}
+        endpoint.served.record(selector, serving, endpoint.state.revisions(selector), store=store)
+        if self._keep_images and service.mode is Mode.LIVE:
+            keep(endpoint, service)
+
     def _swarm(self, endpoint: Endpoint, services: Sequence[Service], at: Micros) -> Iterator[ObservedService]:
-        found = read_services(endpoint.engine, {spec_of(service).swarm for service in services})
+        found = read_services(endpoint.engine, {spec_of(service).swarm for service in services}, endpoint.state)
         for service in services:
             spec = spec_of(service)
             if (swarm := found.get(spec.swarm)) is None:
@@ -172,11 +203,30 @@ class DockerFleetObserver:
             if self.swarm_services.get(service.name, swarm).template != swarm.template:
                 self._failing_since.pop(service.name, None)  # Swarm gets its time again for another revision
             self.swarm_services[service.name] = swarm
+            endpoint.state.record_swarm_names(spec.selector, swarm.names)
             self._record_image(endpoint, service, swarm)
+            self._keep_template(endpoint, service, swarm)
             observed = swarm.observe(service, at, self._failing_since.get(service.name) or at)
             self._failing_since[service.name] = observed.since
-            observed = _with_start_periods(endpoint, observed, swarm)
+            points = self._restore_points[endpoint].of_swarm(spec, swarm, _age_s(observed, services))
+            observed = replace(_with_start_periods(endpoint, observed, swarm), restore_points=points)
             yield observed if service.follow is None else replace(observed, image=image_of_swarm(endpoint, swarm))
+
+    def _keep_template(self, endpoint: Endpoint, service: Service, swarm: SwarmService) -> None:
+        selector, state, revision = spec_of(service).selector, endpoint.state, swarm.revision
+        if tasks := list(filter(swarm.is_current, swarm.running)):
+            state.record_revision(selector, revision, {})
+            if any(self._clock.now() - micros(task["Status"]["Timestamp"]) >= STEADY for task in tasks):
+                state.record_steady(selector, revision)
+            image = "" if "@" in swarm.image else state.image(selector, revision.version)
+            served = ServedTemplate(revision, swarm.spec["TaskTemplate"], image or swarm.image)
+            store = service.mode is not Mode.OBSERVE
+            endpoint.templates.record(selector, served, state.revisions(selector), store=store)
+        if self._keep_images and service.mode is Mode.LIVE:
+            local = {
+                each.revision: each.image for each in endpoint.templates.of(selector) if each.image[:7] == "sha256:"
+            }
+            endpoint.kept_images.keep(service, lambda each: local.get(each, ""))
 
     def _record_image(self, endpoint: Endpoint, service: Service, swarm: SwarmService) -> None:
         """Prefer the digest, which every node can pull, to a local task's image id, and that to the bare tag."""
@@ -193,6 +243,13 @@ class DockerFleetObserver:
         return ObservedService(
             name=service.name, observed_at=at, source=self.name, status=ServiceStatus.UNKNOWN, detail=detail
         )
+
+
+def _age_s(observed: ObservedService, batch: Sequence[Service]) -> float:
+    """How old its restore points may be. A service is observed alone before an action."""
+    if len(batch) == 1:
+        return 0.0
+    return HEALTHY_AGE_S if observed.status is ServiceStatus.UP else UNHEALTHY_AGE_S
 
 
 def _declared(endpoint: Endpoint, service: Service, replicas: Sequence[Replica], *, alone: bool) -> Declared | None:

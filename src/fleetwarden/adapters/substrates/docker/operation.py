@@ -10,6 +10,7 @@ from fleetwarden.adapters.substrates.docker.engine import EngineError, Json
 from fleetwarden.adapters.substrates.docker.spec import spec_of
 from fleetwarden.domain.actions import Kind, Revision
 from fleetwarden.domain.errors import NotCalled, Refused
+from fleetwarden.domain.rollouts.revisions import DEFINITION
 from fleetwarden.ports.actuation import ActuationCall
 
 __all__ = ["NoResponse", "Operation"]
@@ -30,10 +31,11 @@ class Operation:
         self.spec = spec_of(call.service)
         self.wrote = False
         self.completed: list[str] = []
-        self.revision = call.request.revision or Revision(version=str(self.params.get("version", "")))
+        named = Revision(version=str(self.params.get("version", "")), definition=str(self.params.get(DEFINITION, "")))
         restores = call.request.kind == Kind.ROLLBACK
+        self.revision = call.request.revision or (named if restores else Revision(version=named.version))
         self.served = endpoint.served.get(self.spec.selector, self.revision) if restores else None
-        self.created: Container | None = None  # the latest replacement
+        self.evidence: dict[str, str] = {}  # for the outcome
 
     @property
     def left_s(self) -> float:

@@ -11,7 +11,7 @@ import json
 from fleetwarden.adapters.substrates.docker import clone, hooks, labels
 from fleetwarden.adapters.substrates.docker.container import Container, ExitCause, platform_in
 from fleetwarden.adapters.substrates.docker.copied_files import read_files
-from fleetwarden.adapters.substrates.docker.engine import Engine, EngineError, Json
+from fleetwarden.adapters.substrates.docker.engine import Json
 from fleetwarden.adapters.substrates.docker.image_defaults import config_of
 from fleetwarden.adapters.substrates.docker.images import (
     compose_label,
@@ -128,29 +128,20 @@ def _as_earlier(operation: Operation, old: Container, source: Json, earlier: Con
     """If a release has renewed the anonymous volumes, the earlier ones return unless the new ones were in use."""
     before, engine = json.loads(earlier.inspection), operation.engine
     for network in before["NetworkSettings"]["Networks"] or ():
-        if not _exists(engine, f"/networks/{network}"):
+        if not engine.exists(f"/networks/{network}"):
             reason = f"the network {network} of that revision was removed; restore the file and run docker compose up"
             raise Refused(reason, code="configuration_changed")
     own = labels.replica_name(earlier.name) == labels.replica_name(old.name)
     volumes, current = clone.anonymous_volumes(before) if own else {}, clone.anonymous_volumes(source)
     in_use = old.revision in operation.endpoint.state.revisions(operation.spec.selector)
     for path, name in volumes.items():
-        if current.get(path) == name or not _exists(engine, f"/volumes/{name}"):
+        if current.get(path) == name or not engine.exists(f"/volumes/{name}"):
             continue
         if in_use and path in current:
             operation.note(f"{old.name} keeps the release's volume at {path}; the earlier one is {name[:12]}")
         else:
             current[path] = name
     return clone.as_earlier(source, before, current)
-
-
-def _exists(engine: Engine, path: str) -> bool:
-    try:
-        return engine.find(path) is not None
-    except EngineError as error:
-        if error.status not in (401, 403):
-            raise
-        return True  # a proxy hides it
 
 
 def rename(operation: Operation, container: Container, suffix: str) -> None:

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from fleetwarden.adapters.substrates.docker.container import Container, ExitCause
 from fleetwarden.adapters.substrates.docker.labels import REPLACES, replica_name
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec, spec_of
-from fleetwarden.adapters.substrates.docker.state import EndpointState, Vanished
+from fleetwarden.adapters.substrates.docker.state import STEADY, EndpointState, Vanished
 from fleetwarden.adapters.substrates.status import roll_up
 from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.fleet import (
@@ -84,13 +84,16 @@ class Replica(Record):
         return self.container.state == "paused" or (self.cause is ExitCause.STOPPED and not self.container.alive)
 
 
-def record_stable(state: EndpointState, selector: str, found: Sequence[Replica]) -> None:
+def record_stable(state: EndpointState, selector: str, found: Sequence[Replica], now: Micros) -> None:
     """Record a revision that serves, unless the stable one still has a replica: its rollout is then incomplete."""
     stable = state.revisions(selector)[:1]
-    if not any(replica.container.revision in stable or replica.leftover for replica in found):
-        serving = [replica.container for replica in found if replica.container.serving]
-        if serving:
-            state.record_revision(selector, min(serving, key=lambda container: container.created_at))
+    serving = [replica.container for replica in found if replica.container.serving]
+    if serving and not any(replica.container.revision in stable or replica.leftover for replica in found):
+        oldest = min(serving, key=lambda container: container.created_at)
+        state.record_image(selector, oldest.version, oldest.image_id)
+        state.record_revision(selector, oldest.revision, oldest.settings)
+    for revision in {container.revision for container in serving if now - container.started_at >= STEADY}:
+        state.record_steady(selector, revision)
 
 
 def _stored(served: Sequence[Revision], found: Sequence[Replica]) -> tuple[Revision, ...]:

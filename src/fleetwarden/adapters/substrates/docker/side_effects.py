@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 
 from fleetwarden.adapters.substrates.docker.compose_files import Declared, files_of
-from fleetwarden.adapters.substrates.docker.configuration import differences
 from fleetwarden.adapters.substrates.docker.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.labels import NUMBER
 from fleetwarden.adapters.substrates.docker.order import wants_start_first, why_no_second_copy
@@ -43,10 +42,7 @@ def side_effects(
         deploy.append(_KEPT)
     elif NUMBER not in first.labels:
         deploy.append(_FOLLOWS)
-    effects: dict[str, tuple[str, ...]] = {
-        Kind.DEPLOY: tuple(deploy),
-        Kind.ROLLBACK: (_LOST, *_restored(spec.selector, replicas, endpoint)),
-    }
+    effects: dict[str, tuple[str, ...]] = {Kind.DEPLOY: tuple(deploy), Kind.ROLLBACK: (_LOST,)}
     if not spec.container:
         effects[Kind.SCALE] = ("the removed containers' files outside volumes are lost",)
     notes = ["the job runs again"] if any(replica.job for replica in replicas) else []
@@ -60,19 +56,6 @@ def side_effects(
         effects |= {Kind.DEPLOY: (*deploy, f"it stops first, since {reason}")} if reason else {Kind.RESTART: (_LOST,)}
     kinds = (Kind.RESTART, Kind.START, Kind.DEPLOY, Kind.ROLLBACK) if notes else ()
     return effects | {kind: (*effects.get(kind, ()), *notes) for kind in kinds}
-
-
-def _restored(selector: str, replicas: Sequence[Replica], endpoint: Endpoint) -> tuple[str, ...]:
-    """The effect on the settings of a rollback to the latest other revision."""
-    for earlier in endpoint.state.revisions(selector):
-        if other := next((each.container for each in replicas if each.container.revision != earlier), None):
-            if (served := endpoint.served.get(selector, earlier)) is None:
-                return ("only the image is restored",)
-            before = served.like(other.name)
-            names = differences(before.settings, other.settings) if before.image_id == other.image_id else ()
-            named = ", ".join(name for name in names if name != "ComposeFile")
-            return ("its settings are restored too" + f" ({named})" * bool(named),)
-    return ("only the image is restored",)
 
 
 def unconfirmed(service: Service, replicas: Sequence[Replica], declared: Declared | None, endpoint: Endpoint) -> str:

@@ -7,7 +7,7 @@ rollback without a recorded image is refused.
 from __future__ import annotations
 
 import os
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path
 from threading import RLock
 from typing import Any
@@ -22,11 +22,13 @@ from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.availability.crash_loops import RUNS_JUDGED, EndedRun
 from fleetwarden.domain.identifiers import SECOND, Micros
 
-__all__ = ["EndpointState", "Vanished"]
+__all__ = ["REVISIONS_MAX", "STEADY", "EndpointState", "SwarmNames", "Vanished"]
 
 log = structlog.get_logger(__name__)
 IMAGES_MAX = 50  # per workload
 REVISIONS_MAX = 10
+STEADY: Micros = 300 * SECOND  # a run this long is no part of a crash loop
+TAG_TIMES_MAX = 2_000
 VANISHED_MAX = 200
 STOP_SLACK_S = 30
 RACE: Micros = 5 * SECOND
@@ -76,6 +78,14 @@ class Vanished(msgspec.Struct, frozen=True):
 class _Served(msgspec.Struct, frozen=True):
     revision: Revision
     settings: Mapping[str, str]  # their digests
+    steady: bool = False  # without a health check, even a broken revision seems to serve for a moment
+
+
+class SwarmNames(msgspec.Struct, frozen=True):
+    """The names of a Swarm service's revisions, which must outlast a `stack deploy` that replaces no task."""
+
+    versions: Mapping[str, str] = {}  # by image: the reference that the plane deployed it as
+    definitions: Mapping[str, str] = {}  # by the digest of what its tasks run: that of the first such template
 
 
 class _Content(msgspec.Struct):
@@ -88,6 +98,9 @@ class _Content(msgspec.Struct):
     tagged: dict[str, str] = {}  # by selector: the id of the last image that got the tag of its version
     vanished: dict[str, Vanished] = {}  # by selector
     defaults: dict[str, Defaults] = {}  # by the id of an image that a container has
+    kept_tags: dict[str, list[str]] = {}  # by selector: the plane's tags of rollback images
+    own_tag_times: dict[str, str] = {}  # by image id: its LastTagTime, if only the plane has tagged it
+    swarm_names: dict[str, SwarmNames] = {}  # by selector
 
 
 _EMPTY = History()
@@ -189,6 +202,10 @@ class EndpointState:
         """The image id or digest reference that last ran healthy as this version, or ""."""
         return self._content.images.get(selector, {}).get(version, "")
 
+    def images(self, selector: str) -> Mapping[str, str]:
+        """`image` for each version, the oldest first."""
+        return self._content.images.get(selector, {})
+
     def record_image(self, selector: str, version: str, image: str) -> None:
         if self.image(selector, version) != image:
             with self._lock:
@@ -204,14 +221,63 @@ class EndpointState:
         known = self._content.revisions.get(selector, ())
         return next((served.settings for served in known if served.revision == revision), None)
 
-    def record_revision(self, selector: str, container: Container) -> None:
+    def record_revision(self, selector: str, revision: Revision, settings: Mapping[str, str]) -> None:
+        """A series of broken revisions does not displace the last two steady ones."""
         with self._lock:
-            self.record_image(selector, container.version, container.image_id)
             known = self._content.revisions.get(selector, [])
-            if not known or known[0].revision != container.revision:
-                others = [served for served in known if served.revision != container.revision][: REVISIONS_MAX - 1]
-                self._content.revisions[selector] = [_Served(container.revision, container.settings), *others]
+            if not known or known[0].revision != revision:
+                latest = next((each for each in known if each.revision == revision), _Served(revision, settings))
+                others = [each for each in known if each is not latest]
+                steady = [each for each in others if each.steady][:2]
+                kept = sorted(others, key=lambda each: each not in steady)[: REVISIONS_MAX - 1]
+                self._content.revisions[selector] = [latest, *(each for each in others if each in kept)]
                 self._dirty = True
+
+    def record_steady(self, selector: str, revision: Revision) -> None:
+        with self._lock:
+            known = self._content.revisions.get(selector, [])
+            for index, served in enumerate(known):
+                if served.revision == revision and not served.steady:
+                    known[index], self._dirty = msgspec.structs.replace(served, steady=True), True
+
+    def needed_images(self, selector: str, image_of: Callable[[Revision], str]) -> list[str]:
+        """The last two images that have served, and the last two that have done so steadily."""
+        known = self._content.revisions.get(selector, ())
+        groups = (known, [each for each in known if each.steady])
+        latest = (list(dict.fromkeys(image_of(each.revision) for each in group))[:2] for group in groups)
+        return list(dict.fromkeys(image for images in latest for image in images if image))
+
+    def kept_tags(self, selector: str) -> list[str]:
+        return self._content.kept_tags.get(selector, [])
+
+    def record_kept_tags(self, selector: str, tags: list[str]) -> None:
+        with self._lock:
+            self._dirty |= self.kept_tags(selector) != tags
+            self._content.kept_tags[selector] = tags[:IMAGES_MAX]
+
+    def forget_kept_tag(self, selector: str, tag: str) -> None:
+        with self._lock:
+            self.record_kept_tags(selector, [each for each in self.kept_tags(selector) if each != tag])
+
+    def own_tag_time(self, image_id: str) -> str:
+        return self._content.own_tag_times.get(image_id, "")
+
+    def record_own_tag_time(self, image_id: str, time: str) -> None:
+        with self._lock:
+            self._content.own_tag_times = _with_latest(self._content.own_tag_times, {image_id: time}, TAG_TIMES_MAX)
+            self._dirty = True
+
+    def swarm_names(self, selector: str) -> SwarmNames:
+        return self._content.swarm_names.get(selector, SwarmNames())
+
+    def record_swarm_names(self, selector: str, latest: SwarmNames) -> None:
+        with self._lock:
+            known = self.swarm_names(selector)
+            self._content.swarm_names[selector] = names = SwarmNames(
+                _with_latest(known.versions, latest.versions, IMAGES_MAX),
+                _with_latest(known.definitions, latest.definitions, IMAGES_MAX),
+            )
+            self._dirty |= names != known
 
     def source(self, image: str) -> str | None:
         """The reference by which an image with this short id can be pulled, "" if it has none, or None if unknown."""
@@ -282,3 +348,7 @@ class EndpointState:
                 self._dirty = False
             except OSError as error:
                 log.warning("cannot save Docker state", path=str(self._path), error=str(error))
+
+
+def _with_latest(known: Mapping[str, str], latest: Mapping[str, str], count_max: int) -> dict[str, str]:
+    return dict([*(each for each in known.items() if each[0] not in latest), *latest.items()][-count_max:])

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from fleetwarden.adapters.substrates.docker import guards, hooks, images, labels, order, recreate
 from fleetwarden.adapters.substrates.docker.background import Background
+from fleetwarden.adapters.substrates.docker.configuration import differences
 from fleetwarden.adapters.substrates.docker.container import Container, ExitCause
 from fleetwarden.adapters.substrates.docker.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.engine import EngineError
@@ -31,6 +32,7 @@ from fleetwarden.domain.errors import NotCalled, Refused
 from fleetwarden.domain.redaction import LAST_OUTPUT
 from fleetwarden.domain.rollout_state import Halt, Rollout, Verb
 from fleetwarden.domain.rollouts.revisions import DEFINITION
+from fleetwarden.domain.rollouts.rollback import UNRESTORED
 from fleetwarden.domain.rollouts.steps import Copy, Life, Replica, View
 from fleetwarden.domain.rollouts.versions import NOT_UP, ROLLOUTS, SUPERSEDED
 from fleetwarden.ports.actuation import ActuationCall
@@ -72,8 +74,7 @@ class DockerStepper:
             if not isinstance(error, Refused) or isinstance(error, NotCalled):
                 return Outcome(ok=False, unknown_outcome=True, code="no_response", detail=str(error))
             return Outcome(ok=False, code=error.code, detail=str(error))
-        evidence = {} if operation.created is None else {DEFINITION: operation.created.revision.definition}
-        return Outcome(ok=True, detail="; ".join(operation.completed), evidence=evidence)
+        return Outcome(ok=True, detail="; ".join(operation.completed), evidence=operation.evidence)
 
     def _steps(self, call: ActuationCall, rollout: Rollout) -> _Steps:
         return _Steps(self._observer.endpoint(spec_of(call.service)), self._background, call, rollout)
@@ -289,9 +290,7 @@ class _Steps:
         assert step is not None
         if step.verb is Verb.PREPARE:
             running = self._endpoint.last[self._spec.selector][0].container
-            if images.local_id(self._endpoint.engine, self.operation.version) == running.image_id:
-                with suppress(Refused):  # some engines drop an image's record with its last tag
-                    images.keep(self.operation, running.image_id)
+            images.keep(self._endpoint, self._call.service)  # some engines drop an image's record with its last tag
             self._in_background(PULL, lambda operation: images.pull(operation, like=running))
             return
         replicas = self._endpoint.replicas_of(self._spec)
@@ -330,7 +329,7 @@ class _Steps:
         routed = any(label.startswith("traefik.") for label in old.labels)
         hold = others and bool(old.health) and not routed
         created, changed = recreate.create_replacement(self.operation, old, version, image_id, hold_aliases=hold)
-        self.operation.created = created
+        self.operation.evidence[DEFINITION] = created.revision.definition
         if changed and self.operation.served is None:
             self.operation.note(f"these settings followed the new image: {', '.join(changed)}")
         if self._kind == Kind.ROLLBACK and images.local_id(self._endpoint.engine, version) not in ("", image_id):
@@ -338,9 +337,20 @@ class _Steps:
             self.operation.note(
                 f"{version} names another image, which a recreate would run; to prevent that: {command}"
             )
-        if self._kind == Kind.DEPLOY and old.serving and old.image_id != image_id and not self._rollout.replaced:
-            with suppress(Refused):  # a proxy may deny it, and the engine may have dropped the image's record
-                images.keep(self.operation, old.image_id)
+        if self._kind == Kind.DEPLOY:  # an injected observer may not have done so
+            images.keep(self._endpoint, self._call.service)
+        if self._kind == Kind.ROLLBACK and (shortfall := self._shortfall(created)):
+            self.operation.evidence[UNRESTORED] = shortfall
+
+    def _shortfall(self, created: Container) -> str:
+        """The settings that a rollback could not restore. Compose's hash alone changes with the image's name."""
+        revision = self.operation.revision
+        if self.operation.served is not None or created.revision.matches(revision):
+            return ""
+        recorded = self._endpoint.state.settings(self._spec.selector, revision)
+        if recorded is not None and differences(recorded, created.settings) == ["ComposeFile"]:
+            return ""
+        return guards.configuration_difference(self._endpoint, self._spec, revision, created)
 
     def _stop(self, container: Container, *, in_place: bool, at_once: bool) -> None:
         self.operation.note(self._background.failure(self._key, container.id))  # of its pre_stop hook

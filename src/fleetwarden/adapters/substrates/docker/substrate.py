@@ -34,6 +34,7 @@ class DockerSubstrate:
             host=context.host,
             clock=context.clock,
             on_change=context.on_change,
+            keep_images=context.acting,
         )
         self.actuator = DockerActuator(self.observer, store_url=context.store_url)
         self.stepper = DockerStepper(self.observer, store_url=context.store_url)

@@ -19,8 +19,9 @@ from fleetwarden.adapters.substrates.docker.container import (
 )
 from fleetwarden.adapters.substrates.docker.engine import Engine, Json
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec
+from fleetwarden.adapters.substrates.docker.state import EndpointState, SwarmNames
 from fleetwarden.adapters.substrates.status import roll_up
-from fleetwarden.domain.actions import Kind
+from fleetwarden.domain.actions import Kind, Revision
 from fleetwarden.domain.availability.allowance import names_database
 from fleetwarden.domain.availability.crash_loops import EndedRun, is_crash_loop, typical_s
 from fleetwarden.domain.fleet import (
@@ -35,7 +36,7 @@ from fleetwarden.domain.fleet import (
 from fleetwarden.domain.identifiers import Micros, digest
 from fleetwarden.domain.redaction import redact
 
-__all__ = ["FAILED", "SwarmService", "container_of", "image_of", "read_services", "template_digest"]
+__all__ = ["FAILED", "SwarmService", "container_of", "image_of", "read_services"]
 
 FAILED = ("failed", "rejected")
 PERIOD_MIN_S = 60
@@ -53,24 +54,45 @@ def image_of(template: Json) -> str:
     return str(template.get("ContainerSpec", {}).get("Image", ""))
 
 
-def template_digest(template: Json) -> str:
+def _template_digest(template: Json) -> str:
     """Identifies a task template through restarts, and in a task's copy of it, which omits the runtime."""
     return digest({name: value for name, value in template.items() if name not in ("ForceUpdate", "Runtime")})[:23]
+
+
+def _task_digest(template: Json) -> str:
+    """Also leaves out the image's platforms, which `stack deploy` adds or drops without replacing a task."""
+    placement = {name: value for name, value in (template.get("Placement") or {}).items() if name != "Platforms"}
+    return _template_digest(template | {"Placement": placement})
 
 
 class SwarmService:
     """`slots` holds each replica's tasks, newest first, by the name that `docker service ps` shows."""
 
-    def __init__(self, body: Json, tasks: Sequence[Json]) -> None:
-        self.body = body
+    def __init__(self, body: Json, tasks: Sequence[Json], names: SwarmNames | None = None) -> None:
+        self.body, self._names = body, names or SwarmNames()
         self.spec: Json = body["Spec"]
         self.labels: dict[str, str] = self.spec.get("Labels") or {}
         self.image = image_of(self.spec["TaskTemplate"])
-        self.template = template_digest(self.spec["TaskTemplate"])
+        self.template = self.definition(self.spec["TaskTemplate"])
         self.replicas: int | None = self.spec["Mode"].get("Replicated", {}).get("Replicas")  # None: global, or a job
         self.update_state: str = (body.get("UpdateStatus") or {}).get("State", "")
         self.slots = self._slots(tasks)
         self.running = [task for slot in self.slots.values() for task in slot if _serving(task)]
+
+    @property
+    def revision(self) -> Revision:
+        return Revision(version=self.version(self.image), definition=self.template)
+
+    @property
+    def names(self) -> SwarmNames:
+        """Those of its revision that have to be remembered."""
+        version = deployed_as(self.labels, self.image)
+        definitions = {_task_digest(self.spec["TaskTemplate"]): self.template}
+        return SwarmNames({self.image: version} if version else {}, definitions)
+
+    def definition(self, template: Json) -> str:
+        """The digest of a task template, or of the first one that ran the same tasks."""
+        return self._names.definitions.get(_task_digest(template)) or _template_digest(template)
 
     @property
     def precondition(self) -> str:
@@ -108,7 +130,8 @@ class SwarmService:
     def version(self, image: str) -> str:
         """The reference as its user wrote it: the CLI appends a digest to a tag."""
         tagged = image.partition("@")[0]
-        return deployed_as(self.labels, image) or (tagged if ":" in tagged.rpartition("/")[2] else image)
+        deployed = deployed_as(self.labels, image) or self._names.versions.get(image)  # `stack deploy` drops the label
+        return deployed or (tagged if ":" in tagged.rpartition("/")[2] else image)
 
     @property
     def _check(self) -> Json:
@@ -130,6 +153,9 @@ class SwarmService:
         brief = self._restarts_on == "on-failure" and not halted and _run(task).length < JOB_RUN_MAX
         return not self._is_server and bool(self.on_request_only or self._is_periodic or brief)
 
+    def is_current(self, task: Json) -> bool:
+        return _task_digest(task["Spec"]) == _task_digest(self.spec["TaskTemplate"])
+
     def exits(self, name: str) -> list[Json]:
         """The replica's tasks of its current template that ended unasked, newest first. A job is meant to complete."""
         tasks, states = self.slots[name], FAILED if self.runs_once or self._is_periodic else (*FAILED, "complete")
@@ -140,7 +166,7 @@ class SwarmService:
         task = tasks[0]
         state, image = task["Status"]["State"], image_of(task["Spec"])
         # Swarm creates a successor at once, so a crash loop shows only in the task before.
-        halted = self.update_state == "paused" and template_digest(task["Spec"]) == self.template
+        halted = self.update_state == "paused" and self.is_current(task)
         exits = self.exits(name)
         # One exit with 0 may be a restart by hand. A task that Swarm stops as unhealthy may also exit with 0.
         failing = halted or (bool(exits[1:]) and _run(exits[0]).is_short)
@@ -175,7 +201,7 @@ class SwarmService:
             inactive=inactive,
             starting_since=micros(task["Status"]["Timestamp"]) if state == "starting" else None,
             start_period_s=start_period_s(self._check) if self._check else 0,
-            outdated=self.update_state in ("updating", "paused") and template_digest(task["Spec"]) != self.template,
+            outdated=self.update_state in ("updating", "paused") and not self.is_current(task),
             incurable=status is InstanceStatus.DOWN and state == "starting",  # its successor is in its start period
         )
 
@@ -267,7 +293,7 @@ def _has_crashed(task: Json) -> bool:
 
 
 def _is_like(task: Json, other: Json) -> bool:
-    return template_digest(task["Spec"]) == template_digest(other["Spec"])
+    return _task_digest(task["Spec"]) == _task_digest(other["Spec"])
 
 
 def _wanted(task: Json) -> bool:
@@ -279,11 +305,17 @@ def _serving(task: Json) -> bool:
     return bool(task["Status"]["State"] == "running" and task["DesiredState"] in ("running", "complete"))
 
 
-def read_services(engine: Engine, names: Collection[str]) -> Mapping[str, SwarmService]:
-    """Those of the named services that exist, in two calls."""
+def read_services(
+    engine: Engine, names: Collection[str], state: EndpointState | None = None
+) -> Mapping[str, SwarmService]:
+    """Those of the named services that exist, in two calls. Their revisions get the names that `state` remembers."""
     bodies = {body["ID"]: body for body in engine.get("/services") if body["Spec"]["Name"] in names}
     tasks: dict[str, list[Json]] = {}
     query = {"filters": json.dumps({"service": list(bodies)})} if len(bodies) == 1 else {}
     for task in engine.get("/tasks", **query) if bodies else ():
         tasks.setdefault(task["ServiceID"], []).append(task)
-    return {body["Spec"]["Name"]: SwarmService(body, tasks.get(key, ())) for key, body in bodies.items()}
+    found = {}
+    for key, body in bodies.items():
+        known = None if state is None else state.swarm_names(DockerSpec(swarm=body["Spec"]["Name"]).selector)
+        found[body["Spec"]["Name"]] = SwarmService(body, tasks.get(key, ()), known)
+    return found

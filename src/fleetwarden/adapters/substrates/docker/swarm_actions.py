@@ -9,9 +9,12 @@ from fleetwarden.adapters.substrates.docker import labels
 from fleetwarden.adapters.substrates.docker.engine import Json
 from fleetwarden.adapters.substrates.docker.images import swarm_image
 from fleetwarden.adapters.substrates.docker.operation import Operation
-from fleetwarden.adapters.substrates.docker.swarm import SwarmService, container_of, image_of, template_digest
+from fleetwarden.adapters.substrates.docker.swarm import SwarmService, container_of, image_of
+from fleetwarden.adapters.substrates.docker.swarm_rollback import restoration
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import Refused
+from fleetwarden.domain.rollouts.revisions import DEFINITION
+from fleetwarden.domain.rollouts.rollback import UNRESTORED
 from fleetwarden.domain.rollouts.versions import ROLLOUTS
 
 __all__ = ["act_on_swarm"]
@@ -37,12 +40,19 @@ def act_on_swarm(operation: Operation, service: SwarmService) -> None:
     if not current.precondition == service.precondition == (call.observed or service).precondition:
         raise Refused(f"{operation.spec.selector} has changed since it was observed", code="target_changed")
     operation.write(f"{path}/update", spec, headers=headers, version=current.body["Version"]["Index"])
+    state, selector = operation.endpoint.state, operation.spec.selector
+    state.record_swarm_names(
+        selector, SwarmService(service.body | {"Spec": spec}, (), state.swarm_names(selector)).names
+    )
     operation.completed.append(f"Swarm accepted {change} for {operation.spec.swarm}")
 
 
 def _set_image(operation: Operation, service: SwarmService, spec: Json) -> str:
-    spec["TaskTemplate"]["ContainerSpec"]["Image"] = swarm_image(operation)
-    rest = _restore_template(operation, service, spec)
+    rest = ""
+    if operation.call.request.kind == Kind.ROLLBACK:
+        rest = _restore_template(operation, service, spec)
+    else:
+        spec["TaskTemplate"]["ContainerSpec"]["Image"] = swarm_image(operation)
     image = image_of(spec["TaskTemplate"])
     in_use = {service.image, *(image_of(task["Spec"]) for task in service.running)}
     versions = {used: service.version(used) for used in sorted(in_use)} | {image: operation.version}
@@ -53,17 +63,15 @@ def _set_image(operation: Operation, service: SwarmService, spec: Json) -> str:
 
 
 def _restore_template(operation: Operation, service: SwarmService, spec: Json) -> str:
-    """Complete a rollback with the rest of the named task template, which Swarm keeps in its task history."""
-    revision, current = operation.call.request.revision, spec["TaskTemplate"]
-    if revision is None or revision.definition in ("", template_digest(current)):
+    restored = restoration(operation.endpoint, operation.spec.selector, service, operation.revision)
+    spec["TaskTemplate"] = restored.template
+    if not operation.revision.definition:
         return ""
-    previous = (service.body.get("PreviousSpec") or {}).get("TaskTemplate", {})
-    for template in (previous, *(task["Spec"] for slot in service.slots.values() for task in slot)):
-        if template_digest(template) == revision.definition:
-            spec["TaskTemplate"] = deepcopy(template) | {"ForceUpdate": current.get("ForceUpdate", 0)}
-            spec["TaskTemplate"]["ContainerSpec"]["Image"] = image_of(current)  # the template's tag may have moved
-            return " with the rest of its task template"
-    return " (other fields differ from that revision, which Swarm no longer keeps)"
+    operation.evidence[DEFINITION] = service.definition(restored.template)
+    if restored.shortfall:
+        operation.evidence[UNRESTORED] = restored.shortfall
+        return f" ({restored.shortfall})"
+    return " with the rest of its task template"
 
 
 def _set_count(operation: Operation, service: SwarmService, spec: Json) -> str:

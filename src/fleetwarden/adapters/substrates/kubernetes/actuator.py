@@ -138,6 +138,7 @@ class KubernetesActuator:
         request, spec = call.request, spec_of(call.service)
         drained = self._drain(request, call.service, workload, reader)
         patch, detail = _patch(call, workload)
+        shortfall = ""
         if _count(request, call.service) is None and (
             effect := disruption.check_rollout(reader, spec, workload, request)
         ):
@@ -152,7 +153,7 @@ class KubernetesActuator:
                 if workload.spec.template.images.get(workload.container(spec.container)) == _image(request):
                     message = f"only other fields than the image differ, and they cannot be restored: {error}"
                     raise Refused(message, code="configuration_changed", hint="use helm or kubectl") from error
-                detail += f"; other fields of the pod template differ from that revision and were not restored: {error}"
+                shortfall = f"other fields of the pod template differ from that revision and were not restored: {error}"
             else:
                 patch["spec"]["template"] = template
                 detail += "" if template is image_only else ", and restored the rest of its pod template"
@@ -167,7 +168,7 @@ class KubernetesActuator:
             except FleetError as error:
                 detail += f"; if a failed pod blocks the rollout, delete it with kubectl: {error}"
         evidence = {"uid": workload.metadata.uid, "resource_version": workload.metadata.resource_version}
-        if request.kind == Kind.ROLLBACK and (warning := unrestored(workload, written)):
+        if request.kind == Kind.ROLLBACK and (warning := shortfall or unrestored(workload, written)):
             evidence[UNRESTORED], detail = warning, f"{detail}; {warning}"
         if drained is not None:
             evidence["drain"] = msgspec.to_builtins(drained)

@@ -16,6 +16,7 @@ from fleetwarden.adapters.substrates.kubernetes.objects import (
 )
 from fleetwarden.adapters.substrates.kubernetes.spec import STATEFUL_SET, KubernetesSpec
 from fleetwarden.domain.errors import Refused
+from fleetwarden.domain.images import unpinned
 
 __all__ = ["template_patch", "unrestored"]
 
@@ -56,15 +57,23 @@ def template_patch(
         rendered = api.patch(WORKLOADS[spec.workload_kind], spec.namespace, spec.name, patch, dry_run=True)
         return rendered.spec.template.digest == digest
 
-    if restores(image_patch):
-        return image_patch
     [wanted] = image_patch["spec"]["containers"]
+    spellings = dict.fromkeys((wanted["image"], unpinned(wanted["image"])))  # a rollback may pin the template's tag
+    if any(restores(_with_image(image_patch, wanted["name"], image)) for image in spellings):
+        return image_patch
     for template in _templates(api, spec, workload):
-        if any(wanted.items() <= container.items() for container in template["spec"]["containers"]):
+        if any(
+            each["name"] == wanted["name"] and each["image"] in spellings for each in template["spec"]["containers"]
+        ):
             template["metadata"].get("labels", {}).pop("pod-template-hash", None)
             if restores(whole := {**template, "$patch": "replace"}):
-                return whole
+                return _with_image(whole, wanted["name"], wanted["image"])
     raise Refused("Kubernetes no longer keeps that revision")
+
+
+def _with_image(template: Mapping[str, Any], name: str, image: str) -> Mapping[str, Any]:
+    containers = [each | {"image": image} if each["name"] == name else each for each in template["spec"]["containers"]]
+    return {**template, "spec": template["spec"] | {"containers": containers}}
 
 
 def unrestored(before: Workload, after: Workload) -> str:

@@ -309,6 +309,13 @@ class Workload(Object):
         return "updateStrategy.rollingUpdate.partition" if strategy.rolling_update.partition else ""
 
     @property
+    def rollout_paused(self) -> bool:
+        """Whether it is paused, and not all its pods are known to have its template."""
+        status = self.status
+        behind = status.observed_generation < self.metadata.generation or status.updated_replicas < status.replicas
+        return self.spec.paused and behind
+
+    @property
     def rolling_out(self) -> bool:
         """Until `observedGeneration` catches up, the status describes the previous spec."""
         status = self.status

@@ -88,6 +88,7 @@ def observation(
         template=workload.spec.template.digest,
         action_key=workload.metadata.annotations.action,
         rolling_out=workload.rolling_out and not stalled,
+        rollout_paused=workload.rollout_paused,
         has_volume=any(pod.spec.has_volume for pod in pods[:1]),
         needs_volume=any(names_database(_environment(pod)) for pod in pods[:1]),
     )
