@@ -91,6 +91,7 @@ def fleet() -> Schema:
             host=TEXT,
             env={"type": ["object", "array"], "additionalProperties": SCALAR, "items": TEXT},
             env_file=several(TEXT),
+            pin_env_file=FLAG,
             health={"anyOf": [{"const": "alive"}, probe]},
             stop_grace_s=SECONDS,
             stop_scope=choice(("all", "main")),

@@ -181,6 +181,8 @@ class ProcessSpec(Record):
     versions: Mapping[str, VersionSpec] = {}
     stop_scope: str = "all"  # or "main": only the main process gets SIGTERM, and it stops its children itself
     upstream: Upstream | None = None
+    env_file: Mapping[str, str] = {}  # the variables of those files that `env` does not override
+    pin_env_file: bool = True  # they are in `env` too, and so part of a revision; otherwise each start gets these
 
     # The identity digest covers every field, so a new one must be left out at its default, or upgrades void approvals.
     substrate: ClassVar[str] = "process"
@@ -192,7 +194,15 @@ class ProcessSpec(Record):
             del fields["stop_scope"]
         if self.upstream is None:
             del fields["upstream"]
+        del fields["env_file"]
+        if self.pin_env_file:
+            del fields["pin_env_file"]
         return {"host": self.host, "spec": digest([fields, version])}
+
+    @property
+    def variables(self) -> Mapping[str, str]:
+        """Those that a process is started with."""
+        return self.env if self.pin_env_file else {**self.env, **self.env_file}
 
     def scaling_advice(self) -> list[tuple[str, str]]:
         words = {word.rpartition("/")[2] for word in self.command}

@@ -4,6 +4,7 @@ import msgspec
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from msgspec.structs import replace
 
 from fleetwarden.adapters.substrates.placeholders import escape, expand
 from fleetwarden.app.offline import configuration_of
@@ -44,7 +45,9 @@ def web(folder):
 )
 def test_registry(tmp_path, text):
     expected = web(load(tmp_path, fleet_yml=PLAIN, web_env="\ufeffA=3\r\nB=false"))
-    assert web(load(tmp_path, fleet_yml=text)) == expected
+    found = web(load(tmp_path, fleet_yml=text))
+    assert found.with_spec(replace(found.process, env_file={})) == expected
+    assert found.process.identity("1", None) == expected.process.identity("1", None)
 
 
 def test_a_duration_in_a_users_own_mapping_stays_text(tmp_path):

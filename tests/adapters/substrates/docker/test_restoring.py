@@ -5,6 +5,7 @@ from contextlib import closing
 
 import pytest
 from msgspec.structs import replace
+from structlog.testing import capture_logs
 
 from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver
 from fleetwarden.domain.actions import Kind
@@ -80,7 +81,7 @@ def test_a_local_build_that_is_gone_cannot_be_restored(bench, rig):
     built(bench, "successor")
     assert obstacle(bench, service, TAG, good) == ""
     rig.docker("rmi", "--force", good.partition("+")[0])
-    assert "load or pull that image again" in eventually(lambda: obstacle(bench, service, TAG, good))
+    eventually(lambda: "load or pull that image again" in obstacle(bench, service, TAG, good))
     assert "was removed" in obstacle(bench, service, TAG, "")
 
 
@@ -121,22 +122,13 @@ def test_no_image_is_tagged_where_the_plane_may_not_write(bench, proxy, tmp_path
 @pytest.mark.needs("registry")
 def test_a_tag_that_only_keeps_an_image_does_not_stop_a_deploy_from_pulling(bench, rig):
     with rig.registry() as host:
-        tag = f"{host}/moving:1"
-        for word in ("stale", "fresh"):
-            rig.docker("push", rig.build(tag, f"ENV VERSION={word}"))
-            rig.docker("rmi", tag)
-            if word == "stale":
-                rig.docker("pull", tag)
-                bench.see(container(bench, image=tag))
-                [stale] = rig.inspect(".Id", tag)
-                rig.docker("rm", "--force", "app")
-        untouched = rig.inspect(".Metadata.LastTagTime", stale)
-        body = json.loads(rig.docker("inspect", stale))[0]
-        assert untouched[0][:4] != "0001"
-        kept_images = bench.substrate.observer.endpoint(bench.service().spec).kept_images
-        assert not kept_images.tagged_by_others(body)
-        rig.docker("tag", stale, tag)
-        assert kept_images.tagged_by_others(json.loads(rig.docker("inspect", stale))[0])
+        rig.docker("push", rig.build(tag := f"{host}/moving:1", "ENV VERSION=stale"))
+        rig.docker("rmi", tag)
+        rig.docker("pull", tag)
+        bench.see(container(bench, image=tag, name="other"))
+        rig.docker("push", rig.build(tag.replace("127.0.0.1", "localhost"), "ENV VERSION=fresh"))
+        succeeds(act(bench, Kind.DEPLOY, container(bench), version=tag))
+    assert releases(rig) == ["fresh", "stale"]
 
 
 def forget_history(rig, *options):
@@ -152,11 +144,12 @@ def test_a_task_template_that_swarm_has_forgotten_is_restored_after_a_restart_of
     good = bench.see(service).template
     bench.close()
     forget_history(rig, "--env-add=MODE=bad")
-    with closing(DockerBench(tmp_path, rig)) as restarted:
+    with closing(DockerBench(tmp_path, rig)) as restarted, capture_logs() as logs:
+        assert "its task template is restored" in impact(restarted, service, IMAGE, good)
         outcome = act(restarted, Kind.ROLLBACK, service, version=IMAGE, definition=good)
         await_version(restarted, service, IMAGE, 1)
         assert (outcome.ok, outcome.evidence, restarted.see(service).template) == (True, {"definition": good}, good)
-        assert "its task template is restored" not in impact(restarted, service, IMAGE, good)
+    assert [each for each in logs if each["log_level"] == "warning"] == []
 
 
 @pytest.mark.deep
@@ -204,7 +197,7 @@ def test_a_rollback_past_a_removed_secret_or_config_uses_the_current_one_and_say
         assert said in text
     await_version(bench, service, IMAGE, 1)
     assert bench.see(service).template == outcome.evidence["definition"]
-    [task] = eventually(lambda: rig.tasks("web"))
+    [task] = rig.tasks("web")
     assert rig.docker("exec", task, "sh", "-c", f"echo $MODE; cat {path}").split() == [mode, new]
 
 

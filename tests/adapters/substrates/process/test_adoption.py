@@ -266,7 +266,7 @@ def test_two_live_processes_of_one_slot_are_both_shown_and_neither_is_ended_sile
     first = pid_of(yard.start(service, key="k1"))
     yard.slots().remove("web", 0)
     other_plane = yard.open()  # one that does not see what runs, because it is told that the slot is free
-    other_plane.actuator._launcher.launch(service, 0, "k2", port=None, fresh=True)
+    other_plane.actuator._launcher.launch(service, 0, "k2", folders={}, port=None, fresh=True)
     seen = yard.see(service)
     second = pid_of(seen)
     assert second != first

@@ -239,9 +239,9 @@ def is_moving(operation: Operation) -> bool:
     return not operation.revision.definition and not built and bool(registry_digests(body, operation.version))
 
 
-def keep(endpoint: Endpoint, service: Service) -> None:
+def keep(endpoint: Endpoint, service: Service, *, recheck: bool = False) -> None:
     """Tag the images that a rollback of these containers may need."""
-    endpoint.kept_images.keep(service, lambda revision: configuration.image_in(revision.definition))
+    endpoint.kept_images.keep(service, lambda revision: configuration.image_in(revision.definition), recheck=recheck)
 
 
 def swarm_image(operation: Operation) -> str:

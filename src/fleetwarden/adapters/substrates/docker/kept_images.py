@@ -39,10 +39,10 @@ class KeptImages:
         self._denied = False
         self._background = Background()
 
-    def keep(self, service: Service, image_of: Callable[[Revision], str]) -> None:
+    def keep(self, service: Service, image_of: Callable[[Revision], str], *, recheck: bool = False) -> None:
         """Tag the images of the workload's rollback targets, and remove its other tags. Never raises.
 
-        `image_of` gives the id of a revision's image on this engine, or "".
+        `image_of` gives the id of a revision's image on this engine, or "". With `recheck`, a recent check does not count.
         """
         selector, now = spec_of(service).selector, self._clock.monotonic()
         name = re.sub(r"[^\w.-]", "-", service.name, flags=re.ASCII)[:100]
@@ -50,7 +50,7 @@ class KeptImages:
         images = map(definition, self._state.needed_images(selector, image_of))
         wanted = {f"{prefix}-{image.removeprefix('sha256:')}": image for image in images}
         checked, until = self._checked.get(selector, ((), now))
-        if not wanted or now < self._unresponsive_until or (checked == list(wanted) and now < until):
+        if not wanted or now < self._unresponsive_until or (checked == list(wanted) and now < until and not recheck):
             return
         self._checked[selector] = list(wanted), now + CHECK_S
         before = self._state.kept_tags(selector) or [prefix]  # earlier releases had one tag, without the image's id

@@ -223,9 +223,7 @@ class DockerFleetObserver:
             store = service.mode is not Mode.OBSERVE
             endpoint.templates.record(selector, served, state.revisions(selector), store=store)
         if self._keep_images and service.mode is Mode.LIVE:
-            local = {
-                each.revision: each.image for each in endpoint.templates.of(selector) if each.image[:7] == "sha256:"
-            }
+            local = {each.revision: each.image for each in endpoint.templates.of(selector) if each.is_local}
             endpoint.kept_images.keep(service, lambda each: local.get(each, ""))
 
     def _record_image(self, endpoint: Endpoint, service: Service, swarm: SwarmService) -> None:

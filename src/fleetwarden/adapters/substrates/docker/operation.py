@@ -34,7 +34,8 @@ class Operation:
         named = Revision(version=str(self.params.get("version", "")), definition=str(self.params.get(DEFINITION, "")))
         restores = call.request.kind == Kind.ROLLBACK
         self.revision = call.request.revision or (named if restores else Revision(version=named.version))
-        self.served = endpoint.served.get(self.spec.selector, self.revision) if restores else None
+        clones = restores and not self.spec.swarm
+        self.served = endpoint.served.get(self.spec.selector, self.revision) if clones else None
         self.evidence: dict[str, str] = {}  # for the outcome
 
     @property

@@ -23,6 +23,10 @@ class ServedTemplate(msgspec.Struct, frozen=True):
     template: Json
     image: str  # its reference, or the id that an unpinned one had on the endpoint's node
 
+    @property
+    def is_local(self) -> bool:
+        return self.image.startswith("sha256:")
+
 
 class ServedTemplates:
     """A service's files are read when it is first recorded or asked for."""

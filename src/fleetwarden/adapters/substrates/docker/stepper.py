@@ -290,7 +290,7 @@ class _Steps:
         assert step is not None
         if step.verb is Verb.PREPARE:
             running = self._endpoint.last[self._spec.selector][0].container
-            images.keep(self._endpoint, self._call.service)  # some engines drop an image's record with its last tag
+            images.keep(self._endpoint, self._call.service, recheck=True)  # the pull may take its last tag
             self._in_background(PULL, lambda operation: images.pull(operation, like=running))
             return
         replicas = self._endpoint.replicas_of(self._spec)

@@ -33,7 +33,8 @@ def earlier_templates(endpoint: Endpoint, selector: str, service: SwarmService) 
     current, previous = service.spec["TaskTemplate"], (service.body.get("PreviousSpec") or {}).get("TaskTemplate")
     recorded = endpoint.state.images(selector)
     tasks = (task["Spec"] for slot in service.slots.values() for task in slot)
-    rebuilt = (_with_image(current, name if _is_id(image) else image) for name, image in reversed(recorded.items()))
+    latest = list(recorded.items())[::-1]
+    rebuilt = (_with_image(current, name if _is_id(image) else image) for name, image in latest)
     for source in ((current, previous), tasks, rebuilt):
         for template in filter(None, source):
             version = service.version(image := image_of(template))

@@ -20,7 +20,7 @@ from fleetwarden.adapters.substrates.process.observer import ProcessObserver
 from fleetwarden.adapters.substrates.process.outcome import OutcomeBuilder
 from fleetwarden.adapters.substrates.process.ports import port_for
 from fleetwarden.adapters.substrates.process.proc import ProcessId, own_line, own_markers
-from fleetwarden.adapters.substrates.process.revisions import for_slot, named_by, remember, revision_of
+from fleetwarden.adapters.substrates.process.revisions import folders_for, for_slot, named_by, remember, revision_of
 from fleetwarden.adapters.substrates.process.slots import Emptied, EmptiedBy, SlotRecord, SlotState
 from fleetwarden.adapters.substrates.process.stepper import ProcessStepper
 from fleetwarden.adapters.substrates.process.supervisor import Supervisor
@@ -227,7 +227,7 @@ class ProcessActuator:
         if tidies and self.stepper.keep_ready_copy(job.call, job.inventory, slot):
             return f"kept the working process of {name}, which was half replaced"
         service = self._to_launch(job, index)
-        self._launcher.check(service, index)  # first, so as not to stop an instance that cannot be replaced
+        self._check(job, service, index)  # first, so as not to stop an instance that cannot be replaced
         others = any(each.leader is not None and each is not slot for each in job.inventory.counted)
         if job.spec.upstream is not None and others and slot.leader is not None and slot.record is not None:
             self._noting(
@@ -255,6 +255,9 @@ class ProcessActuator:
 
     def _to_launch(self, job: _Job, index: int) -> Service:
         return for_slot(job.service, job.inventory, job.revision, index)
+
+    def _check(self, job: _Job, service: Service, index: int) -> None:
+        self._launcher.check(service, index, folders_for(job.call, job.inventory, service))
 
     def _remember(self, job: _Job) -> None:
         """Store the job's revision, with those that the slots had when the job began."""
@@ -296,7 +299,7 @@ class ProcessActuator:
         for index in indices:
             service = self._to_launch(job, index)
             try:
-                self._launcher.check(service, index)
+                self._check(job, service, index)
             except FleetError as error:
                 job.account.fail(error)
                 continue
@@ -314,7 +317,8 @@ class ProcessActuator:
             moved = any(_has_moved(slot) for slot in job.inventory.counted) or service.rollout.spare
             inventory = self._supervisor.inventory(service.name) if moved else job.inventory
             port = port_for(service, inventory, index)
-            launched = self._launcher.launch(service, index, job.call.key, port=port, fresh=fresh)
+            folders = folders_for(job.call, job.inventory, service)
+            launched = self._launcher.launch(service, index, job.call.key, folders=folders, port=port, fresh=fresh)
         except FleetError as error:
             job.account.fail(error)
             return None

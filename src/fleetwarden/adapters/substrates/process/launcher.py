@@ -7,6 +7,7 @@ After a crash at any point, the next plane finds either an unused plan or a proc
 from __future__ import annotations
 
 import contextlib
+import os
 from collections.abc import Mapping
 
 import msgspec
@@ -43,7 +44,8 @@ class Launched(msgspec.Struct, frozen=True):
 class Launcher:
     """Spawns processes in slots that the caller has emptied.
 
-    The service passed in must already have the slot's version and that version's command.
+    The service passed in must already have the slot's version and that version's command. `folders` replace
+    working folders; see `revisions.folders_for`.
     """
 
     def __init__(
@@ -60,15 +62,23 @@ class Launcher:
         self._logs = logs
         self._environment = environment
 
-    def check(self, service: Service, index: int) -> None:
+    def check(self, service: Service, index: int, folders: Mapping[str, str]) -> None:
         """Raise Refused (`spawn_failed`) if the spawn is certain to fail. Changes nothing."""
         try:
-            preflight(self._order(service, index, key=""))
+            preflight(self._order(service, index, folders, key=""))
         except Refused as error:
             raise Refused(f"{service.name}#{index}: {error.message}", code=error.code) from error
 
     def launch(
-        self, service: Service, index: int, key: str, *, port: int | None, fresh: bool, spare: bool = False
+        self,
+        service: Service,
+        index: int,
+        key: str,
+        *,
+        folders: Mapping[str, str],
+        port: int | None,
+        fresh: bool,
+        spare: bool = False,
     ) -> Launched:
         """Spawn a slot's process. A `fresh` slot or `spare` is new, and is removed if the spawn fails.
 
@@ -76,9 +86,9 @@ class Launcher:
         spawned.
         """
         name = f"{service.name}#{index}"
-        spec, order = service.process, self._order(service, index, key, port)
+        spec, order = service.process, self._order(service, index, folders, key, port)
         assert spec is not None
-        supervisor = self._supervisor
+        supervisor, cwd = self._supervisor, fill(spec.cwd, placeholder_values(service, spec, index, port))
         plan = SlotRecord(
             service=service.name,
             index=index,
@@ -88,10 +98,12 @@ class Launcher:
             version=service.version,
             definition=versions.definition(service, service.version),
             launched=LaunchSpec(spec.command, spec.cwd, spec.env, spec.port),
+            folder=None if order.cwd == cwd else (cwd, order.cwd),
             port=port,
             boot=supervisor.boot,
         )
         self._secrets.read_files(service.name, order.cwd, order.environment)
+        self._secrets.note_env_file(service)
         with supervisor.spawning(service.name, index):
             if port is not None and (holder := _holder(port)) is not None:
                 refused = Refused(f"{name}: port {port} is in use by {holder}", code="port_in_use")
@@ -107,14 +119,17 @@ class Launcher:
                 raise Refused(reason, code="spawn_failed") from error
             return self._record(plan, pid, spare=spare)
 
-    def _order(self, service: Service, index: int, key: str, port: int | None = None) -> SpawnOrder:
+    def _order(
+        self, service: Service, index: int, folders: Mapping[str, str], key: str, port: int | None = None
+    ) -> SpawnOrder:
         spec = service.process
         assert spec is not None
         values = placeholder_values(service, spec, index, port)
         marker = Marker(self._supervisor.fleet, service.name, index, key)
+        cwd = fill(spec.cwd, values)
         return SpawnOrder(
             argv=tuple(fill(word, values) for word in spec.command),
-            cwd=fill(spec.cwd, values),
+            cwd=folders.get(cwd) or os.path.realpath(cwd),
             environment=child_environment(self._environment, spec, values, marker),
             log=self._logs.path(service.name, index),
         )

@@ -1,6 +1,7 @@
 """Observer for local processes: reads the slot files and /proc, and runs health probes.
 
-It changes no process. It stores an edited health check with its revision, and keeps upstream files current.
+It changes no process. It stores an edited health check and a linked folder with their revision, and keeps upstream
+files current.
 
 A service's `observed_at` is that of its oldest reading, since a probe may outlast an observation.
 """
@@ -179,6 +180,11 @@ class ProcessObserver:
             return msgspec.structs.replace(steady[2], observed_at=at, since=since)
         self._store_check(service, spec, inventory)
         observed = self._answer(service, spec, inventory, at)
+        ready = {each.id for each in observed.instances if each.status is InstanceStatus.UP}
+        with contextlib.suppress(FleetError):  # the next observation tries again
+            revisions.remember_folders(self._supervisor.slots, inventory, ready)
+        if any(slot.record and slot.record.folder for slot in inventory.slots):  # a folder can go at any time
+            return observed
         checks = (_with_own_check(service, spec, inventory, slot).health for slot in inventory.slots)
         if all(slot.leader for slot in inventory.slots) and all(check.kind is HealthKind.ALIVE for check in checks):
             self._steady[service.name] = inventory, service, observed
@@ -199,6 +205,9 @@ class ProcessObserver:
             if instance.status is InstanceStatus.DOWN and self._check_in_doubt(service, spec, inventory, slot):
                 detail = f"{instance.detail}; the edited health check has never passed, so check it"
                 instance = msgspec.structs.replace(instance, incurable=True, check_unproven=True, detail=detail)
+            launched = slot.record.launched if slot.record and instance.status is InstanceStatus.DOWN else None
+            if outdated := revisions.outdated_variables(service, launched):
+                instance = msgspec.structs.replace(instance, detail=f"{instance.detail}; {outdated}")
             first.append(instance)
             further += self._others(slot)
             oldest = min(oldest, read_at)
@@ -226,6 +235,7 @@ class ProcessObserver:
             detail=detail,
             stopped_from=inventory.stopped_from,
             revisions=tuple(revisions.stored_in(inventory)),
+            restore_points=revisions.restore_points(service, inventory),
             withheld=inventory.revisions.withheld,
             since=self._status_since(service.name, status, oldest),
         )

@@ -94,6 +94,7 @@ _KNOWN_KEYS = (
     "cwd",
     "env",
     "env_file",
+    "pin_env_file",
     "host",
     "health",
     "stop_grace_s",
@@ -126,7 +127,8 @@ def read_process(findings: Findings, node: Node, *, folder: str, replicas: int, 
         missing = [name for name, spec in versions.items() if not spec.command]
         findings.problem(node, "process: command is missing" + (f" (version {missing[0]} has none)" if missing else ""))
     cwd = _cwd(findings, keys.get("cwd"), folder, filled)
-    env = _env_file(findings, keys.get("env_file")) | _env(findings, keys.get("env"), filled)
+    from_files, env = _env_file(findings, keys.get("env_file")), _env(findings, keys.get("env"), filled)
+    pinned = _pin_env_file(findings, keys.get("pin_env_file"))
     host = read_host(findings, keys.get("host"))
     health = read_health(findings, keys.get("health"), filled)
     grace: float | None = STOP_GRACE_S
@@ -142,7 +144,9 @@ def read_process(findings: Findings, node: Node, *, folder: str, replicas: int, 
         command=command,
         port=port,
         cwd=cwd,
-        env=env,
+        env=from_files | env if pinned else env,
+        env_file={name: value for name, value in from_files.items() if name not in env},
+        pin_env_file=pinned,
         host=host,
         health=health,
         stop_grace_s=grace,
@@ -176,6 +180,12 @@ def _env_file(findings: Findings, node: Node | None) -> dict[str, str]:
         findings.problem(node, "env_file: only a fleet.yml in a configuration folder can refer to files; use env")
         return {}
     return {name: escape(value) for name, value in _env(findings, node, None).items()}
+
+
+def _pin_env_file(findings: Findings, node: Node | None) -> bool:
+    if node is not None and not isinstance(node.value, bool):
+        findings.problem(node, f"pin_env_file: {quoted(node)} is neither true nor false")
+    return node is None or bool(node.value)
 
 
 def _assignment(item: Node) -> tuple[Node, Node]:

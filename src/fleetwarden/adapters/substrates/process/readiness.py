@@ -45,4 +45,5 @@ class Prober:
             case _:
                 argv = [fill(word, values) for word in check.command]
                 environment = child_environment(self._environment, spec, values, None)
-                return probes.command_probe(argv, fill(spec.cwd, values), environment, check.timeout_s)
+                folder = fill(spec.cwd, values) if record is None or record.folder is None else record.folder[1]
+                return probes.command_probe(argv, folder, environment, check.timeout_s)

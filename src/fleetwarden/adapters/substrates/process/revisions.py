@@ -5,25 +5,42 @@ They stay in the data folder, readable only by the plane's user, because an envi
 
 from __future__ import annotations
 
+from collections.abc import Collection, Mapping
+from os.path import realpath
+from pathlib import Path
+
 import msgspec
 
 from fleetwarden.adapters.substrates.process.inventory import Inventory
 from fleetwarden.adapters.substrates.process.slots import LaunchSpec, Revisions, SlotFiles, SlotRecord, StoredRevision
-from fleetwarden.domain.actions import Revision
+from fleetwarden.domain.actions import Kind, Revision
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.fleet import (
     HealthCheck,
     InstanceStatus,
     ObservedInstance,
     ObservedService,
+    RestorePoint,
     Service,
     ServiceStatus,
 )
 from fleetwarden.domain.reconciliation.planner import with_evidence
-from fleetwarden.domain.rollouts.revisions import declared, to_run
+from fleetwarden.domain.rollouts.revisions import applies_edits, declared, is_edited_in_place, to_run
 from fleetwarden.ports.actuation import ActuationCall
 
-__all__ = ["for_slot", "health_of", "named_by", "remember", "resolved", "revision_of", "stored_in"]
+__all__ = [
+    "folders_for",
+    "for_slot",
+    "health_of",
+    "named_by",
+    "outdated_variables",
+    "remember",
+    "remember_folders",
+    "resolved",
+    "restore_points",
+    "revision_of",
+    "stored_in",
+]
 
 KEPT = 10  # besides those that a slot has
 
@@ -84,18 +101,73 @@ def remember(
     launch = LaunchSpec(spec.command_of(service.version), spec.cwd, spec.env, spec.port)
     earlier = stored_in(inventory).get(revision)
     health = spec.health if passed or earlier is None or earlier.health is None else earlier.health
-    entry = StoredRevision(revision=revision, launched=launch, health=health)
     running = {revision_of(slot.record) for slot in inventory.slots if slot.record is not None}
 
     def change(before: Revisions) -> Revisions:
-        stored = {revision: entry} if first else {}
-        stored |= stored_in(msgspec.structs.replace(inventory, revisions=before)) | {revision: entry}
+        known = stored_in(msgspec.structs.replace(inventory, revisions=before))
+        folders = known[revision].folders if revision in known else {}
+        entry = StoredRevision(revision=revision, launched=launch, health=health, folders=folders)
+        stored = ({revision: entry} if first else {}) | known | {revision: entry}
         kept = (each for place, each in enumerate(stored.values()) if place < KEPT or each.revision in running)
         left_out = before.withheld if withheld is None else withheld
         return Revisions(stored=tuple(kept), withheld="" if left_out == revision.definition else left_out)
 
     if change(inventory.revisions) != inventory.revisions:
         files.update_revisions(service.name, change)
+
+
+def remember_folders(files: SlotFiles, inventory: Inventory, ready: Collection[str]) -> None:
+    """Store where links led for the `ready` replicas. A folder that never served is not kept. Raises Retryable."""
+    records = [slot.record for slot in inventory.counted if slot.record is not None and str(slot.index) in ready]
+    linked = sorted((each for each in records if each.folder), key=lambda each: each.started_at or 0)
+
+    def with_folders(stored: StoredRevision) -> StoredRevision:
+        own = dict(each.folder for each in linked if each.folder and revision_of(each) == stored.revision)
+        return msgspec.structs.replace(stored, folders={**stored.folders, **own})
+
+    def change(before: Revisions) -> Revisions:
+        return msgspec.structs.replace(before, stored=tuple(map(with_folders, before.stored)))
+
+    if linked and change(inventory.revisions) != inventory.revisions:
+        files.update_revisions(inventory.service, change)
+
+
+def folders_for(call: ActuationCall, inventory: Inventory, launched: Service) -> Mapping[str, str]:
+    """The folders that a `resolved` service ran in. Like an edit, a link is followed by a deploy, start or restart.
+
+    A repair of the declared version also follows it once the folder or the link has been removed.
+    """
+    request, editable = call.request, is_edited_in_place(call.service, launched.version)
+    stored = stored_in(inventory).get(declared(launched, launched.version))
+    if stored is None or request.kind == Kind.DEPLOY or (editable and applies_edits(request)):
+        return {}
+    optional = editable and request.kind != Kind.ROLLBACK
+    usable = {
+        link: folder for link, folder in stored.folders.items() if Path(folder).is_dir() and realpath(link) != link
+    }
+    return usable if optional else stored.folders
+
+
+def restore_points(service: Service, inventory: Inventory) -> tuple[RestorePoint, ...]:
+    """For the earlier revisions that ran behind a link, or with values that `env_file` no longer has."""
+    running = {revision_of(slot.record) for slot in inventory.counted if slot.record is not None}
+    points = []
+    for stored in (each for each in inventory.revisions.stored if each.revision not in running):
+        removed = next((folder for folder in stored.folders.values() if not Path(folder).is_dir()), "")
+        obstacle = removed and f"its working folder {removed} was removed; restore that folder, or deploy a version"
+        notes = [f"it runs in {folder}, where {link} led" for link, folder in list(stored.folders.items())[:1]]
+        note = "; ".join(filter(None, [*notes, outdated_variables(service, stored.launched)]))
+        points.append(RestorePoint(revision=stored.revision, obstacle=obstacle, note=note))
+    return tuple(points) if any(each.obstacle or each.note for each in points) else ()
+
+
+def outdated_variables(service: Service, launched: LaunchSpec | None) -> str:
+    """Names those of `env_file` that have changed since a revision was stored, with the remedy. Or ""."""
+    spec = service.process
+    if spec is None or launched is None or not spec.pin_env_file:
+        return ""
+    names = ", ".join([name for name, value in spec.env_file.items() if launched.env.get(name, value) != value][:3])
+    return names and f"its revision has an earlier {names} than env_file (to use the current, set pin_env_file: false)"
 
 
 def named_by(call: ActuationCall, inventory: Inventory) -> Revision | None:

@@ -25,6 +25,7 @@ class ProcessSecrets:
     def __init__(self, inherited: Mapping[str, str]) -> None:
         self._inherited = inherited
         self._lock = Lock()
+        self._unpinned: dict[str, list[tuple[str, str]]] = {}  # by service: variables that no revision stores
         self._contents: dict[str, list[tuple[str, bytes]]] = {}  # by service, the newest first
 
     def read_files(self, service: str, cwd: str, environment: Mapping[str, str]) -> None:
@@ -38,12 +39,21 @@ class ProcessSecrets:
         with self._lock:
             self._contents[service] = list(dict.fromkeys([*found, *self._contents.get(service, ())]))[:CONTENTS_MAX]
 
+    def note_env_file(self, service: Service) -> None:
+        spec = service.process
+        if spec is not None and not spec.pin_env_file:
+            with self._lock:
+                current = [(name, expand(value, {})) for name, value in spec.env_file.items()]
+                known = dict.fromkeys([*current, *self._unpinned.get(service.name, ())])
+                self._unpinned[service.name] = list(known)[: len(current) + CONTENTS_MAX]
+
     def variables(self, service: Service, inventory: Inventory) -> dict[str, str]:
         """Those that it inherits, and those of its declaration and of each stored revision."""
         launches = [(revision.version, each.launched) for revision, each in stored_in(inventory).items()]
         if spec := service.process:
-            launches.append((service.version, LaunchSpec(spec.command, spec.cwd, spec.env, spec.port)))
-        sources = [self._inherited]
+            launches.append((service.version, LaunchSpec(spec.command, spec.cwd, spec.variables, spec.port)))
+        self.note_env_file(service)
+        sources = [self._inherited, *({name: value} for name, value in self._unpinned.get(service.name, ()))]
         for version, launch in launches:
             for cwd, environment in _filled(launch, version, inventory):
                 self.read_files(service.name, cwd, {**self._inherited, **environment})

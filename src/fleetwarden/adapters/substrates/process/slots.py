@@ -99,6 +99,7 @@ class SlotRecord(msgspec.Struct, frozen=True, kw_only=True):
     note: str = ""
     definition: str = ""  # digest of what the process was made from; see `domain.rollouts.versions`
     launched: LaunchSpec | None = None
+    folder: tuple[str, str] | None = None  # its working folder, and where links led from there, if they did
     draining: bool = False  # it is out of the upstream file, and about to be stopped
     format: int = _FORMAT
 
@@ -124,11 +125,15 @@ class Emptied(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class StoredRevision(msgspec.Struct, frozen=True, kw_only=True):
-    """Everything that replicas of a revision are started and judged from. `health` is None until it is known."""
+    """Everything that replicas of a revision are started and judged from. `health` is None until it is known.
+
+    `folders` has, for each working folder that is reached through a link, the one from which a replica was last ready.
+    """
 
     revision: Revision
     launched: LaunchSpec
     health: HealthCheck | None = None
+    folders: Mapping[str, str] = {}
 
 
 class Revisions(msgspec.Struct, frozen=True, kw_only=True):

@@ -114,7 +114,7 @@ def child_environment(
         for name, value in plane.items()
         if not name.startswith(_PRIVATE_PREFIXES) and name not in _PRIVATE_NAMES
     }
-    kept |= {name: fill(value, values) for name, value in spec.env.items()}
+    kept |= {name: fill(value, values) for name, value in spec.variables.items()}
     kept.pop(MARKER_VARIABLE, None)
     if marker is not None:
         kept[MARKER_VARIABLE] = str(marker)

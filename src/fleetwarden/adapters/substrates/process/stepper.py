@@ -134,13 +134,16 @@ class ProcessStepper:
 
     def _check(self, call: ActuationCall, inventory: Inventory, slot: SlotView) -> None:
         service = stored.for_slot(call.service, inventory, stored.named_by(call, inventory), slot.index)
-        self._launcher.check(service, slot.index)
+        self._launcher.check(service, slot.index, stored.folders_for(call, inventory, service))
 
     def _start(self, call: ActuationCall, inventory: Inventory, slot: SlotView, *, spare: bool) -> Outcome:
         revision = stored.named_by(call, inventory)
         service = stored.for_slot(call.service, inventory, revision, slot.index)
         port = port_for(service, inventory, slot.index, spare=spare)
-        launched = self._launcher.launch(service, slot.index, call.key, port=port, fresh=spare, spare=spare)
+        folders = stored.folders_for(call, inventory, service)
+        launched = self._launcher.launch(
+            service, slot.index, call.key, folders=folders, port=port, fresh=spare, spare=spare
+        )
         note = launched.note
         if revision is not None:
             running = {stored.revision_of(each.record) for each in inventory.counted if each.record is not None}
@@ -205,7 +208,8 @@ class ProcessStepper:
             files.remove_spare(service.name, slot.index)
         if (record := slot.record) is not None and slot.leader is None and stopped:
             former = stored.resolved(service, inventory, stored.revision_of(record))
-            self._launcher.launch(former, slot.index, f"{call.key}.restored", port=record.port, fresh=False)
+            key, folders = f"{call.key}.restored", dict([record.folder] if record.folder else [])
+            self._launcher.launch(former, slot.index, key, folders=folders, port=record.port, fresh=False)
         elif record is not None and record.draining:
             files.write(replace(record, draining=False))
         return self._synced(service)

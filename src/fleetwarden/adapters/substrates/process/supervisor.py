@@ -238,6 +238,7 @@ class Supervisor:
             port=plan.port if plan is not None and same else None,
             definition=plan.definition if plan is not None and same else "",
             launched=plan.launched if plan is not None and same else None,
+            folder=plan.folder if plan is not None and same else None,
             boot=self.boot,
             pid=leader.pid,
             ticks=leader.ticks,
