@@ -122,10 +122,11 @@ def registry(rig):
 
 
 def up_and_rebuild(bench, folder, **web):
-    """Run a service, and build its tag again."""
+    """Run a service, and build its tag again after the plane's own tag has gone."""
     rig = bench.rig
     up(rig, folder, {"image": rig.build(REBUILT, "ENV VERSION=old"), **web})
     bench.see(bench.service())
+    rig.docker("rmi", *(tag for tag in rig.inspect("range .RepoTags}}{{.}} {{end", REBUILT) if tag != REBUILT))
     rig.build(REBUILT, "ENV VERSION=rebuilt")
     assert_record_dropped(rig)
 

@@ -76,6 +76,14 @@ def test_a_local_build_is_restored_after_a_rebuild_of_its_tag_and_a_prune(bench,
 
 
 @pytest.mark.deep
+def test_a_service_can_grow_after_a_rebuild_of_its_tag(bench, rig):
+    built(bench, "running")
+    rig.build(TAG, "ENV VERSION=unreleased")
+    succeeds(act(bench, Kind.SCALE, bench.service("built"), replicas=2))
+    assert releases(rig) == ["running"] * 2
+
+
+@pytest.mark.deep
 def test_a_local_build_that_is_gone_cannot_be_restored(bench, rig):
     service, good = bench.service("built"), built(bench, "removed")
     built(bench, "successor")
@@ -188,6 +196,7 @@ def test_a_rollback_past_a_removed_secret_or_config_uses_the_current_one_and_say
     good, rotation = bench.see(service).template, (f"--{kind}-rm={old}", f"--{kind}-add=source={new},target={path}")
     release = ("--no-resolve-image", f"--image={NEXT_IMAGE}", "--env-add=MODE=bad")
     rig.docker("service", "update", "--detach", *release, *rotation, "web")
+    await_version(bench, service, NEXT_IMAGE, 1)
     rig.docker(kind, "rm", old)
     announced = impact(bench, service, IMAGE, good)
     outcome = act(bench, Kind.ROLLBACK, service, version=IMAGE, definition=good)
@@ -197,6 +206,7 @@ def test_a_rollback_past_a_removed_secret_or_config_uses_the_current_one_and_say
         assert said in text
     await_version(bench, service, IMAGE, 1)
     assert bench.see(service).template == outcome.evidence["definition"]
+    eventually(lambda: len(rig.tasks("web")) == 1)
     [task] = rig.tasks("web")
     assert rig.docker("exec", task, "sh", "-c", f"echo $MODE; cat {path}").split() == [mode, new]
 
