@@ -21,8 +21,8 @@ def cannot_restore(revision: Revision, service: Service, observed: ObservedServi
         return f"the rollout of {service.name} is paused; run kubectl rollout resume first"
     if (point := _restore_point(revision, observed)) is not None:
         return point.obstacle
-    startable = (*observed.revisions, declared(service, revision.version))
-    if service.process is not None and not any(map(revision.matches, startable)):
+    startable = (*observed.revisions, declared(service, revision.version))  # without a definition, it matches any
+    if not any(map(revision.matches, startable)):
         return f"the definition that {service.name} ran is no longer stored; undo the edit in fleet.yml and restart it"
     return ""
 

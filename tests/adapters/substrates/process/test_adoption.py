@@ -276,7 +276,7 @@ def test_two_live_processes_of_one_slot_are_both_shown_and_neither_is_ended_sile
     assert lives(first)
     assert lives(second)
     outcome = yard.act(Kind.RESTART, service)
-    assert outcome.evidence["ended"] == sorted([first, second])
+    assert sorted(outcome.evidence["ended"]) == sorted([first, second])
     assert f"pid {first} was a second live process" in outcome.detail
 
 

@@ -40,7 +40,7 @@ class RevisionFiles:
 
     def __init__(self, state_file: Path | None, clock: Clock) -> None:
         self._state_file, self._clock = state_file, clock
-        self._renewed_at: dict[str, float] = {}  # by selector
+        self._renewed_at: dict[str, Micros] = {}  # by selector
         self._unwritable: set[str] = set()
 
     def read(self, selector: str, kind: type[T]) -> list[T]:
@@ -93,11 +93,11 @@ class RevisionFiles:
 
     def renew(self, selector: str) -> None:
         """Note that the workload is still managed, so that its files do not expire."""
-        now = self._clock.monotonic()
-        if self._state_file is not None and now - self._renewed_at.get(selector, now - RENEW_S) >= RENEW_S:
+        now = self._clock.now()  # as for the expiry, which must not outrun this after a suspension
+        if self._state_file is not None and abs(now - self._renewed_at.get(selector, 0)) >= RENEW_S * SECOND:
             self._renewed_at[selector] = now
             with suppress(OSError):  # it has none yet
-                os.utime(self._folder(selector), ns=(self._clock.now() * 1_000,) * 2)
+                os.utime(self._folder(selector), ns=(now * 1_000,) * 2)
 
     def _folder(self, selector: str) -> Path:
         assert self._state_file is not None
