@@ -42,7 +42,7 @@ class KeptImages:
     def keep(self, service: Service, image_of: Callable[[Revision], str], *, recheck: bool = False) -> None:
         """Tag the images of the workload's rollback targets, and remove its other tags. Never raises.
 
-        `image_of` gives the id of a revision's image on this engine, or "". With `recheck`, a recent check does not count.
+        `image_of` gives the id of a revision's image on this engine, or "". `recheck` ignores a recent check.
         """
         selector, now = spec_of(service).selector, self._clock.monotonic()
         name = re.sub(r"[^\w.-]", "-", service.name, flags=re.ASCII)[:100]
