@@ -42,6 +42,7 @@ __all__ = [
     "ObservedService",
     "Presence",
     "ProcessSpec",
+    "RestorePoint",
     "ScalingBlock",
     "ScalingError",
     "Selector",
@@ -180,6 +181,8 @@ class ProcessSpec(Record):
     versions: Mapping[str, VersionSpec] = {}
     stop_scope: str = "all"  # or "main": only the main process gets SIGTERM, and it stops its children itself
     upstream: Upstream | None = None
+    env_file: Mapping[str, str] = {}  # the variables of those files that `env` does not override
+    pin_env_file: bool = True  # they are in `env` too, and so part of a revision; otherwise each start gets these
 
     # The identity digest covers every field, so a new one must be left out at its default, or upgrades void approvals.
     substrate: ClassVar[str] = "process"
@@ -191,7 +194,15 @@ class ProcessSpec(Record):
             del fields["stop_scope"]
         if self.upstream is None:
             del fields["upstream"]
+        del fields["env_file"]
+        if self.pin_env_file:
+            del fields["pin_env_file"]
         return {"host": self.host, "spec": digest([fields, version])}
+
+    @property
+    def variables(self) -> Mapping[str, str]:
+        """Those that a process is started with."""
+        return self.env if self.pin_env_file else {**self.env, **self.env_file}
 
     def scaling_advice(self) -> list[tuple[str, str]]:
         words = {word.rpartition("/")[2] for word in self.command}
@@ -477,6 +488,17 @@ class ObservedInstance(Record, gc=False):  # 10,000 per pass, and never in a ref
     protected: bool = False  # only a person may have it stopped
 
 
+class RestorePoint(Record, gc=False):
+    """What a rollback to a revision would do. See `domain.rollouts.restoring`.
+
+    One whose definition is a prefix of a running revision's stands for all others with that prefix that are not listed.
+    """
+
+    revision: Revision
+    obstacle: str = ""  # why it cannot be made, with the next step
+    note: str = ""  # what it restores besides the version, or leaves as it is
+
+
 class ObservedService(Record, gc=False):
     """An observation of one service, from a read that began at `observed_at`."""
 
@@ -517,6 +539,8 @@ class ObservedService(Record, gc=False):
     has_volume: bool = False  # its replicas can write to a volume or bind mount
     needs_volume: bool = False  # it depends on a workload that can, or names a database
     ephemeral: bool = False  # its platform removes it when it ends, or has done so after a crash at `since`
+    restore_points: tuple[RestorePoint, ...] = ()  # the latest first, where the substrate checks them
+    rollout_paused: bool = False  # its template has not reached all replicas, and will not until a person resumes it
 
     @property
     def follows_dependency(self) -> bool:
