@@ -567,6 +567,19 @@ def test_a_tag_moves_as_soon_as_its_update_is_ready_and_an_image_is_removed_afte
     assert done == ["tag", "tag", "remove"]
 
 
+def test_a_kept_image_is_removed_on_record_and_not_in_a_freeze(fleet):
+    done = []
+    fleet.start()
+    expired = [ImageChange("remove", partial(done.append, "removed"))]
+    cleanup = ImageCleanup(fleet.plane.store, fleet.plane.configuration, lambda _: iter(()), lambda _: iter(expired))
+    fleet.plane.administration.freeze(ADMIN, reason="", for_s=30)
+    cleanup.run()
+    assert done == []
+    fleet.clock.advance(60)
+    cleanup.run()
+    assert (done, len(fleet.plane.store.read(lambda tx: tx.journal.list(Page(kind="image"))))) == (["removed"], 2)
+
+
 def test_an_image_of_unproven_origin_is_held_unless_the_registry_has_it(fleet):
     fleet.substrate.unproven = True
     fleet.start()

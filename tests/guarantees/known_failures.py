@@ -62,13 +62,6 @@ KNOWN = (
         lambda events: any(event.kind == "registry_outage" and event.lasts_s == FOREVER for event in events),
         single(COMPOSE, Shape("web"), (3, "registry_outage", FOREVER), (20, "release", 0, "good")),
     ),
-    KnownFailure(
-        "a container's earlier configuration is lost when the plane restarts",
-        "bad_step",
-        "configuration_changed",
-        lambda events: any(event.kind == "edit" for event in events),
-        single(COMPOSE, Shape("web", released_by="hand"), (3, "edit", FOREVER), (300, "vote", 0, "reject")),
-    ),
 )
 
 

@@ -416,6 +416,7 @@ class Plane:
             captures=self._capturing,
             reconciler_lease=self._reconciler_lease,
             image_changes=self._substrates.image_changes,
+            expired_images=self._substrates.expired_images,
         )
 
     def _reconciler_lease(self) -> LeaseFence | None:

@@ -55,6 +55,7 @@ class ComponentContext:
     reconciler_lease: Callable[[], LeaseFence | None]  # for use within a pass
     refusal: Callable[[ActionRequest, Service], str | None]  # why no actuator here can execute a request
     image_changes: Callable[[Service], Iterator[ImageChange]]  # see `ImagePlanner`
+    expired_images: Callable[[Service], Iterator[ImageChange]]
 
 
 class Component:

@@ -149,6 +149,12 @@ class ImagePlanner(Protocol):
         Raises FleetError to be retried.
         """
 
+    def expired_images(self, service: Service, /) -> Iterator[ImageChange]:
+        """Yield the removals of images that it kept for any live service's rollbacks, and no longer needs.
+
+        It is called often, so it must be quick when there is none. Raises FleetError.
+        """
+
 
 @runtime_checkable
 class ImageKeeper(Protocol):

@@ -35,7 +35,7 @@ from fleetwarden.domain.reconciliation.planner import PlannedAction, facts, star
 from fleetwarden.domain.rollouts import revisions
 from fleetwarden.domain.rollouts.releases import History, Origin, running_revisions
 from fleetwarden.domain.rollouts.revisions import AS_BEFORE
-from fleetwarden.domain.rollouts.rollback import NoRollback, Restorable, as_observed, stable
+from fleetwarden.domain.rollouts.rollback import NoRollback, Outlook, Restorable, as_observed, checked, stable
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.ports.system import IdSource
@@ -192,9 +192,11 @@ class ProposalOperations:
         unfinished = (each for each in history.releases if each.runs and not (each.is_rollback and each.partial))
         current, running = next(unfinished, history.current), running_revisions(seen)
         leaving = current.revision if current else next(iter(running), revisions.declared(service, service.version))
-        target = stable(history, leaving, service, known)
+        target = checked(stable(history, leaving, service, known), service, seen)
         if current is not None and current.origin is Origin.ROLLBACK:
             target = NoRollback(reason=f"{service.name} was rolled back, and a rollback is not rolled back")
+        if isinstance(target, NoRollback) and target.outlook is Outlook.UNRESTORABLE:
+            raise Refused(f"nothing was proposed: {target.reason}", code="not_served")
         if isinstance(target, NoRollback):
             raise Refused(
                 f"nothing was proposed: {target.reason}",

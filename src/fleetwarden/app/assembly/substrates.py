@@ -88,6 +88,11 @@ class Substrates:
         elif isinstance(substrate, ImageKeeper):
             yield ImageChange("move its tag and remove its old images", partial(_tidy, substrate, verified))
 
+    def expired_images(self, service: Service) -> Iterator[ImageChange]:
+        substrate: object = self._open[service.substrate] if service.substrate in self.actuators else None
+        if isinstance(substrate, ImagePlanner):
+            yield from substrate.expired_images(service)
+
     def close(self) -> None:
         for substrate in self._open.values():
             substrate.close()

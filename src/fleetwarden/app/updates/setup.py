@@ -42,7 +42,9 @@ class Updates(Component):
             refusal=parts.refusal,
             acting=parts.acting if parts.settings.fleet_reconciler else frozenset(),
         )
-        self._cleanup = cleanup.ImageCleanup(parts.store, parts.configuration, parts.image_changes)
+        self._cleanup = cleanup.ImageCleanup(
+            parts.store, parts.configuration, parts.image_changes, parts.expired_images
+        )
 
     def subscriptions(self) -> Sequence[Subscription]:
         every_s = min(EVERY_S, self._parts.settings.fleet_reconciler_interval)

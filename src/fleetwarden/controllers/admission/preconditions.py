@@ -38,6 +38,7 @@ from fleetwarden.domain.reconciliation.planner import still_needed, undecidable
 from fleetwarden.domain.reconciliation.recovery import may_still_land
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts.coexistence import may_proceed
+from fleetwarden.domain.rollouts.restoring import cannot_restore
 from fleetwarden.domain.rollouts.rollback import obsolete
 from fleetwarden.ports.intents import IntentRow
 
@@ -288,7 +289,7 @@ def action_needed(context: PolicyContext, subject: Subject) -> Block | None:
 
 
 def release_failed(context: PolicyContext, subject: Subject) -> Block | None:
-    """An automatic rollback is valid until its release moves on."""
+    """An automatic rollback is valid until its release moves on, or its target can no longer be restored."""
     service, request = _service(context, subject), subject.request
     if service is None or (request.kind, request.source) != (Kind.ROLLBACK, Source.DEPLOY_WATCH):
         return None
@@ -296,7 +297,9 @@ def release_failed(context: PolicyContext, subject: Subject) -> Block | None:
     if (release := history.of_rollback(request.key)) is None:
         return subject.blocked(Cause.NOT_NEEDED, "a later attempt or release has taken its place")
     found = obsolete(history, release.number, service, subject.observed)
-    return None if found is None else subject.blocked(Cause.NOT_NEEDED, found.reason)
+    if found is not None or subject.observed is None or request.revision is None:
+        return subject.blocked(Cause.NOT_NEEDED, None if found is None else found.reason)
+    return subject.blocked(Cause.NOT_NEEDED, cannot_restore(request.revision, service, subject.observed) or None)
 
 
 def samples_fresh(context: PolicyContext, subject: Subject) -> Block | None:

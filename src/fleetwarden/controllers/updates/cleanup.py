@@ -7,8 +7,8 @@ from contextlib import suppress
 
 from fleetwarden.domain.actions import Kind, Source
 from fleetwarden.domain.errors import Conflict, FleetError, NotFound
-from fleetwarden.domain.fleet import Mode, Service
-from fleetwarden.domain.identifiers import show_id
+from fleetwarden.domain.fleet import Fleet, Mode, Service
+from fleetwarden.domain.identifiers import SECOND, Micros, show_id
 from fleetwarden.domain.lifecycles import OPEN_RECORDS
 from fleetwarden.domain.policy.freezes import covers
 from fleetwarden.domain.rollouts.versions import ROLLOUTS
@@ -23,21 +23,32 @@ __all__ = ["CADENCE", "ImageCleanup"]
 CADENCE = "image_cleanup"
 TOPIC = "image"
 ATTEMPTS_MAX = 3  # of a failing change, until the next watch ends
+RETRY_AFTER: Micros = 3_600 * SECOND  # a removal that the engine has refused
+EXPIRED_EVERY: Micros = 60 * SECOND
+EXPIRY = "no rollback needs it"  # in place of a decision
+_Changes = Callable[[Service], Iterator[ImageChange]]
 
 
 class ImageCleanup:
-    """`changes` gets each service whose latest release is fully ready."""
+    """`changes` gets each service whose latest release is fully ready, and `expired` every live one."""
 
     def __init__(
-        self, store: Store, configuration: ConfigurationSource, changes: Callable[[Service], Iterator[ImageChange]]
+        self,
+        store: Store,
+        configuration: ConfigurationSource,
+        changes: _Changes,
+        expired: _Changes = lambda _: iter(()),
     ) -> None:
         self._store, self._configuration, self._changes = store, configuration, changes
+        self._expired = expired
+        self._expired_at: Micros = 0
         self._mark: object = None
         self._attempts_left: dict[str, int] = {}  # by service, since the mark has changed
 
     def run(self) -> int:
         """Returns how many services it has handled. Raises StoreUnavailable."""
         fleet = self._configuration.current().fleet
+        self._remove_expired(fleet)
         followers = [each for name in fleet.index.followers if (each := fleet.services[name]).mode is Mode.LIVE]
         if not followers or self._configuration.freeze_file():
             return 0
@@ -48,6 +59,16 @@ class ImageCleanup:
                 results = [self._apply(service, decision, change) for change in changes]
                 self._attempts_left[service.name] = 0 if all(results) else self._attempts_left[service.name] - 1
         return len(due)
+
+    def _remove_expired(self, fleet: Fleet) -> None:
+        live = [each for each in fleet.services.values() if each.capabilities.runs_images and each.mode is Mode.LIVE]
+        if not live or (now := self._store.read(lambda tx: tx.now())) < self._expired_at + EXPIRED_EVERY:
+            return
+        self._expired_at = now
+        for service in live:
+            with suppress(FleetError):  # as in a freeze
+                if not all(self._apply(service, EXPIRY, change) for change in self._expired(service)):
+                    self._expired_at = now + RETRY_AFTER
 
     def _due(self, tx: Tx, followers: Sequence[Service]) -> list[tuple[Service, str, bool]]:
         freezes, last = tx.freezes.active(), tx.watches.list(Page(limit=1))
@@ -84,7 +105,8 @@ class ImageCleanup:
 
         def begin(tx: Tx) -> None:
             tx.lock_admission(exclusive=False)
-            if frozen or not decision or _decision(tx, service) != decision or _is_rolling_out(tx):
+            covered = not _is_frozen(tx, service) if decision == EXPIRY else _decision(tx, service) == decision
+            if frozen or not (decision and covered) or _is_rolling_out(tx):
                 raise Conflict(f"{service.name} was frozen or changed")
             record(tx, "started")
 
@@ -103,12 +125,16 @@ def _decision(tx: Tx, service: Service) -> str:
     release = tx.releases.of(service.name).latest
     if release is None or not (release.runs and release.ready_at) or release.action_seq is None:
         return ""
-    for freeze in tx.freezes.active():
-        if covers(freeze.scope, freeze.value, kind=Kind.DEPLOY, target=service.name, group=service.group):
-            return ""
+    if _is_frozen(tx, service):
+        return ""
     with suppress(NotFound):  # retention has removed it
         return show_id("D", tx.outbox.get(release.action_seq).decision_seq)
     return ""
+
+
+def _is_frozen(tx: Tx, service: Service) -> bool:
+    scopes = ((each.scope, each.value) for each in tx.freezes.active())
+    return any(covers(*scope, kind=Kind.DEPLOY, target=service.name, group=service.group) for scope in scopes)
 
 
 def _is_rolling_out(tx: Tx) -> bool:

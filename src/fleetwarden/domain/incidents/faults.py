@@ -255,7 +255,7 @@ def _is_unresolved(situation: Situation, observed: ObservedService) -> bool:
 
 def _unrestored(situation: Situation, observed: ObservedService) -> str:
     """What its rollback could not restore, until a replica has started without harm from that."""
-    if (rollback := situation.rollback) is None:
+    if (rollback := situation.rollback) is None or situation.service.capabilities.stepped:  # that awaits each start
         return ""
     new = (each for each in observed.instances if (each.started_at or 0) > rollback.at)
     return "" if any(each.status is InstanceStatus.UP for each in new) else rollback.unrestored
@@ -537,6 +537,8 @@ def _way_out(situation: Situation, current: str) -> list[NextStep]:
     name, remedy = situation.service.name, situation.remedy
     if isinstance(remedy, Target):
         return [remedies.roll_back(name, remedy.name, current)]
+    if remedy is not None and remedy.outlook is Outlook.UNRESTORABLE:
+        return [remedies.inspect(name, f"It cannot be rolled back: {clipped(remedy.reason, TEXT_MAX)}")]
     stuck = remedy is None or remedy.outlook is Outlook.ESCALATE
     return [remedies.inspect(name, "There is no good version to roll back to: deploy a fix")] * stuck
 

@@ -59,7 +59,7 @@ class Running(Record):
     def of(cls, seen: ObservedService) -> Running:
         """Without revisions if the observation does not show them."""
         known = seen.presence is Presence.STARTED and seen.status is not ServiceStatus.UNKNOWN and seen.total
-        running = running_revisions(seen) if known and not versions.unclear(seen) else ()
+        running = running_revisions(seen) if known and not (versions.unclear(seen) or seen.rollout_paused) else ()
         healthy = seen.status is ServiceStatus.UP and not seen.rolling_out
         return cls(revisions=tuple(running), healthy=healthy, reverted=bool(seen.reverted))
 

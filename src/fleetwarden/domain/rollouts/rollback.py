@@ -15,6 +15,7 @@ from fleetwarden.domain.lifecycles import Phase
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts import progression, revisions, versions
 from fleetwarden.domain.rollouts.releases import History, Origin, Release, running_revisions
+from fleetwarden.domain.rollouts.restoring import cannot_restore
 
 __all__ = [
     "NoRollback",
@@ -22,6 +23,7 @@ __all__ = [
     "Restorable",
     "Target",
     "as_observed",
+    "checked",
     "obsolete",
     "remedy",
     "revision_named",
@@ -43,6 +45,7 @@ class Target(Record):
 
 class Outlook(Enum):
     ESCALATE = auto()  # only a person can help
+    UNRESTORABLE = auto()  # the target cannot be restored, and the reason has the next step
     WAIT = auto()  # for a better observation
     DONE = auto()  # nothing is left to take back
     SUPERSEDED = auto()  # a later release answers for the service
@@ -145,4 +148,12 @@ def remedy(
         return NoRollback(reason=f"{service.name} is no longer running")
     if versions.unclear(seen):
         return NoRollback(reason=f"a replica of {service.name} has not reported its version yet", outlook=Outlook.WAIT)
-    return obsolete(history, release.number, service, seen) or stable(history, release.revision, service, known)
+    return obsolete(history, release.number, service, seen) or checked(
+        stable(history, release.revision, service, known), service, seen
+    )
+
+
+def checked(target: Target | NoRollback, service: Service, seen: ObservedService) -> Target | NoRollback:
+    """The target, unless there is evidence that it cannot be restored."""
+    obstacle = isinstance(target, Target) and cannot_restore(target.release.revision, service, seen)
+    return NoRollback(reason=obstacle, outlook=Outlook.UNRESTORABLE) if obstacle else target

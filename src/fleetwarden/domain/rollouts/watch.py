@@ -242,6 +242,8 @@ def _classify(watch: DeployWatch, observed: ObservedService) -> tuple[Sight, str
         return Sight.BLIND, observed.detail or "its state is unknown"
     if availability is Availability.NOT_STARTED:
         return Sight.AWAY, f"not running ({observed.presence.value})"
+    if watch.changes_version and observed.rollout_paused:
+        return Sight.AWAY, "its rollout is paused"
     if watch.replica:
         replica = _repaired(watch, observed)
         if replica is not None or observed.generation is None:

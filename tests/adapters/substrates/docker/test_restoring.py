@@ -112,7 +112,9 @@ def test_older_images_lose_their_tags(bench, rig):
     service = bench.service("built")
     before = set(kept_tags(rig, service))
     images = [built(bench, f"release{number}")[7:19] for number in range(4)]
-    eventually(lambda: {tag[-12:] for tag in set(kept_tags(rig, service)) - before} == set(images[2:]))
+    for change in bench.substrate.expired_images(service):
+        change.apply()
+    assert {tag[-12:] for tag in set(kept_tags(rig, service)) - before} == set(images[2:])
 
 
 @pytest.mark.parametrize(

@@ -73,6 +73,8 @@ class Host:
         return cannot_restore(revision, WEB, self.see())
 
     def kept(self):
+        for change in self.observer.endpoint(WEB.spec).kept_images.removals(WEB):
+            change.apply()
         images = (image for tag, image in self.engine.tags.items() if "fleetwarden-rollback" in tag)
         return sorted(self.engine.registry.images[image][1].number for image in images)
 

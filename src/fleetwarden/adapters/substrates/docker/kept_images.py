@@ -6,13 +6,11 @@ An image without a tag is removed by `docker image prune`, and the containerd im
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 
 import structlog
 
-from fleetwarden.adapters.substrates.docker.background import Background
 from fleetwarden.adapters.substrates.docker.configuration import definition
 from fleetwarden.adapters.substrates.docker.engine import READ_TIMEOUT_S, Engine, EngineError, Json
 from fleetwarden.adapters.substrates.docker.spec import spec_of
@@ -21,6 +19,7 @@ from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import digest
 from fleetwarden.ports.system import Clock
+from fleetwarden.ports.updates import ImageChange
 
 __all__ = ["KeptImages"]
 
@@ -37,10 +36,9 @@ class KeptImages:
         self._checked: dict[str, tuple[Sequence[str], float]] = {}  # by selector: the tags, and until when
         self._unresponsive_until = 0.0
         self._denied = False
-        self._background = Background()
 
     def keep(self, service: Service, image_of: Callable[[Revision], str], *, recheck: bool = False) -> None:
-        """Tag the images of the workload's rollback targets, and remove its other tags. Never raises.
+        """Tag the images of the workload's rollback targets. Never raises.
 
         `image_of` gives the id of a revision's image on this engine, or "". `recheck` ignores a recent check.
         """
@@ -60,10 +58,18 @@ class KeptImages:
                 self._tag(image, tag)
         except EngineError as error:
             self._failed(service, error)
-            return
-        surplus = [tag for tag in before if tag not in wanted]
-        if surplus and not self._background.running(selector, "untag"):
-            self._background.begin(selector, "untag", partial(self._untag, selector, surplus))
+
+    def removals(self, service: Service) -> Iterator[ImageChange]:
+        """The workload's tags that no rollback needs. The engine deletes an unused image with its last tag."""
+        selector = spec_of(service).selector
+        wanted, _ = self._checked.get(selector, ((), 0.0))
+        for tag in [each for each in self._state.kept_tags(selector) if each not in wanted] if wanted else ():
+            if self._engine.find(f"/images/{REPOSITORY}:{tag}/json") is None:
+                self._state.forget_kept_tag(selector, tag)
+            else:
+                yield ImageChange(
+                    f"remove the tag {REPOSITORY}:{tag}", partial(self._untag, selector, tag), removes=True
+                )
 
     def tagged_by_others(self, image: Json) -> bool:
         """Whether an inspection shows a `docker tag` or a build that was not the plane's."""
@@ -78,16 +84,9 @@ class KeptImages:
         if not self.tagged_by_others(body):
             self._state.record_own_tag_time(body["Id"], _tagged_at(self._engine.find(f"/images/{image}/json") or {}))
 
-    def _untag(self, selector: str, tags: Sequence[str]) -> str:
-        """The engine deletes an image with its last tag, unless a container uses it. The next check tries again."""
-        for tag in tags:
-            with suppress(EngineError):
-                if tag in self._checked[selector][0]:  # it is needed again
-                    continue
-                if self._engine.find(f"/images/{REPOSITORY}:{tag}/json") is not None:
-                    self._engine.write("DELETE", f"/images/{REPOSITORY}:{tag}", None, {}, REMOVE_S)
-                self._state.forget_kept_tag(selector, tag)
-        return ""
+    def _untag(self, selector: str, tag: str) -> None:
+        self._engine.write("DELETE", f"/images/{REPOSITORY}:{tag}", None, {}, REMOVE_S)
+        self._state.forget_kept_tag(selector, tag)
 
     def _failed(self, service: Service, error: EngineError) -> None:
         if error.status is None:

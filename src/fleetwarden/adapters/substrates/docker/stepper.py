@@ -32,9 +32,8 @@ from fleetwarden.domain.errors import NotCalled, Refused
 from fleetwarden.domain.redaction import LAST_OUTPUT
 from fleetwarden.domain.rollout_state import Halt, Rollout, Verb
 from fleetwarden.domain.rollouts.revisions import DEFINITION
-from fleetwarden.domain.rollouts.rollback import UNRESTORED
 from fleetwarden.domain.rollouts.steps import Copy, Life, Replica, View
-from fleetwarden.domain.rollouts.versions import NOT_UP, ROLLOUTS, SUPERSEDED
+from fleetwarden.domain.rollouts.versions import NOT_UP, ROLLOUTS, SUPERSEDED, UNRESTORED
 from fleetwarden.ports.actuation import ActuationCall
 
 __all__ = ["DockerStepper"]

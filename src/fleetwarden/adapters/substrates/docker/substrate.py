@@ -57,6 +57,9 @@ class DockerSubstrate:
             if error.status not in (401, 403):  # a proxy hides images
                 raise
 
+    def expired_images(self, service: Service) -> Iterator[ImageChange]:
+        return self.observer.endpoint(spec_of(service)).kept_images.removals(service)
+
     def judge(self, record: OutboxRecord, observed: ObservedService) -> Judgement:
         request = record.request
         if request.dry_run or not observed.uid:  # no uid: unreachable or not found

@@ -14,8 +14,7 @@ from fleetwarden.adapters.substrates.docker.swarm_rollback import restoration
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.rollouts.revisions import DEFINITION
-from fleetwarden.domain.rollouts.rollback import UNRESTORED
-from fleetwarden.domain.rollouts.versions import ROLLOUTS
+from fleetwarden.domain.rollouts.versions import ROLLOUTS, UNRESTORED
 
 __all__ = ["act_on_swarm"]
 
