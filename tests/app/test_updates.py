@@ -575,7 +575,7 @@ def test_a_kept_image_is_removed_on_record_and_not_in_a_freeze(fleet):
     fleet.plane.administration.freeze(ADMIN, reason="", for_s=30)
     cleanup.run()
     assert done == []
-    fleet.clock.advance(60)
+    fleet.run(62, step=31)
     cleanup.run()
     assert (done, len(fleet.plane.store.read(lambda tx: tx.journal.list(Page(kind="image"))))) == (["removed"], 2)
 

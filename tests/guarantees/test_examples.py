@@ -86,6 +86,13 @@ def test_a_rollout_that_a_stop_by_hand_has_cancelled_ends_on_one_revision():
     assert outcome(single(COMPOSE, shape, (3, "release", 0, "good"), (40, "stop", 30))).builds == [1, 1, 1]
 
 
+def test_the_incident_of_a_failed_canary_has_its_cause():
+    result = outcome(single(PROCESS, Shape("web", 3, pause_s=600), (3, "release", 0, "late")))
+    causes = {each["text"].partition("Cause: ")[2].partition("\n")[0] for each in result.messages} - {""}
+    assert causes
+    assert all("failed after its replacement" in cause for cause in causes), causes
+
+
 def test_the_page_names_a_failed_update_when_the_restored_container_fails_too():
     events = (3, "release", 0, "crash"), (10, "failing_starts", 400)
     [page, *_] = outcome(single(COMPOSE, Shape("web"), *events)).pages

@@ -63,6 +63,7 @@ class Rollout(Record):
     returns: bool = False  # to the stable revision, so it never pauses
     waives: tuple[str, ...] = ()  # checks of the policy that have begun to require approval, and were approved since
     approvers: Mapping[str, tuple[str, ...]] = {}  # of its next promotion so far, with their teams
+    skippers: tuple[str, ...] = ()  # those of them who have voted to skip all its pauses
     restarts: tuple[str, ...] = ()  # to be replaced even if they run the revision
     ready_before: tuple[str, ...] = ()
     replica: str = ""  # the one that is being replaced

@@ -79,6 +79,13 @@ def test_only_the_approvers_of_a_deploy_skip_its_steps(site):
     site.until(lambda: site.substrate.serving("web") == ["2"] * 4, within_s=60)
 
 
+def test_a_vote_for_one_step_is_no_vote_to_skip_all(site):
+    paused(site)
+    deploys(site, TWO_LEADS)
+    promote(site, "first", "approver", "leads")
+    assert "1 of 2 required approvers" in promote(site, "second", "approver", "leads", full=True)
+
+
 def test_observe_mode_holds_a_rollout_in_its_step(site):
     paused(site)
     for mode in ("observe", None):

@@ -35,6 +35,7 @@ def failed_release(site, **watch):
 
 def test_a_release_that_recovers_is_kept_and_becomes_the_rollback_target(site):
     failed_release(site)
+    assert any("web 2 failed after its deploy" in notice for notice in site.notices())
     site.until(lambda: not site.pending(), step=10)
     assert (site.quarantined(), site.progress()["state"]) == ([], "succeeded")
     site.substrate.behaviours["3"] = Behaviour(crash_s=20)

@@ -135,10 +135,12 @@ def _approved(
         message = f"{caller.person} requested the rollout and cannot approve its promotion"
         raise Refused(message, code="self_approval", hint="ask another approver")
     approvers = {**before.approvers, caller.person: caller.teams}
-    if not (votes := progress(needed, list(approvers.values()))).met:
-        return replace(before, approvers=approvers), f"waits to be promoted, with {votes}"
+    full = promoted.promoted == _EVERY_REPLICA
+    skippers = tuple(sorted({*before.skippers, caller.person} if full else set(before.skippers) - {caller.person}))
+    if not (votes := progress(needed, [approvers[each] for each in (skippers if full else approvers)])).met:
+        return replace(before, approvers=approvers, skippers=skippers), f"waits to be promoted, with {votes}"
     waives = {*before.waives, *ruling_on(context, record).queued_by}
-    return replace(promoted, approvers={}, waives=tuple(sorted(waives)), unapproved=False), message
+    return replace(promoted, approvers={}, skippers=(), waives=tuple(sorted(waives)), unapproved=False), message
 
 
 def _abort_watch(tx: Tx, service: Service, command: str, why: str) -> str:

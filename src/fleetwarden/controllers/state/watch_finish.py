@@ -19,6 +19,7 @@ from fleetwarden.domain.incidents.wording import action_phrase
 from fleetwarden.domain.lifecycles import Phase
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.rollouts.releases import EXTERNAL, Origin, Release
+from fleetwarden.domain.rollouts.versions import ROLLOUTS
 from fleetwarden.domain.rollouts.watch import RECOVERY, DeployWatch, OnFail, Sight, WatchStatus, WatchVerdict, proves
 from fleetwarden.ports.stores import Tx
 
@@ -106,7 +107,13 @@ def describe_failure(watch: DeployWatch) -> str:
 
 
 def _occasion(watch: DeployWatch) -> str:
-    return "a release outside fleetwarden" if watch.source == EXTERNAL else f"its {action_phrase(watch.kind, {})}"
+    """A release stays the occasion when the watch of a repair has taken over its own."""
+    if watch.source == EXTERNAL:
+        return "a release outside fleetwarden"
+    inherited = watch.changes_version and watch.action_seq is not None and watch.kind not in ROLLOUTS
+    if inherited and (watch.findings.restored or watch.version != watch.from_version):
+        return "its rollback" if watch.findings.restored else "its deploy"
+    return f"its {action_phrase(watch.kind, {})}"
 
 
 def notify_watch(tx: Tx, watch: DeployWatch, severity: str, summary: str) -> None:

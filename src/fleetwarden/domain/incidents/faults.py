@@ -237,7 +237,7 @@ def _assess_observed(
         if fault.healthy_since is not None:
             return fault
         if not (observed.ready and fault.kind is IncidentKind.DOWN):
-            fault = replace(fault, cause=_slow_start(observed) or fault.cause)
+            fault = replace(fault, cause=_slow_start(observed) or _release_failure(fault, situation) or fault.cause)
             return replace(fault, **_plan(situation, observed, None))
     return _failing(fault, situation, observed, release if unresolved else None, delays)
 
@@ -270,8 +270,11 @@ def _failed_at(release: Release) -> Micros:
     return 0 if release.failure is None else release.failure.at
 
 
-def _failure(release: Release) -> str:
-    return "" if release.failure is None else release.failure.text
+def _release_failure(fault: Fault, situation: Situation) -> str:
+    """Why the release of this fault has failed, or ""."""
+    release = situation.release
+    named = release is not None and fault.failed_version == release.revision.version
+    return release.failure.text if release is not None and named and release.failure is not None else ""
 
 
 def _slow_start(observed: ObservedService) -> str:
@@ -378,7 +381,7 @@ def _failing(
         fault,
         kind=kind,
         title=_title(fault, observed, release, situation.watched, restored=restored),
-        cause=clipped(cause if release is None or failed else _failure(release), TEXT_MAX),
+        cause=clipped(cause if failed else _release_failure(fault, situation) or cause, TEXT_MAX),
         opens_at=fault.opens_at if routine else fault.since,
         notify_at=notify_at,
         critical=not (handled and (observed.ready or restored or release is not None)),
@@ -574,8 +577,7 @@ def _recovering(fault: Fault, situation: Situation, observed: ObservedService, r
                 "is kept" if release is not None and release.runs else f"{other or 'its earlier revision'} runs again"
             )
             title = abbreviated(f"{name} {fault.failed_version or 'had a release that'} failed and {runs}, {ready}")
-            if release is not None and situation.escalation is not None:
-                fault = replace(fault, cause=clipped(_failure(release), TEXT_MAX))
+            fault = replace(fault, cause=_release_failure(fault, situation) or fault.cause)
         elif fault.observer:
             title = f"{name} is observed again, {ready}"
         elif escalated:

@@ -438,7 +438,7 @@ def settled(rollout: Rollout, outcome: Outcome | None, now: Micros) -> Rollout:
     if not outcome.ok:  # it cannot be tidied up either, so it is left to a repair
         return _released(halted(rollout, outcome.code, f"{_named(rollout.replica)} could not be completed"))
     if step.verb is Verb.COMMIT:
-        return _released(replace(rollout, replaced_at=now, approvers={}))
+        return _released(replace(rollout, replaced_at=now, approvers={}, skippers=()))
     if step.verb is Verb.RESTORE:
         return _released(rollout)
     return replace(rollout, done_at={**rollout.done_at, step.name: now})

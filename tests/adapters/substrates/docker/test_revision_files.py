@@ -129,8 +129,8 @@ def test_a_series_of_brief_revisions_displaces_neither_the_steady_configuration_
         host.up(f"brief{number}", number)
     host.restart()
     assert (len(host.files()), len(host.files("steady")), host.files("brief2")) == (REVISIONS_MAX, 1, [])
-    assert host.kept() == [1, REVISIONS_MAX + 3, REVISIONS_MAX + 4]
     assert host.obstacle(steady) == ""
+    assert host.kept() == [1, REVISIONS_MAX + 3, REVISIONS_MAX + 4]
 
 
 def test_files_expire_a_week_after_their_workload_has_gone_and_not_while_its_engine_is_down(host):
