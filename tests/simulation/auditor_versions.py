@@ -214,7 +214,9 @@ class VersionsAuditor:
             and (quarantine["cleared_at"] or -1) >= last["at"]
             for quarantine in self._quarantines.values()
         )
-        if version in last["before"].split(", ") and not forgiven:
+        manual = json.loads(self._records[last["action_seq"]]["request"])["source"] != "deploy_watch"
+        left = version in last["before"].split(", ") and (manual or version in self._condemned(service))
+        if left and not forgiven:
             self._find(f"{name} deploys {version} of {service}, which was rolled back by X-{last['action_seq']}")
 
     # ------------------------------------------------------------------------------------------- rollbacks

@@ -92,3 +92,18 @@ def test_observe_mode_holds_a_rollout_in_its_step(site):
         site.declare("web", mode=mode)
         site.run(20)
     assert (site.progress()["state"], len(site.substrate.reached("web", "2"))) == ("paused", 1)
+
+
+def test_a_rollback_to_the_canary_is_judged_as_a_deploy(site):
+    paused(site)
+    deploys(site, TWO_LEADS)
+    with pytest.raises(Refused, match="deploy"):
+        site.propose("rollback", version="2")
+
+
+def test_a_crash_of_the_stable_replicas_does_not_end_a_pause(site):
+    paused(site)
+    for index in (1, 2, 3):
+        site.substrate.crash(site.substrate.slots["web"][index].main)
+    site.run(40, step=2)
+    assert sorted(site.substrate.serving("web")) == list("1112")

@@ -105,7 +105,9 @@ def test_a_forbidden_rollout_is_taken_back_without_blaming_its_version(site):
     site.write("policy.yml", POLICY + '  - {kind: deploy_service, target: "web", tier: forbidden}\n')
     serves(site, *"1111")
     assert site.quarantined() == []
-    assert "forbid" in site.progress()["message"]
+    assert any("forbid" in notice for notice in site.notices())
+    site.write("policy.yml", POLICY)
+    site.reaches("paused", step=5)
 
 
 def test_a_restart_on_request_of_a_new_replica_condemns_nothing(site):
@@ -132,3 +134,48 @@ def test_a_new_replica_whose_repair_comes_long_after_a_shared_outage_condemns_no
     site.write("policy.yml", POLICY)
     serves(site, *"22")
     assert site.quarantined() == []
+
+
+def test_a_second_rollback_does_not_bring_back_the_version_that_the_first_one_left(site):
+    site.running(replicas=1)
+    for version in "23":
+        site.declare("web", version=version)
+        serves(site, version)
+    for version in "21":
+        site.propose("rollback", version=version)
+        serves(site, version)
+    site.run(30, step=10)
+    assert site.substrate.serving("web") == ["1"]
+
+
+def test_a_fix_that_the_rollback_of_an_earlier_release_has_interrupted_is_deployed_again(site):
+    site.substrate.behaviours["2"] = Behaviour(crash_s=60)
+    site.running(replicas=3)
+    site.declare("web", version="2")
+    site.reaches("watching")
+    site.declare("web", version="3", rollout={"steps": [1], "pause_s": 200})
+    site.until(site.quarantined, step=5)
+    serves(site, *"333")
+
+
+def test_a_withdrawn_canary_whose_successor_is_rejected_is_taken_back(site):
+    site.running(rollout=CANARY, watch={"window_s": 30})
+    site.declare("web", version="2")
+    site.reaches("paused")
+    site.write("policy.yml", POLICY + '  - {kind: deploy_service, target: "web", tier: approval_required}\n')
+    site.declare("web", version="3")
+    site.until(site.pending)
+    answer(site, "denied")
+    serves(site, *"1111")
+
+
+@pytest.mark.parametrize(("tier", "first"), [("auto", "deploy_service"), ("approval_required", "restart_service")])
+def test_a_declared_fix_goes_before_restarts_of_a_failed_revision(site, tier, first):
+    failed_release(site)
+    site.until(lambda: site.substrate.serving("web"))
+    site.write("policy.yml", ASKS + f'  - {{kind: deploy_service, target: "web", tier: {tier}}}\n')
+    before = len(site.records())
+    site.substrate.crash(site.substrate.slots["web"][0].main)
+    site.declare("web", version="3")
+    site.until(lambda: site.records()[before:], step=2)
+    assert site.records()[before].request.kind == first

@@ -44,7 +44,7 @@ class VersionViews:
         )
         seen = self._fleet.seen(name, now)
         older = None if seen is None else versions.older_definition(service, seen)
-        refusal = "" if last is None else redeploy_refusal(last, service.version)
+        refusal = "" if last is None else redeploy_refusal(last, released, service.version)
         return {
             "service": name,
             "declared": service.version or None,

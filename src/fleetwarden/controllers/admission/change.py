@@ -52,11 +52,8 @@ def change_of(tx: Tx, request: ActionRequest, service: Service) -> Change:
             revision = _as_it_ran(named, request, service)
             quarantine = service.quarantine_of(revision)
         present = any(known.revision.matches(revision) for known in revisions.known_from(facts))
-        returns = (
-            present
-            or history.has_run(revision)
-            or (revision.version == facts.get("version") and not revision.definition)
-        )
+        present = present or (revision.version == facts.get("version") and not revision.definition)
+        returns = (present or history.has_run(revision)) and not history.is_candidate(revision)
     elif kind == Kind.DEPLOY and revision is not None and service.follow is not None:
         quarantine = quarantine or shared_quarantine(tx, revision.version)
     elif kind == Kind.START:  # dead replicas of another revision would get one that runs beside them

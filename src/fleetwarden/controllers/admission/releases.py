@@ -135,8 +135,7 @@ def _need(
     if release.partial and mixed and release.phase is Phase.UNVERIFIED and not release.is_rollback:
         if tx.now() < release.at + NEXT_DEPLOY_WITHIN:
             return None
-        abandoned = release.origin is Origin.EDIT or (release.origin is Origin.DEPLOY and not service.version)
-        if abandoned and not any(is_rolling(each.request) for each in tx.approvals.open_of(service.name)):
+        if _is_abandoned(tx, release, service):
             return release, _Need.ONE_REVISION
     if not release.due:
         return None
@@ -144,6 +143,15 @@ def _need(
     fails_alone = has_failed(observed) and (observed.ready or not mixed)
     visible = (is_healthy(observed) or fails_alone) and not outage_among(service, seen)
     return (release, _Need.VERDICT) if new or visible else None
+
+
+def _is_abandoned(tx: Tx, release: Release, service: Service) -> bool:
+    """Whether no deploy will complete or replace a rollout that has ended halfway."""
+    if any(is_rolling(each.request) for each in tx.approvals.open_of(service.name)):
+        return False
+    deploys = release.origin is Origin.FOLLOW or (release.origin is Origin.DEPLOY and service.version)
+    rejected = any(each.request.kind == Kind.DEPLOY for each in tx.approvals.rejected([service.name], release.at))
+    return bool(not deploys or rejected or service.quarantined or service.rolled_back)
 
 
 def _announce(tx: Tx, history: History, release: Release, watch: DeployWatch, observed: ObservedService) -> None:

@@ -93,7 +93,7 @@ class WatchFollowUp:
         if service is None:
             return self._escalated(watch, f"{watch.service} is no longer in the registry")
         if service.mode is Mode.OBSERVE:
-            return self._escalated(watch, "its mode is observe, so no action is taken")
+            return self._escalated(watch, "its mode is observe")
         seen = self._observations.look_at(service)
         if seen is None:
             return self._later(watch, AGAIN_S, f"{watch.service} cannot be observed now")

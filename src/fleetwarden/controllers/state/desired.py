@@ -17,6 +17,7 @@ from fleetwarden.controllers.state.versions import redeploy_refusal, rolled_back
 from fleetwarden.domain.fleet import Fleet, Service
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.reconciliation.overrides import ForeignChange, ForeignField, ForeignState, Override, layered
+from fleetwarden.domain.rollouts.releases import History
 from fleetwarden.domain.rollouts.revisions import declared
 from fleetwarden.ports.configuration import Configuration
 from fleetwarden.ports.stores import Tx
@@ -37,6 +38,7 @@ def effective_configuration(tx: Tx, configuration: Configuration, about: Sequenc
     for change in tx.foreign.standing(only):
         changes[change.service].append(change)
     undone = rolled_back(tx, only)
+    histories = tx.releases.these(list(undone)) if undone else {}
     marks = quarantine_state(tx, only, list(undone))
     counts = _left_by_load(tx, configuration, tx.allocations.all(only))
     names = overrides.keys() | changes.keys() | undone.keys() | counts.keys() | marks.services
@@ -48,6 +50,7 @@ def effective_configuration(tx: Tx, configuration: Configuration, about: Sequenc
             name: _held_back(
                 layered(_counted(fleet.services[name], counts), overrides.get(name), changes.get(name, ())),
                 undone.get(name),
+                histories.get(name),
                 marks,
             )
             for name in names
@@ -92,12 +95,12 @@ def _counted(service: Service, counts: Mapping[str, int]) -> Service:
     return msgspec.structs.replace(service, replicas=count, declared_replicas=service.replicas, source=source)
 
 
-def _held_back(service: Service, last: RanVersion | None, marks: QuarantineState) -> Service:
+def _held_back(service: Service, last: RanVersion | None, history: History | None, marks: QuarantineState) -> Service:
     """Annotate the service if its declared revision is quarantined or was rolled back.
 
     Clearing a quarantine also lifts the block from an earlier rollback, and so does editing the failed definition.
     """
-    refusal = "" if last is None else redeploy_refusal(last, service.version)
+    refusal = "" if last is None else redeploy_refusal(last, history, service.version)
     if last is not None and marks.forgiven(service.name, service.version, last.at):
         refusal = ""
     if not (refusal or service.name in marks.services):

@@ -74,9 +74,9 @@ def rolled_back(tx: Tx, services: Sequence[str] | None = None) -> Mapping[str, R
     return {name: row for name, row in tx.versions.latest(services).items() if row.kind == Kind.ROLLBACK}
 
 
-def redeploy_refusal(row: RanVersion, version: str) -> str:
+def redeploy_refusal(row: RanVersion, history: History | None, version: str) -> str:
     """Why that version is not deployed by a controller after this rollback; "" if it may be."""
-    if version == row.version or version not in row.before.split(SEPARATOR):
+    if history is None or version not in history.withheld:
         return ""
     return (
         f"version {version} was rolled back to {row.version} ({show_id('X', row.action_seq)}): to deploy it again, "

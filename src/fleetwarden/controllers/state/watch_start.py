@@ -111,7 +111,7 @@ def fail_rollout(
 
 def _of_release(draft: WatchDraft, release: Release | None) -> WatchDraft:
     """The rollback to a release that has no verdict yet is followed up like that release."""
-    if release is None or not release.is_rollback:
+    if release is None or draft.kind != Kind.ROLLBACK:
         return draft
     return msgspec.structs.replace(
         draft,

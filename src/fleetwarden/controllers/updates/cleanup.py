@@ -77,17 +77,18 @@ class ImageCleanup:
             tx.watches.count(WatchStatus.RUNNING),
             [each.seq for each in freezes],
             [each.name for each in followers],
+            sorted(rolling := _rolling_out(tx)),
             [name for name, history in tx.releases.open().items() if history.watched and history.watched.ready_at],
         )
         if mark != self._mark:
             self._attempts_left = {each.name: ATTEMPTS_MAX for each in followers if _decision(tx, each)}
             self._mark = mark
-        waiting = [each for each in followers if self._attempts_left.get(each.name)]
-        if not waiting or _is_rolling_out(tx):
+        waiting = [each for each in followers if self._attempts_left.get(each.name) and each.name not in rolling]
+        if not waiting:
             return []
         latest = {name: history.latest for name, history in tx.releases.these([each.name for each in waiting]).items()}
         verified = {name for name, release in latest.items() if release is not None and release.verified}
-        return [(each, _decision(tx, each), each.name in verified) for each in waiting]
+        return [(each, _decision(tx, each), each.name in verified and not rolling) for each in waiting]
 
     def _apply(self, service: Service, decision: str, change: ImageChange) -> bool:
         """Record the change first, so that a crash cannot hide it. Raises Conflict if it is no longer covered."""
@@ -106,7 +107,8 @@ class ImageCleanup:
         def begin(tx: Tx) -> None:
             tx.lock_admission(exclusive=False)
             covered = not _is_frozen(tx, service) if decision == EXPIRY else _decision(tx, service) == decision
-            if frozen or not (decision and covered) or _is_rolling_out(tx):
+            rolling = _rolling_out(tx)  # any image may then be between its pull and its container
+            if frozen or not (decision and covered) or service.name in rolling or (rolling and change.removes):
                 raise Conflict(f"{service.name} was frozen or changed")
             record(tx, "started")
 
@@ -137,6 +139,5 @@ def _is_frozen(tx: Tx, service: Service) -> bool:
     return any(covers(*scope, kind=Kind.DEPLOY, target=service.name, group=service.group) for scope in scopes)
 
 
-def _is_rolling_out(tx: Tx) -> bool:
-    """An image may then be between its pull and its container."""
-    return any(each.request.kind in ROLLOUTS for each in tx.outbox.in_state(*OPEN_RECORDS))
+def _rolling_out(tx: Tx) -> set[str]:
+    return {each.request.target for each in tx.outbox.in_state(*OPEN_RECORDS) if each.request.kind in ROLLOUTS}

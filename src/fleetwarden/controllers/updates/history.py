@@ -100,7 +100,10 @@ def _absent(history: History, follower: Follower, digests: Collection[str]) -> A
         return Attempt(stage=Stage.IN_PROGRESS, reason="it is rolling out")
     if last.cleared:
         return None
-    if any(each.is_rollback and each.number > last.number for each in history.effective):
+    if last.phase is Phase.WATCHING and follower.observed.reverted:  # its watch is about to fail
+        return Attempt(stage=Stage.IN_PROGRESS, reason="it is being watched")
+    later = (each for each in history.effective if each.is_rollback and each.number > last.number)
+    if any(each.undoes is None or last.has_failed for each in later):
         return Attempt(stage=Stage.DECLINED, reason=f"it was rolled back on {history.service}")
     running, once = (
         follower.observed.version,

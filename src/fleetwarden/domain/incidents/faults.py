@@ -573,9 +573,9 @@ def _recovering(fault: Fault, situation: Situation, observed: ObservedService, r
         fault = replace(fault, relapsed=fault.relapsed or fault.healthy_since is not None)
         if fault.failed_version is not None:
             other = observed.version if observed.version != fault.failed_version else ""
-            runs = (
-                "is kept" if release is not None and release.runs else f"{other or 'its earlier revision'} runs again"
-            )
+            runs = f"{other or 'its earlier revision'} runs again"
+            if release is not None and release.runs:
+                runs = "is kept" if release.phase is Phase.KEPT else "is left running"
             title = abbreviated(f"{name} {fault.failed_version or 'had a release that'} failed and {runs}, {ready}")
             fault = replace(fault, cause=_release_failure(fault, situation) or fault.cause)
         elif fault.observer:

@@ -12,7 +12,7 @@ from collections.abc import Mapping
 
 import msgspec
 
-from fleetwarden.domain.actions import ActionRequest, Evidence, Kind, Source, stands_for_intent
+from fleetwarden.domain.actions import ActionRequest, Evidence, Kind, Revision, Source, stands_for_intent
 from fleetwarden.domain.availability.allowance import EXCEEDED
 from fleetwarden.domain.availability.judgement import Availability, is_stopped_by_hand, judge
 from fleetwarden.domain.fleet import (
@@ -110,7 +110,7 @@ def _next(service: Service, observed: ObservedService | None) -> PlannedAction |
         return _towards_started(service, observed)
     bad = [instance for instance in observed.instances if instance.status is InstanceStatus.DOWN]
     curable = not bad or not all(replica.incurable for replica in bad)  # otherwise the count need not wait
-    fix_forward = bad and (service.capabilities.async_rollout or not curable)
+    fix_forward = bad and (service.capabilities.async_rollout or not curable or _have_failed(service, observed, bad))
     fix_forward = fix_forward and not (service.rolled_back or service.quarantined)
     if fix_forward and (differs := versions.differing(service, observed)) is not None:
         return _rollout(service, differs)  # a restart would only bring the failing version back
@@ -121,6 +121,12 @@ def _next(service: Service, observed: ObservedService | None) -> PlannedAction |
     if bad:
         return _repair(service, observed, bad)
     return _at_rest(service, observed)
+
+
+def _have_failed(service: Service, observed: ObservedService, bad: list[ObservedInstance]) -> bool:
+    """Whether these replicas all run a quarantined revision, and the declared one has not been tried."""
+    failed = (service.quarantine_of(Revision(version=each.version, definition=each.definition)) for each in bad)
+    return bool(bad) and all(failed) and service.version not in versions.running(observed)
 
 
 def _towards_stopped(service: Service, observed: ObservedService) -> PlannedAction | NoAction:
@@ -290,6 +296,7 @@ def beside(need: PlannedAction, service: Service, observed: ObservedService) -> 
 
     A failed replica is first restarted in its current version. If policy no longer allows that, the version may be at
     fault, so the declared one is deployed, unless that is down too: in such an outage it could not be judged.
+    The deploy goes first if the replica's revision is quarantined.
     A scale that is denied or pending approval blocks no repair or deploy.
     """
     other = _fallback(need, service, observed)
@@ -301,6 +308,9 @@ def _fallback(need: PlannedAction, service: Service, observed: ObservedService) 
         bad = [instance for instance in observed.instances if instance.status is InstanceStatus.DOWN]
         other = _repair(service, observed, bad) if bad else _at_rest(service, observed) if service.replicas else None
         return other if isinstance(other, PlannedAction) and (bad or other.kind is Kind.DEPLOY) else None
+    bad = [instance for instance in observed.instances if instance.status is InstanceStatus.DOWN]
+    if need.kind is Kind.DEPLOY and not service.capabilities.async_rollout and _have_failed(service, observed, bad):
+        return repair if isinstance(repair := _repair(service, observed, bad), PlannedAction) else None
     service = revisions.as_rebuilt(service, observed)
     down_too = not observed.ready and service.version in versions.running(observed)
     differs = versions.differing(service, observed) if need.kind is Kind.RESTART and not down_too else None

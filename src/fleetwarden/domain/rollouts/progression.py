@@ -42,6 +42,7 @@ KEPT_MAX = 100  # besides those that run, and the last that can be restored
 TEXT_MAX = 400
 ATTEMPTS_MAX = 3  # of a rollback that has no effect
 RESUMED_MAX = 3
+WITHHELD_MAX = 20
 
 
 class Running(Record):
@@ -86,6 +87,8 @@ def action_began(history: History, record: OutboxRecord, now: Micros) -> History
     failed = history.of_rollback(request.key) if request.kind == Kind.ROLLBACK else None
     if failed is not None and (target := history.of_revision(revision)) and target.phase is Phase.WATCHING:
         origin = target.origin  # it has no verdict yet, so it is judged like a release
+    elif origin is Origin.ROLLBACK and history.is_candidate(revision):
+        origin = Origin.DEPLOY
     release = replace(_next(history, revision, origin, Phase.ROLLING, now), action_seq=record.seq)
     return _added(history, replace(release, undoes=None if failed is None else failed.number))
 
@@ -106,10 +109,21 @@ def action_ended(
     release = replace(release, unrestored=str(outcome.evidence.get(versions.UNRESTORED, ""))[:TEXT_MAX])
     if not watched:
         release = _moved(release, Phase.UNVERIFIED, due=True)
+    if record.request.kind == Kind.ROLLBACK:
+        history = replace(history, withheld=_withheld(history, release))
+    elif release.origin is not Origin.EDIT and (outcome.ok or outcome.code == "partial"):
+        history = replace(history, withheld=())
     if outcome.ok:
         history = _each(history, lambda other: replace(other, runs=False, due=False))
     history = _with(history, release)
     return replace(_closed(history), unconfirmed=release.number)
+
+
+def _withheld(history: History, rollback: Release) -> tuple[str, ...]:
+    """A person's rollback withholds all that it leaves, and an automatic one only what has failed."""
+    left = (each for each in history.releases if each.runs and (rollback.undoes is None or each.has_failed))
+    names = dict.fromkeys((*(each.revision.version for each in left), *history.withheld))
+    return tuple(name for name in names if name != rollback.revision.version)[:WITHHELD_MAX]
 
 
 def observed(history: History, running: Running, at: Micros, *, external: bool) -> History:

@@ -144,6 +144,7 @@ class History(Record, omit_defaults=True):
     service: str
     releases: tuple[Release, ...] = ()
     at: Micros = 0
+    withheld: tuple[str, ...] = ()  # the versions that rollbacks have left since the last deploy
     unconfirmed: int | None = None  # the number of an own release that no observation has shown yet
 
     @property
@@ -220,6 +221,14 @@ class History(Record, omit_defaults=True):
     def has_run(self, revision: Revision) -> bool:
         ran = (each for each in self.effective if each.phase is not Phase.ROLLING)
         return any(each.revision.matches(revision) or each.pinned == (revision.version or None) for each in ran)
+
+    def is_candidate(self, revision: Revision) -> bool:
+        """Whether only a deploy that has not completed has brought it, so that going there is no return."""
+        same = [each for each in self.releases if each.revision.matches(revision) and not each.is_rollback]
+        begun = any(
+            each.action_seq and (each.partial or each.phase in (Phase.ROLLING, Phase.CANCELLED)) for each in same
+        )
+        return begun and not any(map(revision.matches, self.ready))
 
     def has_passed(self, names: Collection[str]) -> bool:
         """Whether the latest verdict on one of these digests or versions is a success."""

@@ -230,6 +230,9 @@ def _wait_between_replicas(
     if rollout.retries and (outage := _shared_outage(rollout, view, situation)):
         return replace(rollout, waiting=f"a new replica could not be judged, because {outage}")
     protects = any(_is(each.old, Life.READY) for each in pending)  # otherwise waiting only prolongs an outage
+    serves = any(_is(each.new or each.old, Life.READY) for each in view.replicas if each.id in rollout.replaced)
+    repaired = rollout.release and serves and any(each.id in rollout.ready_before for each in pending)
+    protects = protects or repaired  # on the stable revision
     returns = kind == Kind.ROLLBACK or rollout.returns
     if rollout.waiting or not protects or returns or any(each.leftover for each in pending):
         return rollout if rollout.waiting else None

@@ -44,6 +44,9 @@ def upgrade() -> None:
         for *_, step, row in sorted(events[service], key=lambda event: event[:3]):
             getattr(history, step)(row)
         document = history.finished(service, known.get(service, {}))
+        last = _rows("SELECT * FROM ran_versions WHERE service = :service ORDER BY seq DESC LIMIT 1", service=service)
+        for ran in (each for each in last if each["kind"] == ROLLBACK):
+            document["withheld"] = [name for name in ran["before"].split(", ") if name not in ("", ran["version"])]
         is_open = "unconfirmed" in document or any(map(_is_open, document["releases"]))
         op.get_bind().execute(
             table.insert().values(service=service, is_open=int(is_open), document=json.dumps(document))
