@@ -8,6 +8,7 @@ import pytest
 SOURCE = Path(__file__).parents[2] / "src/fleetwarden"
 MAY_USE = {
     r"tx\.releases\.change": {"controllers/state/releases.py"},
+    r"\.follows_rollback": set(),  # released, and replaced by the origin of a release
     r"tx\.versions\b": {
         "app/fleet/versions.py",  # the listing
         "controllers/state/versions.py",  # irreversible versions, and the hold after a rollback

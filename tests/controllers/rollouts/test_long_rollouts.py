@@ -1,9 +1,12 @@
 """Between its steps, a rollout follows the declaration and the policy in force."""
 
 import pytest
+from msgspec.structs import replace
 
 from fleetwarden.app.auth.identity import Caller, Forbidden
 from fleetwarden.domain.errors import Refused
+from fleetwarden.domain.rollout_state import Rollout
+from fleetwarden.domain.rollouts.steps import Copy, Life, Replica, Situation, View, next_step
 from tests.simulation.stepped_site import POLICY, PROCESS
 
 CANARY = {"steps": [1], "pause_s": 120}
@@ -99,6 +102,14 @@ def test_a_rollback_to_the_canary_is_judged_as_a_deploy(site):
     deploys(site, TWO_LEADS)
     with pytest.raises(Refused, match="deploy"):
         site.propose("rollback", version="2")
+
+
+def test_no_next_replica_is_replaced_while_the_latest_probe_of_the_canary_has_failed():
+    ready = Copy(life=Life.READY, identity="a")
+    replicas = Replica(id="0", old=replace(ready, failing=True), current=True), Replica(id="1", old=ready)
+    rollout = Rollout(release=True, total=2, replaced={"0": "a"})
+    after, step = next_step("deploy_service", rollout, View(replicas=replicas), Situation(now=10**9))
+    assert (step, after.waiting) == (None, "the latest probe of #0 has failed")
 
 
 def test_a_crash_of_the_stable_replicas_does_not_end_a_pause(site):

@@ -5,6 +5,7 @@ import math
 import pytest
 
 from fleetwarden.app.auth.identity import local_admin
+from fleetwarden.ports.pages import Page
 from tests.simulation.stepped_site import POLICY
 from tests.simulation.stepped_substrate import Behaviour
 
@@ -36,7 +37,7 @@ def failed_release(site, **watch):
 def test_a_release_that_recovers_is_kept_and_becomes_the_rollback_target(site):
     failed_release(site)
     assert any("web 2 failed after its deploy" in notice for notice in site.notices())
-    site.until(lambda: not site.pending(), step=10)
+    site.until(lambda: not site.pending(), step=5)
     assert (site.quarantined(), site.progress()["state"]) == ([], "succeeded")
     site.substrate.behaviours["3"] = Behaviour(crash_s=20)
     site.declare("web", version="3")
@@ -50,10 +51,19 @@ def test_a_release_that_still_fails_its_check_is_kept_only_by_a_person(site):
     site.run(200, step=10)
     assert (len(site.pending()), site.progress()["state"]) == (1, "failed")
     answer(site, "denied")
-    site.until(lambda: any("is kept" in notice for notice in site.notices()), step=10)
+    site.until(lambda: any("is kept" in notice for notice in site.notices()), step=5)
     assert site.quarantined() == ["2"]
     site.plane.remedies.quarantining.clear(local_admin(), "web", reason="the errors are known")
     assert site.progress()["state"] == "succeeded"
+
+
+def test_a_watch_that_no_plane_has_attended_keeps_no_release(site):
+    failed_release(site)
+    site.until(lambda: any(each.kind == "recovery" for each in site.store.read(lambda tx: tx.watches.list(Page()))))
+    site.run(6, step=3)
+    site.tick(60)
+    assert (len(site.pending()), site.quarantined()) == (1, ["2"])
+    site.until(lambda: not site.quarantined(), step=5)
 
 
 def test_an_aborted_release_is_not_kept_for_being_healthy(site):

@@ -227,7 +227,8 @@ def _passed_again(history: History, watch: DeployWatch) -> History:
     release = replace(release, ready_at=release.ready_at or now)
     if release.phase is Phase.UNVERIFIED:
         return _after_success(history, _moved(release, Phase.PASSED, verified=True, due=False))
-    if release.may_be_kept and not watch.findings.crashes:
+    attended = 2 * watch.usable * watch.poll >= watch.deadline - watch.settled  # no plane may have run
+    if release.may_be_kept and attended and not watch.findings.crashes:
         return _after_success(history, _moved(release, Phase.KEPT, verified=not watch.findings.unchecked))
     return _with(history, release)
 

@@ -238,6 +238,9 @@ def _wait_between_replicas(
         return rollout if rollout.waiting else None
     if problem := next((state.problem for state in rollout.checks.values() if state.problem and not state.shared), ""):
         return replace(rollout, waiting=f"a check fails: {problem}")
+    new = ((each.id, each.new or each.old) for each in view.replicas if rollout.release and each.id in rollout.replaced)
+    if name := next((name for name, copy in new if copy is not None and copy.failing), ""):
+        return replace(rollout, waiting=f"the latest probe of {_named(name)} has failed")
     block = situation.block
     counts = block.counts(rollout.total) if block.steps else [rollout.updated] if block.pause_s else []
     staged = rollout.release or not block.steps

@@ -159,6 +159,11 @@ class DeployWatch(Record):
         return show_id("V", self.seq)
 
     @property
+    def follows_rollback(self) -> bool:
+        """Whether it judges a revision that a rollback has restored, also if a repair has come between."""
+        return self.changes_version and self.on_fail is OnFail.ESCALATE and self.action_seq is not None
+
+    @property
     def last(self) -> Sight | None:
         """The latest probe's result."""
         return self.probes[-1].sight if self.probes else None
