@@ -406,10 +406,11 @@ class Oracle:
                 recent = {run.build for runs in self._runs_between(shape.name, since) for run in runs}
                 ran = {run.build for _, runs in self._states[shape.name] for run in runs}
                 older = {old.tag for old in ran if build and old.number < build.number and old in recent}
-                asked_twice = each["source"] == "operator" and build in self._builds_at(shape, _time(each["at"]))
+                left = build in self._builds_at(shape, _time(each["at"]))
+                chosen = each["source"] == "operator" and (left or each["approval_id"])  # perhaps long before
                 wrong = any(run.build.tag in older for run in self._runs_at(shape, _time(each["finished_at"]) + 20))
                 text = f"went back to {named}, although {build and build.tag} had served"
-                self._require(not wrong or asked_twice, "wrong_target", shape.name, text)
+                self._require(not wrong or chosen, "wrong_target", shape.name, text)
         for at, message in self.world.messages:
             if message["service"] == shape.name and "no good version" in message["text"]:
                 build, since = self._last_proven(shape, at)
@@ -434,7 +435,7 @@ class Oracle:
         self._require(not (reported and state == "succeeded"), "disagreement", name, "succeeded, and has failed")
         pending = self.world.get(f"/approvals?state=pending&target={name}")["items"]
         offered = any((each["kind"], each["source"]) == ("rollback_service", "deploy_watch") for each in pending)
-        rolled_back = {each["version"] for each in failed}
+        rolled_back = {each["version"] for each in failed} | (bad if shape.released_by == "follow" else set())
         unjudged = bad and not (judged and (reported or offered or any(tag in str(rolled_back) for tag in bad)))
         self._require(not unjudged or state in ("paused", "pending"), "unjudged", name, f"keeps crashing in {bad}")
         if offered and "rollout" not in self._kinds(name, 0):

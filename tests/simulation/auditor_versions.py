@@ -143,7 +143,13 @@ class VersionsAuditor:
         self._back[row["seq"]] = self._fit(row)
 
     def _lacked_verdict(self, watch: Row) -> bool:
-        """Whether the last watch of its version's release ended without one."""
+        """Whether its version's last deploy did not finish, or the watch of that ended without one."""
+        own = (
+            each for each in self._records.values() if (each["kind"], each["target"]) == (VERSIONS[0], watch["service"])
+        )
+        deploys = [each for each in own if json.loads(each["request"])["params"]["version"] == watch["version"]]
+        if deploys and all(each["state"] != "succeeded" for each in deploys):
+            return True
         same = (each for each in self._watches.values() if each["changes_version"] and each["seq"] < watch["seq"])
         same = (each for each in same if (each["service"], each["version"]) == (watch["service"], watch["version"]))
         last = max(same, key=lambda each: int(each["seq"]), default=None)

@@ -132,6 +132,7 @@ def observed(history: History, running: Running, at: Micros, *, external: bool) 
         return history
     after = _each(history, lambda each: _moved(each, Phase.CANCELLED, runs=False) if each is history.rolling else each)
     own, owners = after.numbered(history.unconfirmed), set[int]()
+    skipped = own is not None and len(running.revisions) > 1 and any(map(own.revision.matches, running.revisions))
     for revision in running.revisions:
         known = (each for each in after.releases if each.runs and each.number not in owners)
         same = sorted(known, key=lambda each: each.revision != revision)
@@ -139,8 +140,8 @@ def observed(history: History, running: Running, at: Micros, *, external: bool) 
         is_own = own is not None and own.revision.version == revision.version
         if owner is None and own is not None and is_own and own.number not in owners and not own.partial:
             owner = own  # the platform has completed its definition
-        if owner is None and (running.reverted or not external):
-            owner = _returned(after, revision, owners, reverted=running.reverted)
+        if owner is None and (running.reverted or skipped or not external):
+            owner = _returned(after, revision, owners, any_phase=running.reverted or skipped)
         if owner is None:
             released = external and revision.definition and history.at and not (is_own or running.reverted)
             if released and not any(each.due and each.at == at for each in after.releases):  # one is enough to watch
@@ -159,10 +160,13 @@ def observed(history: History, running: Running, at: Micros, *, external: bool) 
     return history if after == history else replace(after, at=at)
 
 
-def _returned(history: History, revision: Revision, taken: Collection[int], *, reverted: bool) -> Release | None:
-    """The earlier release that runs again without a new one, after the platform's own rollback or a start."""
+def _returned(history: History, revision: Revision, taken: Collection[int], *, any_phase: bool) -> Release | None:
+    """The earlier release that runs again without a new one, as after a start or the platform's own rollback.
+
+    Its replicas may also have been stopped or paused while a rollout replaced the others.
+    """
     known = history.of_revision(revision)
-    return known if known is not None and known.number not in taken and (reverted or known.has_failed) else None
+    return known if known is not None and known.number not in taken and (any_phase or known.has_failed) else None
 
 
 def watch_began(history: History, watch: DeployWatch, replaced: DeployWatch | None) -> History:

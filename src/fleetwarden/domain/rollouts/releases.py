@@ -224,11 +224,13 @@ class History(Record, omit_defaults=True):
 
     def is_candidate(self, revision: Revision) -> bool:
         """Whether only a deploy that has not completed has brought it, so that going there is no return."""
-        same = [each for each in self.releases if each.revision.matches(revision) and not each.is_rollback]
-        begun = any(
-            each.action_seq and (each.partial or each.phase in (Phase.ROLLING, Phase.CANCELLED)) for each in same
-        )
-        return begun and not any(map(revision.matches, self.ready))
+        own = [
+            each
+            for each in self.releases
+            if each.action_seq and not each.is_rollback and each.revision.matches(revision)
+        ]
+        unfinished = (each.partial or each.phase in (Phase.ROLLING, Phase.CANCELLED) for each in own)
+        return bool(own) and all(unfinished) and not any(map(revision.matches, self.ready))
 
     def has_passed(self, names: Collection[str]) -> bool:
         """Whether the latest verdict on one of these digests or versions is a success."""
