@@ -148,6 +148,7 @@ class VersionsAuditor:
             each for each in self._records.values() if (each["kind"], each["target"]) == (VERSIONS[0], watch["service"])
         )
         deploys = [each for each in own if json.loads(each["request"])["params"]["version"] == watch["version"]]
+        deploys = [each for each in deploys if each["seq"] < (watch["action_seq"] or 0)]
         if deploys and all(each["state"] != "succeeded" for each in deploys):
             return True
         same = (each for each in self._watches.values() if each["changes_version"] and each["seq"] < watch["seq"])

@@ -489,7 +489,7 @@ class ObservedInstance(Record, gc=False):  # 10,000 per pass, and never in a ref
 
 
 class RestorePoint(Record, gc=False):
-    """What a rollback to a revision would do. See `domain.rollouts.restoring`.
+    """The effect of a rollback to a revision. See `domain.rollouts.restoring`.
 
     One whose definition is a prefix of a running revision's stands for all others with that prefix that are not listed.
     """

@@ -254,7 +254,7 @@ def _is_unresolved(situation: Situation, observed: ObservedService) -> bool:
 
 
 def _unrestored(situation: Situation, observed: ObservedService) -> str:
-    """What its rollback could not restore, until a replica has started without harm from that."""
+    """The part that its rollback could not restore, until a replica has started without harm from that."""
     if (rollback := situation.rollback) is None or situation.service.capabilities.stepped:  # that awaits each start
         return ""
     new = (each for each in observed.instances if (each.started_at or 0) > rollback.at)

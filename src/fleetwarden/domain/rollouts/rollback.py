@@ -57,7 +57,7 @@ class NoRollback(Record):
 
 
 class Restorable(Record):
-    """What is known of a service's revisions besides their releases."""
+    """Facts about a service's revisions that their releases do not have."""
 
     stored: Collection[Revision] = ()  # the substrate can start these as they ran
     irreversible: Collection[str] = ()  # versions

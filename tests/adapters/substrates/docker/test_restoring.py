@@ -1,4 +1,4 @@
-"""What restores a revision outlasts a restart of the plane, a prune and Swarm's short memory, on a real engine."""
+"""A kept revision outlasts a restart of the plane, a prune and Swarm's short memory, on a real engine."""
 
 import json
 from contextlib import closing
