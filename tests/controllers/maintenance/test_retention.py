@@ -23,7 +23,6 @@ from fleetwarden.controllers.maintenance.retention import DAY, RetentionControll
 from fleetwarden.controllers.state import versions
 from fleetwarden.controllers.state.config_snapshots import file_fact, last_good_registry
 from fleetwarden.domain.errors import Conflict
-from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.signals.attestation import SentSample
 from fleetwarden.domain.signals.model import Aggregation, SignalKind
 from fleetwarden.ports.stores import Page
@@ -199,7 +198,7 @@ def test_an_idempotency_key_and_a_rollback_outlive_the_retention(tmp_path):
             demo.propose("restart_service", "load", key=key)
             demo.run(load=10)
         demo.deploy("1.1")
-        history = demo.read(lambda tx: versions.known_versions(tx, Service(name="web"), {}))
+        history = demo.read(lambda tx: tx.releases.of("web"))
         demo.days(1)
         demo.clock.advance(30 * DAY_S)
         demo.days(1)
@@ -210,8 +209,8 @@ def test_an_idempotency_key_and_a_rollback_outlive_the_retention(tmp_path):
         demo.propose("restart_service", "load", key="once")
         demo.tick("action_executor")
         assert len(demo.substrate.log) == calls
-        assert [watch.version for watch in history["verdicts"]] == ["1.1", "1.0"]
-        assert demo.read(lambda tx: versions.known_versions(tx, Service(name="web"), {})) == history
+        assert [each.revision.version for each in history.releases if each.verified] == ["1.1", "1.0"]
+        assert demo.read(lambda tx: tx.releases.of("web")) == history
         for service in ("web", "worker", "load", "clumsy"):
             assert demo.plane.explaining.explain(local_admin(), service)
         assert demo.verify().told == []
