@@ -109,7 +109,9 @@ def test_an_unpinned_env_file_gives_repairs_and_rollbacks_the_current_password_a
 def test_a_replica_that_fails_with_an_earlier_password_names_the_option_that_cures_it(host):
     rotate(host, "plum-orchard")
     with_password(host, "2")
-    host.settles_at("2 app:plum-orchard")
+    registry = host.folder / "fleet.yml"
+    registry.write_text(registry.read_text().replace("window_s: 600", "window_s: 2, poll_s: 1"))
+    host.until(lambda: host.plane.store.read(lambda tx: tx.releases.of("web")).has_passed({"2"}))
     rotate(host, "pear-orchard")
     with_password(host, "3")
     host.until(lambda: host.starts()[-1][1] == "2 app:plum-orchard" and not host.running())

@@ -22,7 +22,7 @@ CASES = [
         release,
         database,
         marks=[
-            pytest.mark.slow if (release, database) == (STEPPED, "postgresql") else pytest.mark.deep,
+            pytest.mark.deep,
             *[pytest.mark.needs("postgresql")] * (database == "postgresql"),
         ],
     )

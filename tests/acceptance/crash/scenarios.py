@@ -25,6 +25,7 @@ ASKING = "version: 1\noptions: {approval_expires_s: 600}\n"  # the built-in poli
 ANYWHERE = frozenset(
     {
         "fleet_id",
+        "releases",
         "host",
         "acquire_lease",
         "report",

@@ -82,6 +82,8 @@ def action_began(history: History, record: OutboxRecord, now: Micros) -> History
         reference = parse_reference(current.revision.version)
         if reference is not None and not reference.digest and same_tag(current.revision.version, revision.version):
             history = _with(history, replace(current, pinned=reference.pinned(reference.tag, facts[revisions.DIGEST])))
+    if current is not None and request.kind == Kind.RESTART and not (current.ready_at or current.failure):
+        history = _with(history, replace(current, ready_at=now))  # an edit that a repair tries may always be undone
     origins = {Kind.ROLLBACK.value: Origin.ROLLBACK, Kind.RESTART.value: Origin.EDIT}
     origin = origins.get(request.kind, Origin.FOLLOW if request.source == Source.FOLLOW else Origin.DEPLOY)
     failed = history.of_rollback(request.key) if request.kind == Kind.ROLLBACK else None

@@ -50,9 +50,10 @@ def test_a_deploy_of_a_rebuilt_tag_follows_the_new_defaults_after_a_restart_of_t
         assert restarted.see(service).unconfirmed == ""
         succeeds(restarted.act(Kind.DEPLOY, service, version=APP))
     assert (runs(rig), rig.docker("exec", "app", "sh", "-c", "echo $GIVEN")) == (("new", "new"), "kept")
-    stored = [file.read_text() for file in tmp_path.rglob("*.json")]
-    assert stored
-    assert "baked-" not in "".join(stored)
+    stored = {file: file.read_text() for file in tmp_path.rglob("*.json")}
+    with_values = {file for file, text in stored.items() if "baked-" in text}
+    assert with_values < stored.keys()  # the state file has only digests
+    assert {(file.parents[1].name, file.stat().st_mode & 0o777) for file in with_values} == {("revisions", 0o600)}
 
 
 def test_a_deploy_requires_approval_if_the_old_defaults_were_never_seen(bench, rig):
