@@ -13,7 +13,7 @@ from tests.guarantees.simulated.world import SimulatedWorld
 from tests.guarantees.story import COMPOSE, FOREVER, PROCESS, SWARM, Event, Shape, Story, single
 from tests.guarantees.world import Build
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.deep
 WEB, APP, DB = Shape("web"), Shape("web", needs="db"), Shape("db", volume=True)
 
 
@@ -38,7 +38,7 @@ def outcome(story, *, waived=()):
 
 @pytest.mark.parametrize(
     ("released_by", "kind", "actions"),
-    [pytest.param("follow", "release", ["deploy"], marks=pytest.mark.smoke), ("hand", "outside_release", [])],
+    [("follow", "release", ["deploy"]), ("hand", "outside_release", [])],
 )
 def test_a_long_migration_is_paged_and_completes(released_by, kind, actions):
     result = outcome(single(COMPOSE, replace(APP, released_by=released_by), (3, kind, 0, "migrates")))

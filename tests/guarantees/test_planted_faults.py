@@ -100,7 +100,7 @@ PLANTED = [
 ]
 
 
-@pytest.mark.slow
+@pytest.mark.deep
 @pytest.mark.parametrize(("plant", "rule", "seed"), PLANTED)
 def test_a_planted_fault_is_caught(monkeypatch, plant, rule, seed):
     plant(monkeypatch.setattr)

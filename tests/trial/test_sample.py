@@ -1,4 +1,4 @@
-"""A small seeded sample of the trial, for CI.  `make trial` runs every case."""
+"""A small seeded sample of the trial. `make trial` runs every case."""
 
 import os
 from random import Random
@@ -25,6 +25,7 @@ def assert_ok(cases, site, folder):
     assert [table.status(*item) for item in results.items()] == ["ok"] * len(cases), table.render(results)
 
 
+@pytest.mark.deep
 @pytest.mark.needs("docker")
 def test_the_plane_repairs_a_hang_on_docker_and_makes_another_fault_no_worse(rig, tmp_path):
     cases = [case for case in repair.CASES if case.engine == "docker"]
@@ -33,6 +34,7 @@ def test_the_plane_repairs_a_hang_on_docker_and_makes_another_fault_no_worse(rig
         assert_ok([draw(hangs), draw(others)], site, tmp_path)
 
 
+@pytest.mark.deep
 @pytest.mark.needs("kubernetes")
 def test_the_plane_is_no_worse_than_kubernetes_and_its_hpa(kubernetes_cluster, tmp_path):
     if not kubernetes_cluster.private:
