@@ -6,8 +6,9 @@ import re
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from tests.guarantees.oracle import RELEASES
-from tests.guarantees.story import COMPOSE, FOREVER, Event, Shape, Story, single
+from tests.guarantees.oracle import HARMLESS, RELEASES
+from tests.guarantees.simulated.application import MIGRATION_S
+from tests.guarantees.story import COMPOSE, FOREVER, SWARM, Event, Shape, Story, single
 
 
 @dataclass(frozen=True)
@@ -17,36 +18,41 @@ class KnownFailure:
     cause: str
     rule: str
     pattern: str
-    fits: Callable[[list[Event]], bool]
+    fits: Callable[[Story, list[Event]], bool]
     example: Story
 
 
-def _releases(least):
-    return lambda events: sum(event.kind in RELEASES for event in events) >= least
+def _is_held_for_its_health(_, events):
+    """Something other than a release that crashed, and its rollback, keeps it down."""
+    causes = (event for event in events if event.kind not in RELEASES or event.value == "mute" or event.kind == "edit")
+    return any(event.kind in RELEASES for event in events) and any(each.kind not in HARMLESS for each in causes)
 
 
-def _crashes_after_migration(events):
-    return any(
-        (release.value, release.service) == ("migrates", fault.service) and fault.at + fault.lasts_s >= release.at
-        for release in events
-        for fault in events
-        if fault.kind in ("crash", "crash_all", "failing_starts", "recovery", "hang")
-    )
+def _keeps_failing_after_migration(story, events):
+    """One crash is not enough, if the platform restarts it. Swarm itself kills a start that outlasts its checks."""
+    for release in (each for each in events if each.value == "migrates"):
+        shape = story.shape(release.service)
+        later = [each.kind for each in events if each.service == shape.name and each.at + each.lasts_s >= release.at]
+        crashes = later.count("crash") + later.count("crash_all")
+        killed = story.platform == SWARM and shape.start_period_s < MIGRATION_S
+        if killed or crashes > shape.restart_policy or {"failing_starts", "recovery", "hang"}.intersection(later):
+            return True
+    return False
 
 
 KNOWN = (
     KnownFailure(
-        "a release that migrates and then crashes is taken back",
+        "a release that migrates and then keeps failing is taken back",
         "worse_than_twin",
         "after a return to an older schema",
-        _crashes_after_migration,
+        _keeps_failing_after_migration,
         single(COMPOSE, Shape("db", volume=True), (3, "release", 0, "migrates"), (20, "failing_starts", 60)),
     ),
     KnownFailure(
-        "a service that is down does not take a newer release",
+        "a service that is down for another cause than a failed release does not take a newer one",
         "worse_than_twin",
         "which has a newer release",
-        _releases(1),
+        _is_held_for_its_health,
         single(
             COMPOSE,
             Shape("web", released_by="follow"),
@@ -59,7 +65,7 @@ KNOWN = (
         "a deploy that cannot pull its image is retried without an open incident",
         "restless",
         r"got \['deploy_service'",
-        lambda events: any(event.kind == "registry_outage" and event.lasts_s == FOREVER for event in events),
+        lambda _, events: any(event.kind == "registry_outage" and event.lasts_s == FOREVER for event in events),
         single(COMPOSE, Shape("web"), (3, "registry_outage", FOREVER), (20, "release", 0, "good")),
     ),
 )
@@ -70,4 +76,4 @@ def cause_of(story, finding):
     needed = story.dependencies(finding.service) if finding.rule == "worse_than_twin" else ()
     events = [event for event in story.events if event.service in (finding.service, *needed, "")]
     matching = (each for each in KNOWN if each.rule == finding.rule and re.search(each.pattern, finding.text))
-    return next((each.cause for each in matching if each.fits(events)), "")
+    return next((each.cause for each in matching if each.fits(story, events)), "")

@@ -145,8 +145,11 @@ class Oracle:
     def _follow_outage(self, shape, runs):
         now, kinds = self.world.now(), self._kinds(shape.name)
         serves = any(run.ready for run in runs) and not kinds & UNOBSERVABLE
+        lag = OBSERVATION_S
         outages = (period for event, period in self._periods.items() if event.kind == "engine_outage")
-        last_seen = {kind for first, last in outages if last > now for kind in self._kinds(shape.name, first, first)}
+        last_seen = {
+            kind for first, last in outages if last > now for kind in self._kinds(shape.name, first - lag, first)
+        }
         if serves or (kinds | last_seen) & DELIBERATE or not self.plane_works:
             self._outages.pop(shape.name, None)
             return

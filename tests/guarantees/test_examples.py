@@ -1,12 +1,15 @@
 """Stories whose right result is more exact than the guarantees. Each also has to satisfy the oracle."""
 
+import json
 from dataclasses import replace
+from functools import partial
 from types import SimpleNamespace
 from unittest.mock import patch
 
 import pytest
 
 from fleetwarden.adapters.substrates.docker import compose_files, observer
+from tests.guarantees import configuration
 from tests.guarantees.history import History
 from tests.guarantees.simulated.compose import Compose
 from tests.guarantees.simulated.world import SimulatedWorld
@@ -382,3 +385,91 @@ def test_a_slow_stop_by_hand_in_a_deploy_is_no_outage():
 
 def test_a_dependant_is_left_alone_while_its_database_is_stopping():
     assert outcome(Story(COMPOSE, (DB, APP), (Event(3, "slow_stop", "db", 200),))).actions == []
+
+
+@pytest.mark.parametrize("platform", [COMPOSE, SWARM])
+def test_a_migrated_release_that_serves_again_after_one_crash_is_kept(platform):
+    events = (3, "release", 0, "migrates"), (200, "crash", 0, 1)
+    result = outcome(single(platform, replace(APP, start_period_s=150), *events))
+    assert (result.serving, result.actions) == (["migrates"], ["deploy"])
+    assert any("may not work with its data" in each["text"] for each in result.messages)
+    assert not [page for page in result.pages if "rollback" in page]
+
+
+@pytest.mark.parametrize("platform", [COMPOSE, SWARM])
+def test_a_release_with_data_that_crashes_again_is_rolled_back_unasked(platform):
+    result = outcome(single(platform, APP, (3, "release", 0, "late")))
+    assert (result.serving, result.actions) == (["good"], ["deploy", "rollback"])
+    assert any("its data is not restored" in each["text"] for each in result.messages)
+
+
+def test_a_reversible_release_is_rolled_back_after_one_crash():
+    shape = replace(APP, rollout=(("reversible", True),))
+    assert outcome(single(COMPOSE, shape, (3, "release", 0, "good"), (100, "crash", 0, 1))).builds == [1]
+
+
+@pytest.mark.parametrize(("platform", "fails_at"), [(COMPOSE, 90), (COMPOSE, 250), (SWARM, 250)])
+def test_a_service_whose_rollback_does_not_start_takes_the_next_image(platform, fails_at):
+    events = (3, "release", 0, "migrates"), (fails_at, "failing_starts", 150), (500, "release", 0, "good")
+    assert outcome(single(platform, replace(APP, released_by="follow", start_period_s=150), *events)).builds == [3]
+
+
+def test_an_image_that_is_withdrawn_in_a_pause_reaches_no_further_replica():
+    shape = Shape("web", 3, released_by="follow", pause_s=600)
+    story = single(COMPOSE, shape, (3, "release", 0, "good"), (200, "revert"))
+    with SimulatedWorld(story) as world:
+        assert History(story, world.start()).play() == []
+        assert [stop.build.number for stop in world.interruptions] == [1, 2]
+        assert [run.build.number for run in world.runs("web")] == [1, 1, 1]
+
+
+def test_an_update_that_is_stuck_in_its_start_gives_way_to_a_newer_image_after_its_allowance():
+    events = (3, "release", 0, "mute"), (300, "release", 0, "good")
+    assert outcome(single(COMPOSE, replace(APP, released_by="follow"), *events)).builds == [3]
+
+
+def test_a_rule_that_forbids_rollbacks_keeps_the_old_container_off_the_data():
+    with SimulatedWorld(story := single(COMPOSE, APP, (3, "release", 0, "crash"))) as world:
+        policy = json.loads((file := world.start().folder / "policy.yml").read_text())
+        next(rule for rule in policy["rules"] if rule["kind"] == "rollback_service")["tier"] = "forbidden"
+        with patch.object(configuration, "write", partial(_write_with_policy, configuration.write, file, policy)):
+            world.begin(story.events[0], Build(2, "crash"))
+        world.wait(300)
+        assert {each.config["Image"][-9:] for each in world.managed.of("web")} == {"2-crash-0"}
+        assert any(each["severity"] == "critical" for _, each in world.messages)
+
+
+def _write_with_policy(write, file, policy, *arguments):
+    write(*arguments)
+    file.write_text(json.dumps(policy))
+
+
+def test_a_tag_moves_while_another_service_is_in_a_rollout():
+    shapes = Shape("api", 2, pause_s=600), Shape("web", released_by="follow")
+    events = Event(3, "release", "api", 0, "good"), Event(3, "release", "web", 0, "good")
+    with SimulatedWorld(Story(COMPOSE, shapes, events)) as world:
+        for event in events:
+            (world if world.plane else world.start()).begin(event, Build(2))
+        world.wait(200)
+        assert world.get("/services/api/rollout")["state"] == "paused"
+        assert world.registry.images[world.managed.tags["localhost:5000/web:latest"]] == ("web", Build(2))
+
+
+def test_a_swarm_release_that_was_never_ready_is_not_restarted_while_its_rollback_waits():
+    story = single(SWARM, replace(WEB, released_by="hand"), (3, "outside_release", 0, "crash"))
+    result = outcome(story)
+    assert result.actions == []
+    assert "Approve the rollback" in result.pages[0]
+
+
+def test_no_message_offers_a_rollback_while_one_is_under_way():
+    events = (3, "release", 0, "crash"), (4, "failing_starts", 60)
+    texts = [each["text"] for each in outcome(single(SWARM, WEB, *events)).messages if each["key"].count("INC")]
+    assert texts
+    assert not [text for text in texts if "Roll back to" in text or "will not restart" in text]
+
+
+def test_a_lack_of_nodes_in_the_watch_of_a_good_release_is_not_blamed_on_it():
+    result = outcome(single(SWARM, WEB, (3, "release", 0, "good"), (100, "no_capacity", 150)))
+    assert "no suitable node" in result.pages[0]
+    assert ("oll it back" in result.pages[0], result.builds) == (False, [2])

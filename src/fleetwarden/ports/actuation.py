@@ -58,7 +58,10 @@ class FleetActuator(Protocol):
         """Return the timeout of this call in seconds, at most 600."""
 
     def refusal(self, request: ActionRequest, service: Service) -> str | None:
-        """Return why the request can never run here (unsupported kind, wrong host, self target), or None. No I/O."""
+        """Return why the request can never run here (unsupported kind, wrong host, self target), or None. No I/O.
+
+        The result may begin with a code, as in `on_request_only: it is a job`.
+        """
 
     def actuate(self, call: ActuationCall) -> Outcome:
         """Execute or refuse the action.

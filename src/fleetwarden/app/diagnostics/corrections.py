@@ -145,6 +145,13 @@ CORRECTIONS = (
         affects=lambda subject: judge(subject.service, subject.observed) is Availability.PRESUMED_JOB,
     ),
     Correction(
+        code="older_schema",
+        release="0.4.0",
+        wrong="one crash rolled back a release that served again, onto data that it may have migrated",
+        right="that rollback needs approval, unless it has rollout.reversible: true",
+        affects=_may_hold_data,
+    ),
+    Correction(
         code="stable_revision",
         release="0.4.0",
         wrong="a release that failed once was never a rollback target again, and an interrupted one got no verdict",

@@ -12,6 +12,7 @@ from fleetwarden.controllers.admission.context import PolicyContext, PolicyInput
 from fleetwarden.controllers.execution.executor import CADENCE as EXECUTOR
 from fleetwarden.controllers.execution.rollout_policy import approvers_of, ruling_on
 from fleetwarden.controllers.runtime.wakeups import Wakeups
+from fleetwarden.controllers.state import releases
 from fleetwarden.controllers.state.watch_finish import end_watch
 from fleetwarden.controllers.state.watch_start import step_of
 from fleetwarden.domain.actions import Kind, Needed, OutboxRecord
@@ -33,7 +34,7 @@ from fleetwarden.ports.stores import Store, Tx
 
 __all__ = ["COMMANDS", "RolloutControl"]
 
-COMMANDS = ("pause", "resume", "promote", "abort")
+COMMANDS = ("pause", "resume", "promote", "abort", "accept")
 _EVERY_REPLICA = 1_000_000
 
 
@@ -68,13 +69,15 @@ class RolloutControl:
             raise Misconfigured(
                 f"invalid rollout command; expected one of {', '.join(COMMANDS)}, and full only to promote"
             )
-        effect = Command(kind=Kind.ROLLBACK if command == "abort" else Kind.DEPLOY, target=name)
+        effect = Command(kind=Kind.ROLLBACK if command in ("abort", "accept") else Kind.DEPLOY, target=name)
         why = f"{caller.person}: {reason}" if reason else caller.person
 
         inputs = None if self._configuration is None else PolicyInputs(self._configuration)
 
         def run(tx: Tx) -> str:
-            if (running := tx.outbox.rollout_of(name)) is None:
+            if command == "accept":
+                message = _accept_rollback(tx, name)
+            elif (running := tx.outbox.rollout_of(name)) is None:
                 require(caller, Role.OPERATOR, group)
                 message = _abort_watch(tx, service, command, why)
             else:
@@ -141,6 +144,14 @@ def _approved(
         return replace(before, approvers=approvers, skippers=skippers), f"waits to be promoted, with {votes}"
     waives = {*before.waives, *ruling_on(context, record).queued_by}
     return replace(promoted, approvers={}, skippers=(), waives=tuple(sorted(waives)), unapproved=False), message
+
+
+def _accept_rollback(tx: Tx, name: str) -> str:
+    if (latest := tx.releases.of(name).latest) is None or not latest.unrestored:
+        message = f"{name} has no rollback that was done in part"
+        raise Conflict(message, code="no_rollout", hint=f"fleetwarden rollout status {name}")
+    releases.rollback_accepted(tx, name)
+    return "is accepted as rolled back"
 
 
 def _abort_watch(tx: Tx, service: Service, command: str, why: str) -> str:

@@ -209,7 +209,8 @@ def _unless_quarantined(found: _Found, service: Service) -> _Found:
 
 def _follow_up(tx: Tx, rollback: Rollback | None, watch: DeployWatch | None) -> str:
     if rollback is not None and not rollback.decided:
-        return "its rollback is about to be proposed"
+        late = watch is not None and tx.now() >= (watch.ended_at or 0) + PROPOSAL_WAIT
+        return "its rollback is deferred: see fleetwarden explain" if late else "its rollback is about to be proposed"
     if rollback is not None and rollback.approval_seq is not None:
         with suppress(NotFound):  # retention has removed it
             approval = tx.approvals.get(rollback.approval_seq)

@@ -115,3 +115,10 @@ def promote(
 def abort(call: Call, service: Service, reason: Reason = "") -> None:
     """Halt the rollout. A release counts as failed, so its rollback is proposed."""
     _send(call, service, "abort", reason=reason)
+
+
+@rollout.command("accept")
+@connected
+def accept(call: Call, service: Service, reason: Reason = "") -> None:
+    """Close the incident of a rollback that was done in part, once you have restored the rest."""
+    _send(call, service, "accept", reason=reason)

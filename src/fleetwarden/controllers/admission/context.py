@@ -31,6 +31,7 @@ from fleetwarden.domain.actions import (
     Kind,
     LeaseFence,
     Needed,
+    Tier,
     Verdict,
     stands_for_intent,
 )
@@ -49,7 +50,7 @@ from fleetwarden.domain.policy.commands import (
     objection,
 )
 from fleetwarden.domain.policy.difference import IMPLIED_KIND, IMPLIES, Exemption, strictest
-from fleetwarden.domain.policy.document import account_of, caller_rules, general_rule, pending_limit
+from fleetwarden.domain.policy.document import account_of, caller_rules, deciding_rule, general_rule, pending_limit
 from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.policy.explain import Considered, explain
 from fleetwarden.domain.policy.rules import Rule
@@ -142,6 +143,14 @@ class PolicyContext:
             queued_by=unwaived.queued_by or approval.waives,
             block=Block(cause=Cause.APPROVAL, reason=reason, service=request.target, kind=request.kind),
         )
+
+    def forbidden_by_rule(self, request: ActionRequest) -> bool:
+        """Whatever its budgets, a freeze or the policy's defaults say."""
+        try:
+            rule = deciding_rule(self.configuration.policy, self._rules, request)
+        except Misconfigured:  # no step begins then
+            return False
+        return rule is not None and rule.tier is Tier.FORBIDDEN
 
     def account(self, request: ActionRequest) -> str:
         """The caller whose own budgets the request belongs to, or "" for the shared ones."""

@@ -11,14 +11,15 @@ from enum import Enum, auto
 from functools import partial
 
 from fleetwarden.controllers.admission.drift import BATCH_MAX, is_settled
+from fleetwarden.controllers.admission.gate import withdraw
 from fleetwarden.controllers.state import releases
 from fleetwarden.controllers.state.watch_finish import end_watch
-from fleetwarden.controllers.state.watch_start import GRACE_S, open_watch
+from fleetwarden.controllers.state.watch_start import GRACE_S, follow_up_again, open_watch
 from fleetwarden.domain.actions import Kind, LeaseFence, Source
 from fleetwarden.domain.availability.judgement import has_failed, is_healthy
 from fleetwarden.domain.fleet import Fleet, ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, Micros
-from fleetwarden.domain.lifecycles import Phase
+from fleetwarden.domain.lifecycles import ApprovalState, Phase
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.reconciliation.dependencies import outage_among
 from fleetwarden.domain.rollouts.progression import Running
@@ -26,6 +27,7 @@ from fleetwarden.domain.rollouts.releases import EXTERNAL, FailureCause, History
 from fleetwarden.domain.rollouts.rollback import as_observed
 from fleetwarden.domain.rollouts.steps import is_rolling
 from fleetwarden.domain.rollouts.watch import RECOVERY, DeployWatch, Findings, OnFail, WatchStatus, WatchVerdict
+from fleetwarden.domain.updates.model import UpdateState
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.ports.watches import WatchDraft
 
@@ -38,6 +40,7 @@ class _Need(Enum):
     VERDICT = auto()
     RECOVERY = auto()
     ONE_REVISION = auto()  # nothing will complete its rollout
+    ROLLBACK = auto()  # it has failed again, so that needs no approval any more
 
 
 class ReleaseDetector:
@@ -84,7 +87,11 @@ class ReleaseDetector:
         for service in (each for each in due if is_settled(tx, each.name)):
             history = releases.observed(tx, service, seen[service.name])
             if seen[service.name].observed_at >= history.at and (found := _need(tx, history, service, seen)):
-                self._watch(tx, history, *found, seen[service.name])
+                release, need = found
+                if need is _Need.ROLLBACK:
+                    _propose_again(tx, release)
+                else:
+                    self._watch(tx, history, release, need, seen[service.name])
 
     def _watch(self, tx: Tx, history: History, release: Release, need: _Need, observed: ObservedService) -> None:
         earlier = tx.watches.these([release.watch_seq]).get(release.watch_seq) if release.watch_seq else None
@@ -121,11 +128,15 @@ class ReleaseDetector:
 def _need(
     tx: Tx, history: History, service: Service, seen: Mapping[str, ObservedService]
 ) -> tuple[Release, _Need] | None:
-    """The watch that the newest running release lacks."""
+    """What the newest running release lacks."""
     release, observed = history.current, seen[service.name]
     if release is None or not (running := Running.of(observed)).revisions:
         return None
     mixed = len(running.revisions) > 1
+    if release.phase is Phase.FAILED and release.rollback and release.rollback.provisional and not release.accepted:
+        unwatched = has_failed(observed) and tx.watches.running(service.name) is None
+        if (release.relapsed or unwatched) and not outage_among(service, seen):
+            return release, _Need.ROLLBACK
     if release.may_be_kept:
         ready = running.complete and is_healthy(observed) and tx.now() >= release.recheck_at
         return (release, _Need.RECOVERY) if ready and tx.watches.running(service.name) is None else None
@@ -145,11 +156,25 @@ def _need(
     return (release, _Need.VERDICT) if new or visible else None
 
 
+def _propose_again(tx: Tx, release: Release) -> None:
+    assert release.rollback is not None
+    assert release.watch_seq is not None
+    for watch in tx.watches.these([release.watch_seq]).values():
+        for approval in tx.approvals.open_of(watch.service, Kind.ROLLBACK):
+            if approval.status is ApprovalState.GRANTED:
+                return
+            if approval.request.source == Source.DEPLOY_WATCH:
+                withdraw(tx, approval, "its release has failed again", None)
+        follow_up_again(tx, watch)
+
+
 def _is_abandoned(tx: Tx, release: Release, service: Service) -> bool:
     """Whether no deploy will complete or replace a rollout that has ended halfway."""
     if any(is_rolling(each.request) for each in tx.approvals.open_of(service.name)):
         return False
-    deploys = release.origin is Origin.FOLLOW or (release.origin is Origin.DEPLOY and service.version)
+    update = tx.updates.all().get(service.name) if release.origin is Origin.FOLLOW else None
+    offered = update is not None and update.state in (UpdateState.WAITING, UpdateState.UPDATING)
+    deploys = offered or (release.origin is Origin.DEPLOY and service.version)
     rejected = any(each.request.kind == Kind.DEPLOY for each in tx.approvals.rejected([service.name], release.at))
     return bool(not deploys or rejected or service.quarantined or service.rolled_back)
 

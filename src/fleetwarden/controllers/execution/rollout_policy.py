@@ -3,16 +3,20 @@
 from __future__ import annotations
 
 from fleetwarden.controllers.admission.context import PolicyContext
-from fleetwarden.domain.actions import Kind, Needed, OutboxRecord, Verdict
+from fleetwarden.domain.actions import Kind, Needed, OutboxRecord, Source, Verdict
 from fleetwarden.domain.blocks import Cause
 from fleetwarden.domain.fleet import DesiredState, Mode, Service
+from fleetwarden.domain.images import abbreviated, digest_in
 from fleetwarden.domain.policy.approvers import needed_for
+from fleetwarden.domain.policy.difference import restated
 from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.rollout_state import Rollout
 from fleetwarden.domain.rollouts import steps, versions
 from fleetwarden.domain.rollouts.versions import FORBIDDEN, SUPERSEDED
+from fleetwarden.domain.updates.model import UpdateState
+from fleetwarden.ports.stores import Tx
 
-__all__ = ["approvers_of", "ruling_on", "under_policy"]
+__all__ = ["approvers_of", "forbids_rollback", "ruling_on", "under_policy"]
 
 _HOLDS = (Cause.FREEZE, Cause.FREEZE_FILE, Cause.RESTORED, Cause.POLICY_ERROR)
 _RECHECKED = frozenset({"tier", "window"})  # the other checks limit how many changes begin
@@ -33,7 +37,7 @@ def under_policy(context: PolicyContext, record: OutboxRecord, rollout: Rollout)
     """The rollout, halted if it is forbidden or withdrawn; why it is held; and why its next replica needs approval."""
     if (service := context.configuration.fleet.services.get(record.request.target)) is None:
         return rollout, "the registry cannot be read", ""
-    if reason := _withdrawn(record, rollout, service):
+    if reason := _withdrawn(record, rollout, service) or _no_longer_offered(context.tx, record, rollout):
         return steps.halted(rollout, SUPERSEDED, reason), "", ""
     if service.mode is not Mode.LIVE:
         return rollout, f"its mode is now {service.mode}", ""
@@ -46,6 +50,27 @@ def under_policy(context: PolicyContext, record: OutboxRecord, rollout: Rollout)
         return rollout, block.reason.removeprefix("denied, ").partition("; retry")[0], ""
     new = ruling.verdict is Verdict.QUEUE_APPROVAL and _RECHECKED.intersection(ruling.queued_by) - set(rollout.waives)
     return rollout, "", f"it now requires approval ({ruling.reason})" if new and rollout.release else ""
+
+
+def forbids_rollback(context: PolicyContext, record: OutboxRecord) -> bool:
+    """Whether a rule forbids the rollback of this release. The policy's defaults are no rule."""
+    version = {"version": record.request.evidence.facts.get("version") or record.request.params.get("version", "")}
+    return context.forbidden_by_rule(restated(record.request, Kind.ROLLBACK, version))
+
+
+def _no_longer_offered(tx: Tx, record: OutboxRecord, rollout: Rollout) -> str:
+    """Why an update that has to wait is out of date, by a poll since it began, or ""."""
+    request = record.request
+    if request.source != Source.FOLLOW or (rollout.replica and not rollout.needs_person):
+        return ""
+    update = tx.updates.all().get(request.target)
+    repository = None if update is None else tx.updates.repositories().get(update.repository)
+    if update is None or repository is None or repository.checked_at <= (record.started_at or 0):
+        return ""
+    if update.state is UpdateState.CURRENT and not update.running:  # of a mixture, the earlier image
+        return "its registry no longer offers that image"
+    same = digest_in(update.available) in ("", digest_in(str(request.params["version"])))
+    return "" if same else f"its registry now offers {abbreviated(update.available)}"
 
 
 def _withdrawn(record: OutboxRecord, rollout: Rollout, service: Service) -> str:

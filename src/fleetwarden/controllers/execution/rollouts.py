@@ -19,7 +19,7 @@ from fleetwarden.controllers.admission.context import Lock as AdmissionLock
 from fleetwarden.controllers.admission.context import PolicyContext, PolicyInputs
 from fleetwarden.controllers.execution.preflight import CallPlan, outlives_the_calls
 from fleetwarden.controllers.execution.rollout_evidence import RolloutEvidence
-from fleetwarden.controllers.execution.rollout_policy import under_policy
+from fleetwarden.controllers.execution.rollout_policy import forbids_rollback, under_policy
 from fleetwarden.controllers.execution.settlement import end_rollout
 from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.domain.actions import Kind, LeaseFence, OutboxRecord, Outcome
@@ -227,7 +227,12 @@ class RolloutController:
         judged = turn.judge(rollout)
         rollout, held, unapproved = under_policy(context, record, judged)
         situation = steps.Situation(
-            now=tx.now(), block=turn.service.rollout, held=held, outage=turn.outage, unapproved=unapproved
+            now=tx.now(),
+            block=turn.service.rollout,
+            held=held,
+            outage=turn.outage,
+            unapproved=unapproved,
+            rollback_forbidden=rollout.release and rollout.stopped_old and forbids_rollback(context, record),
         )
         if self._closing and not rollout.replica:
             situation = replace(situation, held=held or "the plane is stopping")

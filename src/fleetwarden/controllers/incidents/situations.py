@@ -96,6 +96,7 @@ def situations(
             release=release,
             remedy=target,
             rollback=_rollback(history) if judged else None,
+            superseded=release is not None and history.latest is not None and _supersedes(history.latest, release),
             watched=_watched(history, observed) if watched and observed is not None else None,
             verified_at=_verified_at(tx, name) if fault is not None and fault.healthy_since is not None else 0,
             recurs=name in troubled,
@@ -172,6 +173,10 @@ def _failed(history: History, service: Service, observed: ObservedService) -> Re
         return None
     running = running_revisions(observed)
     return replace(release, runs=release.runs and (not running or any(map(release.revision.matches, running))))
+
+
+def _supersedes(latest: Release, failed: Release) -> bool:
+    return latest.number > failed.number and not latest.is_rollback
 
 
 def _rollback(history: History) -> Release | None:

@@ -661,8 +661,9 @@ def _more_urgent(first: Block | None, second: Block | None) -> bool:
 
 def _status(service: str, code: str, reason: str, at: Micros, kind: str = "") -> ReconcileStatus:
     cause = _CAUSES.get(code)
-    if reason.startswith(prefix := f"{ON_REQUEST_ONLY}: "):
-        cause, reason = Cause.ON_REQUEST, reason.removeprefix(prefix)
+    refusal_code, _, explanation = reason.partition(": ")  # see `FleetActuator.refusal`
+    if refusal_code == ON_REQUEST_ONLY:
+        cause, reason = Cause.ON_REQUEST, explanation
     block = None if cause is None else Block(cause=cause, reason=reason, service=service, kind=kind)
     return ReconcileStatus(code=code, reason=reason, kind=kind, at=at, block=block)
 

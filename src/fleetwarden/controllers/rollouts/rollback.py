@@ -23,8 +23,9 @@ from fleetwarden.controllers.runtime.worker import Step
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.versions import remedy_of
 from fleetwarden.controllers.state.watch_finish import FollowUpResult, describe_failure
-from fleetwarden.domain.actions import ActionRequest, Kind, LeaseFence, Source
-from fleetwarden.domain.availability.allowance import keeps_crashing
+from fleetwarden.domain.actions import ActionRequest, Kind, LeaseFence, Source, Verdict
+from fleetwarden.domain.availability.allowance import keeps_crashing, may_hold_data
+from fleetwarden.domain.availability.judgement import is_healthy
 from fleetwarden.domain.blocks import Block
 from fleetwarden.domain.contract.lifecycle import IntentOperation, SignalSummaryRef
 from fleetwarden.domain.contract.records import RollbackPolicy
@@ -33,7 +34,8 @@ from fleetwarden.domain.identifiers import SECOND, Micros, digest, seconds
 from fleetwarden.domain.reconciliation.planner import PlannedAction
 from fleetwarden.domain.rollouts.progression import ATTEMPTS_MAX
 from fleetwarden.domain.rollouts.releases import APPROVAL, FailureCause, History, Origin, Release
-from fleetwarden.domain.rollouts.rollback import NoRollback, Outlook, Target
+from fleetwarden.domain.rollouts.rollback import NoRollback, Outlook, Target, crashed_once
+from fleetwarden.domain.rollouts.versions import DATA_STAYS
 from fleetwarden.domain.rollouts.watch import DeployWatch, OnFail
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store
@@ -43,6 +45,7 @@ __all__ = ["AGAIN_S", "PATIENCE_S", "Refusal", "WatchFollowUp"]
 AGAIN_S = 5.0  # retry delay when a proposal is not yet possible
 BUSY_S = 1.0  # shorter for a busy target, which may be under continual repair
 PATIENCE_S = 3_600.0  # time from the verdict until the follow-up is left to operators
+RESTART_S = 60.0  # the least time for a release to serve again after one crash
 HELD_S = 10.0  # retry delay during a freeze or storm
 HELD_MAX: Micros = 86_400 * SECOND  # time limit from the verdict while a freeze or storm blocks it
 
@@ -122,8 +125,10 @@ class WatchFollowUp:
             return self._escalated(watch, f"gave up after {ATTEMPTS_MAX} rollbacks to {target.name}")
         if any(each.status is InstanceStatus.STARTING for each in _protected(release, seen)):
             return self._later(watch, AGAIN_S, f"a replica of {watch.service} is within its start allowance", held=True)
-        failed = f"version {watch.version or 'unversioned'} failed watch {watch.id} ({watch.reason[:300]})"
-        need = PlannedAction(kind=Kind.ROLLBACK, params=target.params, reason=f"{failed}; {target.reason}")
+        has_data = may_hold_data(service, seen, needs_volume=self._observations.allowances.needs_volume(service))
+        how = "was halted" if release.halted else f"failed watch {watch.id}"
+        reason = f"version {watch.version or 'unversioned'} {how} ({watch.reason[:300]}); {target.reason}"
+        need = PlannedAction(kind=Kind.ROLLBACK, params=target.params, reason=reason + f"; {DATA_STAYS}" * has_data)
         request = request_for(
             need,
             service,
@@ -133,7 +138,13 @@ class WatchFollowUp:
             by=Source.DEPLOY_WATCH,
             acting=self._acting,
         )
-        if why := _needs_approval(history, release, service, seen):
+        why, provisional = _needs_approval(history, release, service, seen), False
+        if has_data and not why and crashed_once(release, seen) and not self._is_queued(request):
+            if provisional := is_healthy(seen):
+                why = "the release serves again after one crash, and the earlier one may not work with its data"
+            elif seen.observed_at < (watch.ended_at or 0) + _restart_time(seen):
+                return Step.later(AGAIN_S, f"{watch.service} is starting again after one crash")
+        if why:
             request = replace(
                 request, evidence=replace(request.evidence, facts={**request.evidence.facts, APPROVAL: why})
             )
@@ -147,7 +158,14 @@ class WatchFollowUp:
                 held=True,
             )
         [admission] = self._gate.admit([request], fence=fence)
-        return self._answered(watch, target, admission)
+        step = self._answered(watch, target, admission)
+        return replace(step, provisional=provisional) if isinstance(step, FollowUpResult) and step.approval else step
+
+    def _is_queued(self, request: ActionRequest) -> bool:
+        """Whether policy requires approval in any case."""
+        inputs = PolicyInputs(self._configuration)
+        ruling = self._store.read(lambda tx: inputs.open(tx, [request.target]).evaluate(request))
+        return ruling.verdict is Verdict.QUEUE_APPROVAL
 
     def _postponed(self, request: ActionRequest) -> Block | None:
         inputs = PolicyInputs(self._configuration)
@@ -258,7 +276,8 @@ class WatchFollowUp:
         return replace(self._result_with_notice(watch, severity, f"no action is taken: {why}"), refusal=why)
 
     def _result_with_notice(self, watch: DeployWatch, severity: str, what: str, *, action: int = 0) -> FollowUpResult:
-        summary = f"{describe_failure(watch)}: {what}"
+        release = self._store.read(lambda tx: tx.releases.of(watch.service)).of_watch(watch.seq)
+        summary = f"{describe_failure(watch, release)}: {what}"
         return FollowUpResult(after_s=None, note=what, severity=severity, told=summary, action=action)
 
 
@@ -272,6 +291,10 @@ def _needs_approval(history: History, release: Release, service: Service, seen: 
         return "another tool has applied this failed revision again"
     owned = "another tool made the release, and may own it (see rollout.roll_back_external)"
     return "" if service.rollout.roll_back_external else owned
+
+
+def _restart_time(seen: ObservedService) -> Micros:
+    return int(max([RESTART_S, *(each.start_grace_s or each.start_period_s for each in seen.instances)]) * SECOND)
 
 
 def _protected(release: Release, seen: ObservedService) -> list[ObservedInstance]:

@@ -28,6 +28,7 @@ from fleetwarden.domain.lifecycles import OutboxState
 from fleetwarden.domain.reconciliation.dependencies import RECONNECT, dependencies_of, outage_among
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts import versions
+from fleetwarden.domain.rollouts.releases import Rollback
 from fleetwarden.domain.rollouts.watch import (
     DeployWatch,
     Findings,
@@ -212,8 +213,7 @@ class DeployWatches:
             elif step.after_s is None:
                 tx.watches.followed(watch.seq, step.note)
                 if isinstance(step, FollowUpResult) and step.key:
-                    links = {"approval_seq": step.approval, "action_seq": step.action or None}
-                    releases.rollback_decided(tx, watch.service, step.key, refusal=step.refusal, **links)
+                    releases.rollback_decided(tx, watch.service, step.rollback)
                 if isinstance(step, FollowUpResult) and step.told:
                     notify_watch(tx, watch, step.severity, step.told)
                 tx.work.complete(item.seq, item.token, {"status": watch.status.value, "note": step.note})
@@ -238,7 +238,7 @@ class DeployWatches:
                 and release.rollback
             ):
                 refusal = f"its rollback could not be proposed: {error}"
-                releases.rollback_decided(tx, watch.service, release.rollback.key, refusal=refusal)
+                releases.rollback_decided(tx, watch.service, Rollback(key=release.rollback.key, refusal=refusal))
 
         self._store.transact("watch_put_off", run)
 

@@ -7,11 +7,11 @@ from collections.abc import Collection
 from fleetwarden.domain.actions import ActionRequest, OutboxRecord, Outcome, Revision
 from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.domain.rollouts import progression
-from fleetwarden.domain.rollouts.releases import History, Release
+from fleetwarden.domain.rollouts.releases import History, Release, Rollback
 from fleetwarden.domain.rollouts.revisions import releases_edit
 from fleetwarden.domain.rollouts.rollback import as_observed
 from fleetwarden.domain.rollouts.versions import ROLLOUTS
-from fleetwarden.domain.rollouts.watch import RECOVERY, DeployWatch, WatchVerdict
+from fleetwarden.domain.rollouts.watch import RECOVERY, DeployWatch, WatchStatus, WatchVerdict
 from fleetwarden.ports.stores import Tx
 
 __all__ = [
@@ -20,6 +20,7 @@ __all__ = [
     "is_release",
     "observed",
     "quarantine_cleared",
+    "rollback_accepted",
     "rollback_decided",
     "rollback_lost",
     "rollback_rejected",
@@ -60,25 +61,24 @@ def watch_began(tx: Tx, watch: DeployWatch, replaced: DeployWatch | None) -> Non
 
 def watch_ended(tx: Tx, watch: DeployWatch, verdict: WatchVerdict, *, rolls_back: bool) -> Release | None:
     """Returns the release that this watch has judged or kept, if any."""
-    if not (watch.changes_version or watch.proven):
+    if not (watch.changes_version or watch.proven or watch.status is WatchStatus.FAILED):
         return None
     before = tx.releases.of(watch.service)
     after = tx.releases.change(
         watch.service, lambda history: progression.watch_ended(history, watch, verdict, rolls_back=rolls_back)
     )
+    if not (watch.changes_version or watch.proven):
+        return None
     moved = (each for each in after.releases if each.runs and each != before.numbered(each.number))
     return after.of_watch(watch.seq) or next(moved, None)
 
 
-def rollback_decided(
-    tx: Tx, service: str, key: str, *, approval_seq: int | None = None, action_seq: int | None = None, refusal: str
-) -> None:
-    tx.releases.change(
-        service,
-        lambda history: progression.rollback_decided(
-            history, key, approval_seq=approval_seq, action_seq=action_seq, refusal=refusal
-        ),
-    )
+def rollback_decided(tx: Tx, service: str, decision: Rollback) -> None:
+    tx.releases.change(service, lambda history: progression.rollback_decided(history, decision))
+
+
+def rollback_accepted(tx: Tx, service: str) -> None:
+    tx.releases.change(service, progression.rollback_accepted)
 
 
 def rollback_lost(tx: Tx, watch: DeployWatch) -> None:

@@ -18,7 +18,7 @@ from fleetwarden.domain.incidents.faults import RELAPSE
 from fleetwarden.domain.incidents.wording import action_phrase
 from fleetwarden.domain.lifecycles import Phase
 from fleetwarden.domain.notifications.kinds import NoticeKind
-from fleetwarden.domain.rollouts.releases import EXTERNAL, Origin, Release
+from fleetwarden.domain.rollouts.releases import EXTERNAL, Origin, Release, Rollback
 from fleetwarden.domain.rollouts.versions import ROLLOUTS
 from fleetwarden.domain.rollouts.watch import RECOVERY, DeployWatch, OnFail, Sight, WatchStatus, WatchVerdict, proves
 from fleetwarden.ports.stores import Tx
@@ -40,7 +40,18 @@ class FollowUpResult(Step, frozen=True, kw_only=True):
     action: int = 0
     key: str = ""
     approval: int | None = None
+    provisional: bool = False
     refusal: str = ""
+
+    @property
+    def rollback(self) -> Rollback:
+        return Rollback(
+            key=self.key,
+            approval_seq=self.approval,
+            action_seq=self.action or None,
+            provisional=self.provisional,
+            refusal=self.refusal,
+        )
 
 
 def end_watch(tx: Tx, watch: DeployWatch, verdict: WatchVerdict) -> DeployWatch:
@@ -66,7 +77,7 @@ def end_watch(tx: Tx, watch: DeployWatch, verdict: WatchVerdict) -> DeployWatch:
         aside = "" if quarantined is None else f"; version {quarantined.version} is in quarantine ({quarantined.id})"
         if release is not None and release.origin is Origin.ROLLBACK:
             aside = "; that revision worked before, so look at what was not restored, such as its data or a dependency"
-        summary = f"{describe_failure(ended)}: {verdict.reason}{aside}"
+        summary = f"{describe_failure(ended, release)}: {verdict.reason}{aside}"
         crashed = not (follows or ended.changes_version) and ended.last is Sight.DOWN
         if crashed:  # its repair goes on, so this alone wakes nobody
             escalate_service(tx, ended.service, RELAPSE, verdict.reason)
@@ -100,9 +111,11 @@ def _keep(tx: Tx, watch: DeployWatch, release: Release) -> None:
         )
 
 
-def describe_failure(watch: DeployWatch) -> str:
+def describe_failure(watch: DeployWatch, release: Release | None = None) -> str:
     """The beginning of a sentence about a failed watch."""
     version = f" {watch.version}" if watch.changes_version and watch.version else ""
+    if release is not None and release.halted:
+        return f"{watch.service}{version} was halted"
     return f"{watch.service}{version} failed after {_occasion(watch)}"
 
 

@@ -50,6 +50,7 @@ __all__ = [
     "WORK_KIND",
     "begin_watch",
     "fail_rollout",
+    "follow_up_again",
     "had_no_effect",
     "is_watched",
     "on_trial",
@@ -332,6 +333,11 @@ def requeue_rollback(tx: Tx, request: ActionRequest, delay: Micros = 0) -> None:
     release = tx.releases.of(request.target).of_rollback(request.key)
     if release is not None and release.watch_seq is not None:
         for watch in tx.watches.these([release.watch_seq]).values():
-            releases.rollback_lost(tx, watch)
-            tx.watches.follow_again(watch.seq)
-            tx.work.enqueue(step_of(watch, tx.now() + delay))
+            follow_up_again(tx, watch, delay)
+
+
+def follow_up_again(tx: Tx, watch: DeployWatch, delay: Micros = 0) -> None:
+    """Have the rollback of this failed watch proposed under a new key."""
+    releases.rollback_lost(tx, watch)
+    tx.watches.follow_again(watch.seq)
+    tx.work.enqueue(step_of(watch, tx.now() + delay))

@@ -19,7 +19,7 @@ from fleetwarden.controllers.reconciler.controller import request_for
 from fleetwarden.controllers.runtime.readiness import Readiness
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.image_verdicts import quarantined_digests
-from fleetwarden.controllers.updates.notices import notify_of_repository, notify_of_update
+from fleetwarden.controllers.updates.notices import as_announced, notify_of_repository, notify_of_update
 from fleetwarden.controllers.updates.planner import UpdatePlanner
 from fleetwarden.controllers.updates.poller import RepositoryPoller
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, LeaseFence, Source
@@ -192,8 +192,8 @@ class UpdateController:
         polled: Sequence[Repository],
         unused: Sequence[str],
     ) -> None:
-        states = {each.service: each for each in updates}
-        changed = [each for each in updates if each != before.get(each.service)]
+        states = {each.service: as_announced(each, before.get(each.service)) for each in updates}
+        changed = [each for each in states.values() if each != before.get(each.service)]
         gone = before.keys() - states.keys()
 
         def write(tx: Tx) -> None:

@@ -2,23 +2,30 @@
 
 from __future__ import annotations
 
+from msgspec.structs import replace
+
 from fleetwarden.domain.actions import Source
 from fleetwarden.domain.images import abbreviated
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.updates.model import Repository, Update, UpdateState
 from fleetwarden.ports.stores import Tx
 
-__all__ = ["notify_of_repository", "notify_of_update"]
+__all__ = ["as_announced", "notify_of_repository", "notify_of_update"]
 
 FAILURES = 3  # consecutive failed polls
 _FOR_A_PERSON = (UpdateState.AVAILABLE, UpdateState.HELD)
 
 
+def as_announced(update: Update, before: Update | None) -> Update:
+    """With the image that people know of once this state is stored."""
+    shown = (each.available for each in (update, before) if each and (each.approval or each.state in _FOR_A_PERSON))
+    return replace(update, announced=next(filter(None, shown), "" if before is None else before.announced))
+
+
 def notify_of_update(tx: Tx, update: Update, before: Update | None) -> None:
     """Once for each image, when it is first found or has become old enough."""
-    known = before is not None and before.available == update.available and before.state in _FOR_A_PERSON
-    answered = before is not None and before.available == update.available and before.approval
-    if update.state in _FOR_A_PERSON and update.available and not (known or answered):
+    known = "" if before is None else as_announced(before, before).announced
+    if update.state in _FOR_A_PERSON and update.available not in ("", known):
         label = f" (version {update.version_label})" if update.version_label else ""
         summary = f"{update.service}: {abbreviated(update.available)}{label} is available; {update.reason}"
         _write(tx, update.service, "info", summary)

@@ -18,11 +18,14 @@ from fleetwarden.controllers.reconciler.backoff import ProposalFilter
 from fleetwarden.controllers.state.image_verdicts import quarantined_digests
 from fleetwarden.controllers.updates.history import Attempt, Stage, attempt_of, change_in_progress, release_of_tag
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, Source, Verdict
+from fleetwarden.domain.availability.judgement import has_failed
+from fleetwarden.domain.availability.outages import OUTAGE_MIN
 from fleetwarden.domain.blocks import Block, Cause
 from fleetwarden.domain.fleet import DesiredState, Presence, ServiceStatus
-from fleetwarden.domain.identifiers import Micros
+from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.images import digest_in
 from fleetwarden.domain.lifecycles import OPEN_RECORDS, ApprovalState
+from fleetwarden.domain.rollouts.releases import Origin
 from fleetwarden.domain.rollouts.watch import Quarantine
 from fleetwarden.domain.updates.candidates import Follower, compared, same_image
 from fleetwarden.domain.updates.model import Image, Repository, Update, UpdateState
@@ -80,10 +83,16 @@ class UpdatePlanner:
         self._requested_at = requested_at
         self._fleet = context.configuration.fleet
         self._quarantines = quarantined_digests(self._tx)
-        self._free = CONCURRENT_MAX - sum(
-            each.request.source == Source.FOLLOW for each in self._tx.outbox.in_state(*OPEN_RECORDS)
-        )
+        self._open = self._tx.releases.open()
+        self._free = CONCURRENT_MAX - len(self._rolling_out())
         self._chosen: dict[str, ActionRequest] = {}
+
+    def _rolling_out(self) -> set[str]:
+        """An orchestrator goes on after the action has ended."""
+        requests = (each.request for each in self._tx.outbox.in_state(*OPEN_RECORDS))
+        watched = ((name, each.watched) for name, each in self._open.items())
+        unready = (name for name, each in watched if each and each.origin is Origin.FOLLOW and each.ready_at is None)
+        return {*unready, *(each.target for each in requests if each.source == Source.FOLLOW)}
 
     def plan(
         self, followers: Sequence[Follower], repositories: Mapping[str, Repository], before: Mapping[str, Update]
@@ -104,7 +113,8 @@ class UpdatePlanner:
             for digest in follower.image.digests:
                 running[digest].append(member)
             known = before.get(member.name)
-            settled = known is not None and replace(known, verified=()) == update and not self._quarantined(follower)
+            same = known is not None and replace(known, verified=(), announced="") == update
+            settled = same and not self._quarantined(follower)
             if known is not None and settled and known.verified == follower.image.digests:
                 member.update = known
             elif not (settled and follower.reference.digest):
@@ -155,7 +165,7 @@ class UpdatePlanner:
             return
         if trial is None:
             ready = [member for member in ready if self._is_permitted(member)]
-            ready.sort(key=lambda each: (not each.automatic, self._runs_no_failed_image(each), self._exposure(each)))
+            ready.sort(key=lambda each: (not each.automatic, not self._needs_fix(each), self._exposure(each)))
         for member in ready:
             if trial is not None:
                 member.set(UpdateState.WAITING, f"{trial.name} takes it first")
@@ -166,9 +176,29 @@ class UpdatePlanner:
         """Whether the cause of its approval has gone, as after an edit of the policy."""
         return precheck(self._context, self._request_of(member.follower, member.update))[1] is None
 
-    def _runs_no_failed_image(self, member: _Member) -> bool:
+    def _needs_fix(self, member: _Member) -> bool:
+        """Whether it runs an image that has failed, or has not recovered from one."""
         follower = member.follower
-        return follower.observed.version not in follower.service.aside and self._quarantined(follower) is None
+        failed = follower.observed.version in follower.service.aside or self._quarantined(follower) is not None
+        return failed or self._is_unrecovered(member)
+
+    def _is_unrecovered(self, member: _Member) -> bool:
+        """Whether a release was taken back, and the earlier revision does not start either."""
+        history, observed = self._open.get(member.name), member.follower.observed
+        if history is None or not history.unrecovered or observed.observed_at <= history.at:
+            return False
+        starts = ((each.starting_since or 0, each.start_period_s) for each in observed.instances if each.protected)
+        late = [observed.observed_at - since > max(OUTAGE_MIN, period_s * SECOND) for since, period_s in starts]
+        return all(late) if late else has_failed(observed)
+
+    def _earlier_change(self, member: _Member) -> str:
+        """A fix does not wait for the verdict on a rollback that has not helped."""
+        reason = change_in_progress(self._tx, member.name)[1]
+        if reason and self._is_unrecovered(member) and (watched := self._open[member.name].watched):
+            acting = self._tx.outbox.rollout_of(member.name) or self._tx.outbox.open_of(member.name)
+            if watched.is_rollback and acting is None:
+                return ""
+        return reason or "it is rolling out" * member.follower.observed.rolling_out
 
     def _exposure(self, member: _Member) -> tuple[int, bool, str]:
         """Least where no service depends on it, and other replicas serve while the first is replaced."""
@@ -191,9 +221,9 @@ class UpdatePlanner:
             member.set(UpdateState.HELD, reason)
         elif observed.presence is not Presence.STARTED or service.desired is DesiredState.STOPPED or not observed.total:
             member.set(UpdateState.HELD, "it is not running")
-        elif (reason := change_in_progress(self._tx, member.name)[1]) or observed.rolling_out:
-            member.set(UpdateState.WAITING, f"an earlier change is not finished: {reason or 'it is rolling out'}")
-        elif observed.status is not ServiceStatus.UP and self._runs_no_failed_image(member):
+        elif reason := self._earlier_change(member):
+            member.set(UpdateState.WAITING, f"an earlier change is not finished: {reason}")
+        elif observed.status is not ServiceStatus.UP and not self._needs_fix(member):
             reason = "it is not healthy, so a new image could not be judged"
             member.set(UpdateState.HELD, reason, command=member.by_hand)
         elif other := [each for each in self._tx.approvals.open_of(member.name, Kind.DEPLOY) if not _outdated(each)]:

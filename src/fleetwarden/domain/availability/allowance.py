@@ -22,6 +22,7 @@ __all__ = [
     "EXCEEDED",
     "allowance_s",
     "keeps_crashing",
+    "may_hold_data",
     "names_database",
     "with_allowance",
 ]
@@ -49,6 +50,12 @@ def allowance_s(block: RolloutBlock, *, has_volume: bool, needs_volume: bool, re
     """Only a release can be migrating the data of a dependency."""
     holds_data = has_volume or (needs_volume and release) if block.reversible is None else not block.reversible
     return block.start_allowance_s if holds_data else 0.0
+
+
+def may_hold_data(service: Service, observed: ObservedService, *, needs_volume: bool) -> bool:
+    """Whether a release of it may have changed data. `needs_volume`: a declared dependency has one."""
+    needs_volume = needs_volume or observed.needs_volume
+    return bool(allowance_s(service.rollout, has_volume=observed.has_volume, needs_volume=needs_volume, release=True))
 
 
 def with_allowance(

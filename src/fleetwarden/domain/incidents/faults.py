@@ -86,7 +86,7 @@ class Situation(Record):
 
     - `running`: the request that is being executed. `changing`: the observation may show that, and no failure.
     - `release`: its last release that failed. `remedy`: the rollback for that one.
-    - `rollback`: its latest release, if that is a rollback.
+    - `rollback`: its latest release, if that is a rollback. `superseded`: it is a newer one than `release`.
     - `watched`: the version of a release that is still being judged, or None.
     - `verified_at`: when a watch last succeeded with every replica ready.
     - `recurs`: it had an incident a short while ago.
@@ -107,6 +107,7 @@ class Situation(Record):
     release: Release | None = None
     remedy: Target | NoRollback | None = None
     rollback: Release | None = None
+    superseded: bool = False
     watched: str | None = None
     verified_at: Micros = 0
     recurs: bool = False
@@ -374,6 +375,7 @@ def _failing(
     if release is not None:
         notify_at = min(notify_at, _failed_at(release) + FOLLOW_UP_MAX * release.undecided)
         handled = (release.undecided and not frozen) or (situation.running is not None and not _approvals(situation))
+        handled = handled or _is_on_probation(release, observed)
     else:
         handled = fault.escalated_at is None or restored
         notify_at = notify_at if fault.escalated_at is None else min(notify_at, fault.escalated_at)
@@ -397,6 +399,11 @@ def _failing(
     )
 
 
+def _is_on_probation(release: Release | None, observed: ObservedService) -> bool:
+    """Whether it serves after one crash, and only its data keeps it from being rolled back."""
+    return bool(release and release.rollback and release.rollback.provisional) and is_healthy(observed)
+
+
 def _title(
     fault: Fault, observed: ObservedService, release: Release | None, watched: str | None, *, restored: bool
 ) -> str:
@@ -404,7 +411,9 @@ def _title(
         return f"{fault.service} has failed and cannot be observed"
     if observed.presence is not Presence.STARTED:
         return f"{fault.service} is not started"
-    if release is not None:
+    if release is not None and release.halted:
+        state = "has a halted rollout"
+    elif release is not None:
         state = (
             f"{abbreviated(release.revision.version)} failed" if release.revision.version else "has a failed release"
         )
@@ -502,6 +511,9 @@ def _plan(situation: Situation, observed: ObservedService, release: Release | No
         steps.append(remedies.clear_quarantine(name, release.revision.version))
     if not _approvals(situation) and (left := _left_alone(situation, observed)) is not None:
         progress, steps, blocked_by = left[0], [left[1], remedies.inspect(name)], ""
+    if running is None and _is_on_probation(release, observed):
+        progress = "It serves again after one crash, and the earlier revision may not work with its data"
+        steps.insert(0, remedies.inspect(name, "It is kept if it passes another watch. Read its logs"))
     progress, steps = _after_rollback(situation, observed) or (progress, steps)
     progress = progress or _tag_in_quarantine(situation.service, release)
     steps = _past_denial(steps, situation.denial)
@@ -576,7 +588,10 @@ def _recovering(fault: Fault, situation: Situation, observed: ObservedService, r
             runs = f"{other or 'its earlier revision'} runs again"
             if release is not None and release.runs:
                 runs = "is kept" if release.phase is Phase.KEPT else "is left running"
-            title = abbreviated(f"{name} {fault.failed_version or 'had a release that'} failed and {runs}, {ready}")
+            elif situation.superseded:
+                runs = f"{other or 'a newer revision'} has replaced it"
+            how = "was halted" if release is not None and release.halted else "failed"
+            title = abbreviated(f"{name} {fault.failed_version or 'had a release that'} {how} and {runs}, {ready}")
             fault = replace(fault, cause=_release_failure(fault, situation) or fault.cause)
         elif fault.observer:
             title = f"{name} is observed again, {ready}"

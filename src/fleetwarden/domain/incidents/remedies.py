@@ -94,8 +94,9 @@ def roll_back(service: str, version: str, current: str = "") -> NextStep:
 
 
 def restore_rest(service: str) -> NextStep:
-    label = "Restore the rest with the tool that released it, as by helm rollback, and restart a replica to confirm"
-    return NextStep(action=Remedy.INSPECT, label=label, command=f"fleetwarden explain {service}", service=service)
+    label = "Restore the rest with the tool that released it, as by helm rollback, and then close this incident"
+    command = f"fleetwarden rollout accept {service}"
+    return NextStep(action=Remedy.INSPECT, label=label, command=command, service=service)
 
 
 def restart(service: str, replica: str, label: str) -> NextStep:

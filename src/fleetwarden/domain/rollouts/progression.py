@@ -31,6 +31,7 @@ __all__ = [
     "action_ended",
     "observed",
     "quarantine_cleared",
+    "rollback_accepted",
     "rollback_decided",
     "rollback_lost",
     "rollback_rejected",
@@ -101,7 +102,8 @@ def action_ended(
     """Without an outcome, its call did not begin. If it is `watched`, its watch begins in the same transaction."""
     if (release := history.rolling) is None or release.action_seq != record.seq:
         return history
-    history = replace(history, at=now)
+    reverted = record.rollout is not None and record.rollout.stopped_old and not (outcome and outcome.ok)
+    history = replace(history, at=now, unrecovered=history.unrecovered or reverted or release.is_rollback)
     if outcome is None or not (watched or outcome.code == "partial"):
         return _with(history, _moved(release, Phase.CANCELLED, runs=False, at=now))
     definition = str(outcome.evidence.get(revisions.DEFINITION, release.revision.definition))
@@ -158,7 +160,7 @@ def observed(history: History, running: Running, at: Micros, *, external: bool) 
         after = _with(after, replace(owner, revision=completed, runs=True, ready_at=ready_at))
         owners.add(owner.number)
     after = _closed(_each(after, lambda each: each if each.number in owners else replace(each, runs=False)))
-    after = replace(after, unconfirmed=None)
+    after = replace(after, unconfirmed=None, unrecovered=after.unrecovered and not running.healthy)
     return history if after == history else replace(after, at=at)
 
 
@@ -200,6 +202,8 @@ def watch_began(history: History, watch: DeployWatch, replaced: DeployWatch | No
 def watch_ended(history: History, watch: DeployWatch, verdict: WatchVerdict, *, rolls_back: bool) -> History:
     now = watch.ended_at or 0
     if not watch.changes_version:
+        if watch.status is WatchStatus.FAILED:
+            return _each(history, lambda each: replace(each, relapsed=True) if each.phase is Phase.FAILED else each)
         return _passed_again(history, watch) if watch.proven else history
     if (release := history.of_watch(watch.seq)) is None or release.phase is not Phase.WATCHING:
         return history
@@ -212,7 +216,8 @@ def watch_ended(history: History, watch: DeployWatch, verdict: WatchVerdict, *, 
         cause = verdict.cause or (FailureCause.CHECK if failing else FailureCause.UNHEALTHY)
         failure = Failure(cause=cause, at=now, text=watch.reason[:TEXT_MAX])
         rollback = Rollback(key=_key(watch, 0)) if rolls_back else None
-        return _with(history, _moved(release, Phase.FAILED, failure=failure, rollback=rollback))
+        failed = _moved(release, Phase.FAILED, failure=failure, rollback=rollback)
+        return replace(_with(history, failed), unrecovered=True)
     if watch.proven or (watch.status is WatchStatus.SUCCESS and not (watch.version or watch.findings.partial)):
         return _after_success(history, _moved(release, Phase.PASSED, verified=True))
     if watch.status is WatchStatus.REPLACED:
@@ -247,13 +252,10 @@ def _after_success(history: History, release: Release) -> History:
     return _with(_each(history, superseded), release)
 
 
-def rollback_decided(
-    history: History, key: str, *, approval_seq: int | None = None, action_seq: int | None = None, refusal: str = ""
-) -> History:
-    if (release := history.of_rollback(key)) is None or release.rollback is None:
+def rollback_decided(history: History, decision: Rollback) -> History:
+    if (release := history.of_rollback(decision.key)) is None or release.rollback is None:
         return history
-    links = {"approval_seq": approval_seq, "action_seq": action_seq}
-    rollback = replace(release.rollback, decided=True, refusal=refusal[:TEXT_MAX], **links)
+    rollback = replace(decision, attempt=release.rollback.attempt, decided=True, refusal=decision.refusal[:TEXT_MAX])
     return _with(history, replace(release, rollback=rollback))
 
 
@@ -263,6 +265,11 @@ def rollback_lost(history: History, watch: DeployWatch) -> History:
         return history
     attempt = release.rollback.attempt + 1
     return _with(history, replace(release, rollback=Rollback(key=_key(watch, attempt), attempt=attempt)))
+
+
+def rollback_accepted(history: History) -> History:
+    """A person has dealt with the part that a rollback could not restore."""
+    return _each(history, lambda each: replace(each, unrestored=""))
 
 
 def rollback_rejected(history: History) -> History:

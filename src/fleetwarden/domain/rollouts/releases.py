@@ -67,6 +67,7 @@ class Rollback(Record, omit_defaults=True):
     decided: bool = False
     approval_seq: int | None = None
     action_seq: int | None = None
+    provisional: bool = False  # it needs that approval only for as long as the release does not fail again
     refusal: str = ""  # why none was proposed or allowed
 
 
@@ -90,16 +91,21 @@ class Release(Record, omit_defaults=True):
     resumed: int = 0  # how many such watches it has had
     failure: Failure | None = None
     rollback: Rollback | None = None
+    relapsed: bool = False  # its service has failed another watch since
     rejected: bool = False  # by a person: its rollback
     cleared: bool = False  # by a person: its quarantine
     recheck_at: Micros = 0  # no watch of its recovery begins earlier
     verified: bool = False  # it has passed a whole watch with its checks
 
     @property
+    def halted(self) -> bool:
+        return self.failure is not None and self.failure.cause is FailureCause.HALTED
+
+    @property
     def has_failed(self) -> bool:
         """Whether a failure counts against its revision."""
         failure = self.failure
-        if failure is None or failure.cause is FailureCause.HALTED or self.phase is Phase.KEPT:
+        if failure is None or self.halted or self.phase is Phase.KEPT:
             return False
         return self.origin is not Origin.ROLLBACK or (self.ready_at or 0) <= failure.at  # it worked before
 
@@ -146,10 +152,11 @@ class History(Record, omit_defaults=True):
     at: Micros = 0
     withheld: tuple[str, ...] = ()  # the versions that rollbacks have left since the last deploy
     unconfirmed: int | None = None  # the number of an own release that no observation has shown yet
+    unrecovered: bool = False  # the service has not been fully ready since a release failed or was taken back
 
     @property
     def is_open(self) -> bool:
-        return self.unconfirmed is not None or any(each.is_open for each in self.releases)
+        return self.unconfirmed is not None or self.unrecovered or any(each.is_open for each in self.releases)
 
     @property
     def effective(self) -> list[Release]:

@@ -14,7 +14,7 @@ from fleetwarden.domain.identifiers import JsonValue, show_id
 from fleetwarden.domain.lifecycles import Phase
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts import progression, revisions, versions
-from fleetwarden.domain.rollouts.releases import History, Origin, Release, running_revisions
+from fleetwarden.domain.rollouts.releases import FailureCause, History, Origin, Release, running_revisions
 from fleetwarden.domain.rollouts.restoring import cannot_restore
 
 __all__ = [
@@ -24,6 +24,7 @@ __all__ = [
     "Target",
     "as_observed",
     "checked",
+    "crashed_once",
     "obsolete",
     "remedy",
     "revision_named",
@@ -138,6 +139,14 @@ def obsolete(history: History, number: int, service: Service, seen: ObservedServ
     if release.phase is not Phase.FAILED or gone:
         return NoRollback(reason=f"version {version} is no longer running", outlook=Outlook.DONE)
     return None
+
+
+def crashed_once(release: Release, seen: ObservedService) -> bool:
+    """Whether its only failure is that the platform has restarted replicas of it once."""
+    if release.failure is None or release.failure.cause is not FailureCause.UNHEALTHY or release.relapsed:
+        return False
+    own = (each for each in seen.instances if not each.outdated and each.version == release.revision.version)
+    return bool(release.ready_at or release.partial) and max((each.restarts for each in own), default=0) == 1
 
 
 def remedy(

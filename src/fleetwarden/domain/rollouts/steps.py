@@ -22,7 +22,7 @@ from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollout_state import Halt, Rollout, Step, Verb
 from fleetwarden.domain.rollouts.revisions import releases_edit
-from fleetwarden.domain.rollouts.versions import NOT_UP, ROLLOUTS, SHARED_OUTAGE, SUPERSEDED
+from fleetwarden.domain.rollouts.versions import DATA_STAYS, NOT_UP, ROLLOUTS, SHARED_OUTAGE, SUPERSEDED
 from fleetwarden.domain.specs.rollout import RolloutBlock
 
 __all__ = [
@@ -119,6 +119,7 @@ class Situation(Record):
     held: str = ""
     outage: str = ""
     unapproved: str = ""
+    rollback_forbidden: bool = False  # by a rule
 
 
 def is_rolling(request: ActionRequest) -> bool:
@@ -212,7 +213,9 @@ def _after_failures(rollout: Rollout, view: View, situation: Situation) -> Rollo
         if copy.life is Life.EXITED and copy.identity in rollout.excused:  # its repair may be in backoff
             return replace(rollout, excused_at=situation.now, waiting=f"{_named(name)} awaits its repair")
         if situation.now >= rollout.excused_at + RECOVERY:
-            detail = copy.detail or ("it was restarted" if copy.identity != rollout.replaced[name] else copy.life.value)
+            detail = copy.detail or (
+                "it exited and was restarted" if copy.identity != rollout.replaced[name] else copy.life.value
+            )
             return halted(rollout, NOT_UP, f"{_named(name)} failed after its replacement: {detail}")
         if copy.life is not Life.READY:
             return replace(rollout, waiting=f"{_named(name)} may recover from an outage")
@@ -283,7 +286,8 @@ class _Replacement:
             new = replace(new, life=Life.UNHEALTHY, detail="it crashed", never_ready=False, unreachable=False)
         self._replica, self._view, self._situation = replace(replica, new=new), view, situation
         # The old copy of such a release runs again only by an approved rollback.
-        self._irreversible = situation.block.reversible is False and rollout.release and not rollout.start_first
+        gated = situation.block.reversible is False or (situation.rollback_forbidden and bool(self._allowance_s))
+        self._irreversible = gated and rollout.release and not rollout.start_first
         others = (each for each in view.replicas if each is not replica and _is_pending(rollout, each))
         # A restart is done once its last replica is started. The watch judges that one.
         self._awaits = kind != Kind.RESTART or rollout.start_first or any(_is(each.old, Life.READY) for each in others)
@@ -317,6 +321,8 @@ class _Replacement:
         halts = halt is not None and not serves_alone
         held = self._situation.held and not (leaving or serves_alone or self._rollout.protected)
         if old is not None and ((halts and not (started and self._irreversible)) or held or self._rollout.reverting):
+            if halts and started and self._allowance_s and self._rollout.release:
+                self._rollout = replace(self._rollout, notes=tuple(dict.fromkeys((*self._rollout.notes, DATA_STAYS))))
             return self._first(
                 None if new is None else (new, True), (old, False) if leaving else None, then=Verb.RESTORE
             )

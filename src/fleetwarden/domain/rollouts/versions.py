@@ -14,6 +14,7 @@ from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedS
 __all__ = [
     "ABORTED",
     "CHECK_FAILED",
+    "DATA_STAYS",
     "FORBIDDEN",
     "IMAGE_MISSING",
     "NOT_UP",
@@ -39,6 +40,7 @@ ROLLOUTS = frozenset({Kind.DEPLOY, Kind.ROLLBACK})
 NOT_UP, CHECK_FAILED, ABORTED = "not_up", "check_failed", "aborted"
 SUPERSEDED, SHARED_OUTAGE, FORBIDDEN = "superseded", "shared_outage", "forbidden"
 UNRESTORED = "unrestored"  # in a rollback's evidence: a part of the release that a person has to take back
+DATA_STAYS = "its data is not restored"
 IMAGE_MISSING = "image_missing"  # the code of a rollout that could not pull its image, and so changed nothing
 
 

@@ -37,7 +37,7 @@ def follower_of(service: Service, observed: ObservedService | None) -> Follower 
     """The follower, or its state if there is nothing to look up."""
     block = service.follow
     assert block is not None
-    running = "" if observed is None else observed.version or "".join(each.version for each in observed.instances[:1])
+    running = "" if observed is None else observed.version or _version_of_mixture(observed)
 
     def state(state: UpdateState, reason: str) -> Update:
         return Update(
@@ -64,6 +64,12 @@ def follower_of(service: Service, observed: ObservedService | None) -> Follower 
         )
         return replace(unknown, command=f"fleetwarden deploy {service.name} {running} --reason …")
     return state(UpdateState.ERROR, "its image was built or loaded locally, so it is never replaced from a registry")
+
+
+def _version_of_mixture(observed: ObservedService) -> str:
+    """The one that has served on all replicas, if it still runs."""
+    running = [each.version for each in observed.instances]
+    return next((each.version for each in observed.revisions if each.version in running), "".join(running[:1]))
 
 
 def same_image(image: Image, digests: Iterable[str], follower: Follower, repository: Repository) -> bool:

@@ -99,6 +99,7 @@ class Update(Record):
 
     `until` is when a wait ends, `approval` the one that it waits for, and `command` what a person can do.
     `verified` are the digests of the running image if that has passed the watch of a release that named only its tag.
+    `announced` is the last image of which people were notified.
     """
 
     service: str
@@ -116,3 +117,4 @@ class Update(Record):
     approval: str = ""
     command: str = ""
     verified: tuple[str, ...] = ()
+    announced: str = ""

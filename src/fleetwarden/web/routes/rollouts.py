@@ -44,12 +44,12 @@ def command_rollout(
     caller: AnyCaller,
     plane: Plane,
     name: Name,
-    command: Literal["pause", "resume", "promote", "abort"],
+    command: Literal["pause", "resume", "promote", "abort", "accept"],
     body: Annotated[RolloutCommand, json_body(RolloutCommand)],
 ) -> Response:
-    """`pause`, `resume`, `promote` or `abort` it. 409: `no_rollout`, `not_paused`, `no_steps`.
+    """`pause`, `resume`, `promote` or `abort` it, or `accept` a partial rollback.
 
-    Body: `{reason?, full?}`. Role: operator.
+    409: `no_rollout`, `not_paused`, `no_steps`. Body: `{reason?, full?}`. Role: operator.
     """
     return answer(
         plane.remedies.rollout_control.command(caller, name, command, reason=body.reason or "", full=body.full)

@@ -37,7 +37,7 @@ __all__ = [
 ]
 
 STOP_TIMEOUT_S = 10  # the engine's default
-UNFINISHED = "interrupted action"  # begins the detail of a replica that one left behind
+UNFINISHED = "interrupted action"
 JOB_RUN_MAX: Micros = 3600 * SECOND
 PROBE_OUTPUT_MAX = 160
 WITHHELD = withheld("allow GET /containers/ID/archive")

@@ -145,10 +145,13 @@ class Endpoint:
             self.inventory.invalidate(container.id)  # no event announces another failure
         if starting_since is not None and not on_request_only:
             on_request_only = self._restart_was_futile(container)
+        halfway = container.unstarted or (container.state == "exited" and cause is ExitCause.INTERRUPTED)
+        interrupted = halfway and not (acting or container.start_error)
         if acting:
             if cause is ExitCause.INTERRUPTED or container.state == "created":
                 status, detail = InstanceStatus.STARTING, "an action is in progress"
         elif leftover is not None and cause is not ExitCause.STOPPED and container.state != "paused":
+            interrupted = True
             status, detail = InstanceStatus.DOWN, f"{UNFINISHED}: a restart completes or reverts its replacement"
         elif status is InstanceStatus.UNKNOWN and not job and self._abandoned(container):
             status, detail = InstanceStatus.DOWN, "docker compose up created it and did not start it"
@@ -175,6 +178,7 @@ class Endpoint:
             restart_due=restart_due,
             job=job,
             inactive=inactive,
+            interrupted=interrupted,
             starting_since=None if lost or looping else starting_since,
             crash_looping=(looping or container.state == "restarting") and leftover is None,
             crashed_after_s=typical_s(earlier),

@@ -173,7 +173,8 @@ class DockerFleetObserver:
                 observed = self._unknown(service, "stopped while docker compose up recreates its project", at)
             if risk := unconfirmed(service, replicas, declared, endpoint):
                 observed = replace(observed, unconfirmed=risk)
-            if any(each.never_ready and endpoint.needs_volume(each.container) for each in replicas):
+            in_doubt = (each.container for each in replicas if each.never_ready or len(services) == 1)
+            if any(map(endpoint.needs_volume, in_doubt)):
                 observed = replace(observed, needs_volume=True)
             if starts_first(service, replicas[0].container, declared):
                 observed = replace(observed, ready_in_rollout=observed.ready)

@@ -37,6 +37,7 @@ class Replica(Record):
     job: bool = False
     inactive: Inactive | None = None
     starting_since: Micros | None = None  # see `ObservedInstance`
+    interrupted: bool = False  # see `ObservedInstance`
     crash_looping: bool = False  # the engine keeps restarting it, and another restart would only reset its backoff
     crashed_after_s: float | None = None  # see `ObservedInstance`
 
@@ -162,6 +163,7 @@ def observe_containers(
             start_grace_s=replica.container.startup_s if replica.container.in_first_start else 0.0,
             incurable=replica.status is InstanceStatus.DOWN and replica.crash_looping,
             inactive=replica.inactive,
+            interrupted=replica.interrupted,
             starting_since=replica.starting_since,
             recovering=(replica.starting_since or 0) > replica.container.started_at,
             start_period_s=replica.container.start_period_s,

@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from fleetwarden.adapters.substrates.docker.actuator import DockerActuator
 from fleetwarden.adapters.substrates.docker.configuration import image_in
-from fleetwarden.adapters.substrates.docker.container import UNFINISHED, restarted_by_request
+from fleetwarden.adapters.substrates.docker.container import restarted_by_request
 from fleetwarden.adapters.substrates.docker.engine import EngineError, require_sdk
 from fleetwarden.adapters.substrates.docker.followed_images import old_image_removals, tag_move
 from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver
@@ -70,7 +70,7 @@ class DockerSubstrate:
             return _failed(record, observed, "not_done", "the Swarm service does not carry this action's key")
         targets = [seen for seen in observed.instances if str(request.params.get("replica", seen.id)) == seen.id]
         for replica in targets:
-            if replica.detail.startswith(UNFINISHED):
+            if replica.interrupted:
                 return _failed(record, observed, "interrupted", f"{replica.id}: {replica.detail}")
         version = request.params.get("version")
         if request.kind in ROLLOUTS and version == observed.version == request.evidence.facts.get("version"):

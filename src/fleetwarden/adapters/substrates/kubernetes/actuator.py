@@ -31,7 +31,7 @@ from fleetwarden.adapters.substrates.kubernetes.self_target import SelfTarget
 from fleetwarden.adapters.substrates.kubernetes.spec import STATEFUL_SET, KubernetesSpec, spec_of
 from fleetwarden.adapters.substrates.kubernetes.status import pod_status
 from fleetwarden.adapters.system import SystemClock
-from fleetwarden.domain.actions import ACTUATED_KINDS, ActionRequest, Kind, Outcome
+from fleetwarden.domain.actions import ACTUATED_KINDS, ActionRequest, Kind, Outcome, Source
 from fleetwarden.domain.errors import Conflict, FleetError, NotCalled, OutcomeUnknown, Refused, Retryable
 from fleetwarden.domain.fleet import InstanceStatus, Service
 from fleetwarden.domain.reconciliation.ownership import not_ours
@@ -159,7 +159,7 @@ class KubernetesActuator:
         self._check_deadline(call)
         written = reader.api.patch(WORKLOADS[spec.workload_kind], spec.namespace, spec.name, patch)
         self._clusters.written[spec] = time.monotonic(), written
-        if request.kind == Kind.ROLLBACK:
+        if request.kind == Kind.ROLLBACK or request.source == Source.FOLLOW:
             detail += self._return_template(reader, spec, written)
         if spec.workload_kind == STATEFUL_SET and _count(request, call.service) is None:
             try:
@@ -174,7 +174,7 @@ class KubernetesActuator:
         return Outcome(ok=True, detail=detail, evidence=evidence)
 
     def _return_template(self, reader: Reader, spec: KubernetesSpec, written: Workload) -> str:
-        """The rollback has succeeded, whatever happens here."""
+        """The action has succeeded, whatever happens here."""
         for attempt in range(ATTEMPTS_MAX):
             try:
                 manager = field_owners.return_template(reader.api, spec, written.metadata.generation)

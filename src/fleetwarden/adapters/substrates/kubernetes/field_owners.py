@@ -1,4 +1,4 @@
-"""Return the fields that a rollback has written to the tool that applies the workload.
+"""Return the fields that a rollback or an update has written to the tool that applies the workload.
 
 A patch makes the plane their manager, so the next server-side apply by Helm, the one with the fix, would conflict.
 """
