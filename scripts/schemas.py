@@ -63,6 +63,7 @@ def fleet() -> Schema:
             roll_back_external=FLAG,
             reversible=FLAG,
             start_allowance_s=SECONDS,
+            before=block("command", command=COMMAND, service=TEXT, timeout_s=SECONDS),
         ),
         follow={
             "anyOf": [

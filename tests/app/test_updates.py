@@ -603,3 +603,17 @@ def test_a_proven_origin_outlasts_a_restart_and_the_deletion_of_the_image(fleet)
     newer = fleet.push("second")
     fleet.run(12)
     assert fleet.deployed(newer) == ["web"]
+
+
+def test_a_held_update_is_announced_once_although_its_state_changes_meanwhile(fleet):
+    fleet.start(entries={"web": {"mode": "observe"}})
+    fleet.push("2")
+    fleet.run(20)
+    fleet.registry.fault = lambda _: (500, {}, b"")
+    fleet.restart()
+    fleet.run(6)
+    assert fleet.state()[0] == "error"
+    fleet.registry.fault = lambda _: None
+    fleet.plane.remedies.updates.operations.check(ADMIN)
+    fleet.run(20)
+    assert (fleet.state()[0], len([each for each in fleet.notices() if "is available" in each])) == ("available", 1)

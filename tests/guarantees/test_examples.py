@@ -473,3 +473,17 @@ def test_a_lack_of_nodes_in_the_watch_of_a_good_release_is_not_blamed_on_it():
     result = outcome(single(SWARM, WEB, (3, "release", 0, "good"), (100, "no_capacity", 150)))
     assert "no suitable node" in result.pages[0]
     assert ("oll it back" in result.pages[0], result.builds) == (False, [2])
+
+
+def test_at_most_four_swarm_services_are_updated_at_once():
+    shapes = tuple(Shape(f"app{number}", 3, released_by="follow") for number in range(8))
+    with SimulatedWorld(Story(SWARM, shapes, ())) as world:
+        world.start()
+        for shape in shapes:
+            world.registry.push(shape, Build(2))
+        counts = []
+        for _ in range(60):
+            world.wait(5)
+            counts.append(sum(each.update_state == "updating" for each in world.managed.services.values()))
+        assert max(counts) == 4
+        assert {run.build for shape in shapes for run in world.runs(shape.name)} == {Build(2)}

@@ -17,6 +17,7 @@ __all__ = [
     "architecture",
     "digest_in",
     "parse_reference",
+    "same_repository",
     "same_tag",
     "unpinned",
 ]
@@ -96,6 +97,11 @@ def unpinned(version: str) -> str:
     """The version without the digest after its tag. One that has no tag stays as it is."""
     reference = parse_reference(version)
     return version.partition("@")[0] if reference is not None and reference.tag else version
+
+
+def same_repository(first: str, second: str) -> bool:
+    one, other = parse_reference(first), parse_reference(second)
+    return one is not None and other is not None and one.repository == other.repository
 
 
 def same_tag(one: str, other: str) -> bool:

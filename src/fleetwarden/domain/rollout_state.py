@@ -15,6 +15,7 @@ class Verb(StrEnum):
     """What a step does. Each is quick, and leaves the waiting to the controller."""
 
     PREPARE = auto()  # begin to fetch what the revision needs, such as its image
+    BACK_UP = auto()  # create the backup's run, or start it
     CREATE = auto()  # create the new copy without starting it
     START = auto()
     DRAIN = auto()  # take a copy out of its proxy, or begin its pre-stop hook
@@ -66,6 +67,9 @@ class Rollout(Record):
     skippers: tuple[str, ...] = ()  # those of them who have voted to skip all its pauses
     restarts: tuple[str, ...] = ()  # to be replaced even if they run the revision
     ready_before: tuple[str, ...] = ()
+    unconfirmed: bool = False  # it waits for a person to accept a risk to the data
+    confirmed: bool = False
+    replacing: bool = False  # it has begun its first replica
     replica: str = ""  # the one that is being replaced
     start_first: bool = False  # of that replica
     done_at: Mapping[str, Micros] = {}  # its steps, by name

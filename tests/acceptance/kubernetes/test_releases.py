@@ -90,3 +90,34 @@ def test_a_bare_word_is_not_deployed_as_an_image(plane, kube):
     ran = plane.run("deploy", "web", "2", "--reason", "test")
     assert (ran.code, kube.generation()) == (1, 1)
     assert "localhost/busybox:2" in ran.out + ran.err
+
+
+@pytest.mark.deep
+def test_a_rollback_that_leaves_a_config_map_behind_keeps_its_incident_until_a_person_accepts_it(plane, kube):
+    kube.create(replicas=1, container=PROBED)
+    manage(plane, kube, rollout={"roll_back_external": True})
+    template = {"metadata": {"annotations": {"checksum/config": "2"}}}
+    template["spec"] = {"containers": [{"name": "main", "command": ["false"]}]}
+    kube.patch({"spec": {"template": template}})
+
+    def offered():
+        return [step["command"] for each in plane.items("/incidents?state=open") for step in each["next_steps"][:1]]
+
+    plane.until(lambda: offered() == ["fleetwarden rollout accept web"] and plane.web()["status"] == "up")
+    assert plane.run("rollout", "accept", "web").code == 0
+    plane.until(lambda: not plane.items("/incidents?state=open"))
+    assert "no rollback that was done in part" in plane.run("rollout", "accept", "web").err
+
+
+@pytest.mark.deep
+def test_a_release_into_a_paused_deployment_is_judged_once_it_is_resumed(plane, kube):
+    kube.create(replicas=1, container=PROBED, **RECREATE)
+    manage(plane, kube, rollout={"roll_back_external": True}, watch={"window_s": 20, "poll_s": 1, "grace_s": 2})
+    kube.kubectl("rollout", "pause", "deployment/web")
+    kube.patch({"spec": {"template": {"spec": {"containers": [{"name": "main", "image": V2, "command": ["false"]}]}}}})
+    plane.until(lambda: plane.web()["version"] == V2)
+    assert plane.run("rollout", "status", "web", "--watch", "--timeout", "1s").code == 0
+    assert plane.items("/watches") == []
+    kube.kubectl("rollout", "resume", "deployment/web")
+    plane.until(lambda: kube.image() == V1)
+    assert [each["kind"] for each in plane.items("/executions")] == ["rollback_service"]

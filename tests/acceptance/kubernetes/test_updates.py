@@ -98,3 +98,14 @@ def test_a_manual_deploy_of_the_running_tag_asks_the_registry(plane, kube):
     plane.act("deploy", version=plane.image)
     kube.settle()
     assert (kube.image(), served(kube)) == (f"{plane.image}@{digest}", {"2"})
+
+
+def test_the_unchanged_manifest_brings_a_quarantined_image_back_with_a_warning_before_and_after(plane, kube):
+    follow(plane, kube)
+    approve(plane, "2", "echo bad image; exit 3")
+    plane.until(lambda: [each for each in plane.items("/executions") if each["kind"] == "rollback_service"])
+    kube.settle()
+    assert "its tag still names the failed image" in str(plane.items("/journal?kind=notice"))
+    plane.until(lambda: not plane.items("/incidents?state=open"))
+    kube.kubectl("set", "image", "deployment/web", f"*={plane.image}")
+    plane.until(lambda: "which is in quarantine" in str(plane.items("/incidents?state=open")))

@@ -114,3 +114,18 @@ def test_an_invalid_follow_block(entry, reason):
 def test_a_label_can_only_make_releases_irreversible(value, read):
     fleet, warnings = labelled({"rollout.reversible": value})
     assert (fleet.services["web"].rollout.reversible, "cannot set reversible" in warnings) == (read, read is None)
+
+
+@pytest.mark.parametrize(
+    ("selector", "before", "problem"),
+    [
+        ("", "{command: [dump]}", "give its Docker selector hooks: true"),
+        (", hooks: true", "{command: [dump], service: db}", "cannot set before.service"),
+        (", hooks: true", "{command: [dump]}", ""),
+    ],
+)
+def test_a_label_sets_a_backup_only_where_hooks_are_allowed_and_else_stops_updates(selector, before, problem):
+    fleet, warnings = labelled({"follow": "digest", "rollout.before": before}, selector=selector)
+    web = fleet.services["web"]
+    assert problem in warnings
+    assert (web.rollout.before is None, web.follow is None) == (bool(problem), bool(problem))

@@ -1,7 +1,7 @@
 import pytest
 
 from fleetwarden.domain.parsing.nodes import Findings, located
-from fleetwarden.domain.specs.rollout import RolloutBlock, read_rollout
+from fleetwarden.domain.specs.rollout import Before, RolloutBlock, read_rollout
 from fleetwarden.domain.specs.watch import SignalCheck, read_watch
 
 PROCESS, CONTAINER = {"stepped": True, "adopts": False}, {"stepped": True, "adopts": True}
@@ -26,6 +26,7 @@ def read(reader, value, **capabilities):
             CONTAINER,
             RolloutBlock(order="start-first", share_volumes=True),
         ),
+        ({"before": {"command": ["dump"]}}, CONTAINER, RolloutBlock(before=Before(command=("dump",), timeout_s=600))),
         ({"roll_back_external": True}, PLATFORM, RolloutBlock(roll_back_external=True)),
         ({"start_allowance_s": "1h"}, PLATFORM, RolloutBlock(start_allowance_s=3600)),
         ({"reversible": False, "start_allowance_s": 60}, PROCESS, RolloutBlock(reversible=False, start_allowance_s=60)),
@@ -60,6 +61,11 @@ def test_a_valid_block_is_read_with_its_defaults(value, substrate, block):
         ({"start_allowance_s": 0}, CONTAINER, "out of range"),
         ({"start_allowance_s": 60}, PROCESS, "set reversible: false"),
         ({"start_allowance_s": 60, "reversible": True}, CONTAINER, "set reversible: false"),
+        ({"before": "dump"}, CONTAINER, "expected a block such as {command:"),
+        ({"before": {"command": "dump --all"}}, CONTAINER, "rollout before command"),
+        ({"before": {"command": ["dump"], "timeout_s": 0}}, CONTAINER, "out of range"),
+        ({"before": {"command": ["dump"]}}, PROCESS, "is for containers and Compose"),
+        ({"before": {"command": ["dump"]}}, PLATFORM, "is for containers and Compose"),
         ({"steps": [1]}, PLATFORM, "set its own update strategy"),
         ({"order": "start-first"}, PLATFORM, "set its own update strategy"),
     ],

@@ -152,6 +152,13 @@ CORRECTIONS = (
         affects=_may_hold_data,
     ),
     Correction(
+        code="skipped_safeguard",
+        release="0.4.0",
+        wrong="a deploy could skip a pruned migration job or Watchtower's hook, or leave its data behind",
+        right="it waits for a person",
+        affects=_runs_containers,
+    ),
+    Correction(
         code="stable_revision",
         release="0.4.0",
         wrong="a release that failed once was never a rollback target again, and an interrupted one got no verdict",

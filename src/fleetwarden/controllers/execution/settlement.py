@@ -31,6 +31,7 @@ from fleetwarden.domain.rollouts.revisions import releases_edit
 from fleetwarden.domain.rollouts.steps import outcome_of
 from fleetwarden.domain.rollouts.versions import (
     ABORTED,
+    BACKUP_LATER,
     CHECK_FAILED,
     FORBIDDEN,
     NOT_UP,
@@ -189,6 +190,8 @@ def _notify(tx: Tx, record: OutboxRecord, to: OutboxState, outcome: Outcome, set
         severity, label = "error", "is done in part"
     elif to is OutboxState.FAILED and failed_by(outcome, SUPERSEDED):
         severity, label = "info", "was cancelled"
+    elif outcome.code == BACKUP_LATER:
+        severity, label = "info", "was postponed"
     summary = f"{headline(request)} {label}" + (f": {outcome.detail}" if outcome.detail else "")
     unknown, kind = to is OutboxState.RECOVERY_PENDING, NoticeKind.ACTION.detail()
     if unknown:

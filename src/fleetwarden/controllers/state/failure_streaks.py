@@ -11,7 +11,7 @@ from fleetwarden.domain.actions import OutboxRecord, Outcome, Source
 from fleetwarden.domain.identifiers import rfc3339
 from fleetwarden.domain.incidents.faults import REPEATED_FAILURE
 from fleetwarden.domain.reconciliation.backoff import ESCALATE_AT, SPAN, escalation, streak_of
-from fleetwarden.domain.rollouts.versions import IMAGE_MISSING
+from fleetwarden.domain.rollouts.versions import BACKUP_FAILED, BACKUP_LATER, IMAGE_MISSING
 from fleetwarden.ports.stores import Tx
 
 __all__ = ["escalate"]
@@ -20,7 +20,8 @@ __all__ = ["escalate"]
 def escalate(tx: Tx, record: OutboxRecord, outcome: Outcome) -> bool:
     """Write the notice if this recorded failure reaches the threshold, and return whether it did."""
     request = record.request
-    if request.source == Source.FOLLOW and outcome.code == IMAGE_MISSING:  # the service is as it was
+    untouched = request.source == Source.FOLLOW and outcome.code in (IMAGE_MISSING, BACKUP_FAILED)
+    if untouched or outcome.code == BACKUP_LATER:
         return False
     row = streak_of(request, tx.executions.failing([request.target], tx.now() - SPAN))
     if row is None or row.count != ESCALATE_AT:

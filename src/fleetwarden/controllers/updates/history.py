@@ -10,14 +10,15 @@ from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.images import digest_in, same_tag
 from fleetwarden.domain.lifecycles import ApprovalState, Phase
 from fleetwarden.domain.records import Record
+from fleetwarden.domain.redaction import without_output
 from fleetwarden.domain.rollouts.releases import History, Release, running_revisions
-from fleetwarden.domain.rollouts.versions import IMAGE_MISSING
+from fleetwarden.domain.rollouts.versions import BACKUP_FAILED, BACKUP_LATER, IMAGE_MISSING
 from fleetwarden.domain.updates.candidates import Follower
 from fleetwarden.ports.stores import Tx
 
 __all__ = ["Attempt", "Stage", "attempt_of", "change_in_progress", "release_of_tag"]
 
-ASK_AGAIN: Micros = 86_400 * SECOND  # after an approval has expired
+ASK_AGAIN: Micros = 86_400 * SECOND  # after an approval has expired, or a backup has failed
 PULL_AGAIN: Micros = 1_800 * SECOND  # so that retries use up no rate limit of the registry or the policy
 
 
@@ -30,6 +31,15 @@ class Stage(Enum):
     UNDONE = auto()  # another tool has replaced it
     EXPIRED = auto()
     NOT_PULLED = auto()
+    NOT_BACKED_UP = auto()
+    POSTPONED = auto()  # by its backup
+
+
+_RETRIED = {  # by the code of a deploy that has changed nothing
+    IMAGE_MISSING: (Stage.NOT_PULLED, PULL_AGAIN),
+    BACKUP_FAILED: (Stage.NOT_BACKED_UP, ASK_AGAIN),
+    BACKUP_LATER: (Stage.POSTPONED, PULL_AGAIN),
+}
 
 
 class Attempt(Record):
@@ -44,6 +54,8 @@ def change_in_progress(tx: Tx, name: str) -> tuple[str, str]:
     record = tx.outbox.rollout_of(name) or tx.outbox.open_of(name)
     if record is not None:
         version = str(record.request.params.get("version", ""))
+        if version and record.rollout is not None and record.rollout.needs_person:
+            return version, f"its rollout waits: {record.rollout.waiting}"
         return version, "it is rolling out" if version else "an action is in progress"
     release = next((history.watched for history in tx.releases.open([name]).values()), None)
     return ("", "") if release is None else (release.revision.version, "it is being watched")
@@ -122,11 +134,14 @@ def _absent(history: History, follower: Follower, digests: Collection[str]) -> A
 def _answered(tx: Tx, name: str, digests: Collection[str], requested_at: Micros) -> Attempt | None:
     decision = tx.decisions.latest(Kind.DEPLOY, name, Source.FOLLOW)
     record = tx.outbox.last_called(name)
-    if record is not None and record.outcome is not None and record.outcome.code == IMAGE_MISSING:
+    if record is not None and (outcome := record.outcome) is not None and outcome.code in _RETRIED:
         ended_at, version = record.finished_at or 0, str(record.request.params.get("version"))
-        if digest_in(version) in digests and requested_at < ended_at > tx.now() - PULL_AGAIN:
-            reason = f"{name} could not pull it: {record.outcome.detail.rpartition(' (')[2].rstrip(')')[:300]}"
-            return Attempt(stage=Stage.NOT_PULLED, reason=reason, until=ended_at + PULL_AGAIN)
+        stage, delay = _RETRIED[outcome.code]
+        if digest_in(version) in digests and requested_at < ended_at > tx.now() - delay:
+            reason = f"on {name}, {without_output(outcome.detail)[:300]} ({record.id})"
+            if stage is Stage.NOT_PULLED:
+                reason = f"{name} could not pull it: {outcome.detail.rpartition(' (')[2].rstrip(')')[:300]}"
+            return Attempt(stage=stage, reason=reason, until=ended_at + delay)
     approval = None if decision is None or decision.approval_seq is None else tx.approvals.get(decision.approval_seq)
     if approval is None or not _names(approval, digests):
         return None

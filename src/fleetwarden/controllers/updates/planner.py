@@ -35,6 +35,11 @@ __all__ = ["UpdatePlanner"]
 CONCURRENT_MAX = 4  # updates that roll out at once, since many starts on one host would fail each other's checks
 _TIMED = (Cause.WINDOW, Cause.LIMIT, Cause.RATE, Cause.BACKOFF)  # waited out, since an update is not urgent
 _PASSING = (*_TIMED, Cause.BUSY, Cause.STALE, Cause.UNVERIFIED, Cause.DEPENDENCY, Cause.BREAKER)
+_RETRIED = {
+    Stage.NOT_PULLED: UpdateState.ERROR,
+    Stage.NOT_BACKED_UP: UpdateState.HELD,
+    Stage.POSTPONED: UpdateState.WAITING,
+}
 
 
 @dataclass(slots=True)
@@ -53,8 +58,8 @@ class _Member:
         self.update = replace(self.update, state=state, reason=reason, until=until, command=command)
 
     def stop_at(self, attempt: Attempt) -> None:
-        if attempt.stage is Stage.NOT_PULLED:
-            self.set(UpdateState.ERROR, attempt.reason, until=attempt.until, command="fleetwarden updates check")
+        if attempt.stage in _RETRIED:
+            self.set(_RETRIED[attempt.stage], attempt.reason, until=attempt.until, command="fleetwarden updates check")
         else:
             self.set(UpdateState.HELD, attempt.reason, until=attempt.until, command=self.by_hand)
 
@@ -89,7 +94,8 @@ class UpdatePlanner:
 
     def _rolling_out(self) -> set[str]:
         """An orchestrator goes on after the action has ended."""
-        requests = (each.request for each in self._tx.outbox.in_state(*OPEN_RECORDS))
+        records = self._tx.outbox.in_state(*OPEN_RECORDS)
+        requests = (each.request for each in records if not (each.rollout and each.rollout.unapproved))
         watched = ((name, each.watched) for name, each in self._open.items())
         unready = (name for name, each in watched if each and each.origin is Origin.FOLLOW and each.ready_at is None)
         return {*unready, *(each.target for each in requests if each.source == Source.FOLLOW)}
@@ -158,14 +164,14 @@ class UpdatePlanner:
         ready = [member for member in cohort if self._is_open(member)]
         trial = None if Stage.PASSED in first else first.get(Stage.IN_PROGRESS) or first.get(Stage.APPROVAL)
         objection = None if Stage.PASSED in first else first.get(Stage.DECLINED) or first.get(Stage.EXPIRED)
-        objection = objection or (None if Stage.PASSED in first else first.get(Stage.NOT_PULLED))
+        objection = objection or (None if Stage.PASSED in first else next(filter(None, map(first.get, _RETRIED)), None))
         if trial is None and objection is not None:
             for member in ready:
                 member.stop_at(objection.attempt)
             return
         if trial is None:
             ready = [member for member in ready if self._is_permitted(member)]
-            ready.sort(key=lambda each: (not each.automatic, not self._needs_fix(each), self._exposure(each)))
+            ready.sort(key=self._rank)
         for member in ready:
             if trial is not None:
                 member.set(UpdateState.WAITING, f"{trial.name} takes it first")
@@ -200,9 +206,14 @@ class UpdatePlanner:
                 return ""
         return reason or "it is rolling out" * member.follower.observed.rolling_out
 
-    def _exposure(self, member: _Member) -> tuple[int, bool, str]:
-        """Least where no service depends on it, and other replicas serve while the first is replaced."""
-        return len(self._fleet.index.dependants.get(member.name, ())), member.follower.observed.total < 2, member.name
+    def _rank(self, member: _Member) -> tuple[object, ...]:
+        """One with a backup goes first, since the others may share its data.
+
+        The risk is otherwise least where no service depends on it, and other replicas serve while one is replaced.
+        """
+        follower, dependants = member.follower, self._fleet.index.dependants.get(member.name, ())
+        priority = follower.service.rollout.before is None, not member.automatic, not self._needs_fix(member)
+        return *priority, len(dependants), follower.observed.total < 2, member.name
 
     def _is_open(self, member: _Member) -> bool:
         """Whether nothing in the service's own state holds the image. Otherwise its state says what does."""

@@ -511,9 +511,7 @@ def _plan(situation: Situation, observed: ObservedService, release: Release | No
         steps.append(remedies.clear_quarantine(name, release.revision.version))
     if not _approvals(situation) and (left := _left_alone(situation, observed)) is not None:
         progress, steps, blocked_by = left[0], [left[1], remedies.inspect(name)], ""
-    if running is None and _is_on_probation(release, observed):
-        progress = "It serves again after one crash, and the earlier revision may not work with its data"
-        steps.insert(0, remedies.inspect(name, "It is kept if it passes another watch. Read its logs"))
+    progress, steps = _on_probation(situation, observed, release, steps) or (progress, steps)
     progress, steps = _after_rollback(situation, observed) or (progress, steps)
     progress = progress or _tag_in_quarantine(situation.service, release)
     steps = _past_denial(steps, situation.denial)
@@ -529,6 +527,16 @@ def _plan(situation: Situation, observed: ObservedService, release: Release | No
         "blocked_by": clipped(blocked_by, TEXT_MAX),
         "waits_for": block.ref if block is not None and block.cause is Cause.DEPENDENCY else "",
     }
+
+
+def _on_probation(
+    situation: Situation, observed: ObservedService, release: Release | None, steps: list[NextStep]
+) -> tuple[str, list[NextStep]] | None:
+    """Its rollback must not be the first step, which a person may take without reading on."""
+    if situation.running is not None or not _is_on_probation(release, observed):
+        return None
+    first = remedies.inspect(situation.service.name, "It is kept if it passes another watch. Read its logs")
+    return "It serves again after one crash, and the earlier revision may not work with its data", [first, *steps]
 
 
 def _after_rollback(situation: Situation, observed: ObservedService) -> tuple[str, list[NextStep]] | None:

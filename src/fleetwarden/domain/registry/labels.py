@@ -1,7 +1,8 @@
 """The settings that a discovered workload carries in its labels or annotations.
 
 Whoever can label a workload is trusted less than whoever edits fleet.yml. Labels therefore never choose policy, group,
-owner or mode, nor make the plane run a command or call another host.
+owner or mode, nor make the plane call another host. Only where their selector allows hooks do they run a command, in
+their own container.
 """
 
 from __future__ import annotations
@@ -30,7 +31,9 @@ def settings_among(labels: Mapping[str, str], reserved: frozenset[str]) -> dict[
     return {match[1]: labels[match[0]][: VALUE_MAX + 1] for match in found if match}
 
 
-def settings_from(labels: Mapping[str, str], parse: ParseYaml) -> tuple[dict[str, JsonValue], dict[str, str]]:
+def settings_from(
+    labels: Mapping[str, str], parse: ParseYaml, *, hooks: bool = False
+) -> tuple[dict[str, JsonValue], dict[str, str]]:
     """The value of each setting, and the problem of each that is left out. `watch.window_s` sets one key of `watch`."""
     values: dict[str, JsonValue] = {}
     problems: dict[str, str] = {}
@@ -43,9 +46,17 @@ def settings_from(labels: Mapping[str, str], parse: ParseYaml) -> tuple[dict[str
             problems["health"] = "a label cannot set a command: use http or tcp, or declare the service in fleet.yml"
         elif "http" in health and not _OWN_ADDRESS.fullmatch(str(health["http"])):
             problems["health"] = "a label can name no other host: write a URL such as http://{address}:8080/health"
-    if isinstance(rollout := values.get("rollout"), dict) and rollout.get("reversible") is True:
-        problems["rollout"] = "a label cannot set reversible: true; declare the service in fleet.yml"
+    if isinstance(rollout := values.get("rollout"), dict) and (problem := _beyond_labels(rollout, hooks=hooks)):
+        problems["rollout"] = f"a label cannot set {problem}"
     return {name: value for name, value in values.items() if name not in problems}, problems
+
+
+def _beyond_labels(rollout: Mapping[str, JsonValue], *, hooks: bool) -> str:
+    remedy = "declare the service in fleet.yml"
+    if isinstance(before := rollout.get("before"), dict) and "service" in before:
+        return f"before.service; {remedy}"
+    guarded = "before" if "before" in rollout else "reversible: true" if rollout.get("reversible") is True else ""
+    return "" if hooks or not guarded else f"{guarded}; {remedy}, or give its Docker selector hooks: true"
 
 
 def _unknown(name: str) -> str:

@@ -207,7 +207,7 @@ def _labelled(
     An invalid label never takes a workload out of the registry. It may have been meant to make updates safe, though,
     so the service follows no registry until it is corrected.
     """
-    wanted, problems = settings_from(labels, parse)
+    wanted, problems = settings_from(labels, parse, hooks=selector.settings.get("hooks") is True)
     accepted = dict(selector.settings)
     for name, value in wanted.items():
         if name not in accepted:

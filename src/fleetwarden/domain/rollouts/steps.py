@@ -21,6 +21,7 @@ from fleetwarden.domain.availability.allowance import CRASHES_TOLERATED, allowan
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollout_state import Halt, Rollout, Step, Verb
+from fleetwarden.domain.rollouts.backup import Backup, next_of_backup
 from fleetwarden.domain.rollouts.revisions import releases_edit
 from fleetwarden.domain.rollouts.versions import DATA_STAYS, NOT_UP, ROLLOUTS, SHARED_OUTAGE, SUPERSEDED
 from fleetwarden.domain.specs.rollout import RolloutBlock
@@ -104,6 +105,8 @@ class View(Record):
     ready_within_s: float = 0.0
     stable_s: float = 0.0  # how long a copy without a health check must run
     caveat: str = ""  # for the outcome
+    risk: str = ""  # to the data, for a person to accept before the first replica
+    backup: Backup | None = None  # until the first replica
     has_volume: bool = False  # see `ObservedService`
     needs_volume: bool = False
 
@@ -143,7 +146,8 @@ def leaves_gap(rollout: Rollout) -> bool:
 
 def next_step(kind: str, rollout: Rollout, view: View, situation: Situation) -> tuple[Rollout, Step | None]:
     """The rollout's new state and its next step. Without a step it is `waiting`, or else it has finished."""
-    rollout = replace(rollout, waiting="", until=None, needs_person=False, protected=False, unapproved=False)
+    rollout = replace(rollout, waiting="", until=None, needs_person=False, protected=False)
+    rollout = replace(rollout, unapproved=False, unconfirmed=False)
     if not rollout.total:
         restarts = tuple(each.id for each in view.replicas if kind == Kind.RESTART)
         ready = tuple(each.id for each in view.replicas if _is(each.old, Life.READY))
@@ -166,11 +170,27 @@ def next_step(kind: str, rollout: Rollout, view: View, situation: Situation) -> 
         return rollout, Step(verb=Verb.PREPARE)
     if situation.unapproved:
         return replace(rollout, waiting=situation.unapproved, needs_person=True, unapproved=True), None
+    if not (rollout.replacing or rollout.replaced) and (first := _before_replicas(rollout, view, situation.now)):
+        return first
     replica = min(pending, key=lambda each: (not each.leftover, not view.ordered and _is(each.old, Life.READY)))
     start_first = view.start_first and _is(replica.old, Life.READY, Life.STARTING)
     passed = rollout.updated if rollout.replaced else 0  # replicas that an earlier rollout left skip no pause
     rollout = replace(rollout, replica=replica.id, start_first=start_first, promoted=max(rollout.promoted, passed))
+    rollout = replace(rollout, replacing=True)
     return _Replacement(kind, rollout, replica, view, situation).next_step()
+
+
+def _before_replicas(rollout: Rollout, view: View, now: Micros) -> tuple[Rollout, Step | None] | None:
+    if view.risk and not rollout.confirmed:
+        return replace(rollout, waiting=view.risk, needs_person=True, unapproved=True, unconfirmed=True), None
+    match None if view.backup is None else next_of_backup(rollout, view.backup, now):
+        case Step() as step:
+            return rollout, step
+        case Halt() as halt:
+            return halted(rollout, halt.code, halt.reason), None
+        case str() as waiting:
+            return replace(rollout, waiting=waiting), None
+    return None
 
 
 def _is(copy: Copy | None, *lives: Life) -> bool:
@@ -420,6 +440,8 @@ class _Replacement:
 def fenced(rollout: Rollout, step: Step, now: Micros) -> Rollout:
     """Once a RESTORE may have begun, the earlier steps say nothing about the copies."""
     done_at = {Verb.RESTORE.value: now} if step.verb is Verb.RESTORE else rollout.done_at
+    if step.verb is Verb.BACK_UP:  # its timeout also counts if the step is never settled
+        done_at = {**done_at, step.name: now}
     return replace(
         rollout,
         step=step,

@@ -13,6 +13,8 @@ from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedS
 
 __all__ = [
     "ABORTED",
+    "BACKUP_FAILED",
+    "BACKUP_LATER",
     "CHECK_FAILED",
     "DATA_STAYS",
     "FORBIDDEN",
@@ -42,6 +44,7 @@ SUPERSEDED, SHARED_OUTAGE, FORBIDDEN = "superseded", "shared_outage", "forbidden
 UNRESTORED = "unrestored"  # in a rollback's evidence: a part of the release that a person has to take back
 DATA_STAYS = "its data is not restored"
 IMAGE_MISSING = "image_missing"  # the code of a rollout that could not pull its image, and so changed nothing
+BACKUP_FAILED, BACKUP_LATER = "backup_failed", "backup_later"  # as that, after its backup
 
 
 def runnable(service: Service, version: str) -> bool:

@@ -6,18 +6,27 @@ import math
 import re
 
 from fleetwarden.domain.parsing.nodes import Findings, Node
-from fleetwarden.domain.parsing.values import described, number, quoted, word
+from fleetwarden.domain.parsing.values import described, number, quoted, text, texts, word
 from fleetwarden.domain.records import Record
 
-__all__ = ["ALLOWANCE_S_MAX", "START_FIRST", "STOP_FIRST", "RolloutBlock", "read_rollout"]
+__all__ = ["ALLOWANCE_S_MAX", "BEFORE_S_MAX", "START_FIRST", "STOP_FIRST", "Before", "RolloutBlock", "read_rollout"]
 
 START_FIRST, STOP_FIRST = "start-first", "stop-first"
 PAUSE_S = 120.0  # after each of `steps`, unless `pause_s` is given
 STEPS_MAX = 20
 ALLOWANCE_S, ALLOWANCE_S_MAX = 900.0, 86_400.0
+BEFORE_S, BEFORE_S_MAX = 600.0, 86_400.0
 _FLAGS = ("share_volumes", "roll_back_external", "reversible")
 _OF_STEPS = ("order", "steps", "pause_s", "drain_s")
 _PERCENT = re.compile(r"[1-9][0-9]?%|100%")
+
+
+class Before(Record):
+    """A backup. `service` is the Compose service of the same project that runs it, or "" for the service itself."""
+
+    command: tuple[str, ...]
+    service: str = ""
+    timeout_s: float = BEFORE_S
 
 
 class RolloutBlock(Record):
@@ -31,6 +40,7 @@ class RolloutBlock(Record):
     roll_back_external: bool = False  # policy alone decides on the rollback of a release by another tool
     reversible: bool | None = None  # its releases can be interrupted and taken back; None: unless it may hold data
     start_allowance_s: float = ALLOWANCE_S
+    before: Before | None = None
 
     @property
     def spare(self) -> int:
@@ -48,12 +58,16 @@ def read_rollout(findings: Findings, node: Node, *, stepped: bool, adopts: bool)
     if not node.mapping:
         findings.problem(node, f"rollout: {described(node)}, expected a block such as {{order: {START_FIRST}}}")
         return None
-    keys = findings.keys(node, (*_OF_STEPS, *_FLAGS, "start_allowance_s"))
+    keys = findings.keys(node, (*_OF_STEPS, *_FLAGS, "start_allowance_s", "before"))
     for name in filter(keys.__contains__, () if stepped else _OF_STEPS):
         reason = "this platform replaces its replicas itself; set its own update strategy instead"
         findings.problem(keys[name], f"rollout {name} is for processes and containers: {reason}")
     if "share_volumes" in keys and not (stepped and adopts):
         findings.problem(keys["share_volumes"], "rollout share_volumes is for containers: remove it")
+    if "before" in keys and not (stepped and adopts):
+        reason = "the plane can run no command in these replicas, so back up before you release"
+        findings.problem(keys["before"], f"rollout before is for containers and Compose services: {reason}")
+    backup = _before(findings, keys["before"]) if "before" in keys and stepped and adopts else None
     if "roll_back_external" in keys and not adopts:
         findings.problem(keys["roll_back_external"], "rollout roll_back_external: no other tool releases this service")
     order = word(findings, "rollout order", keys["order"], (START_FIRST, STOP_FIRST)) if "order" in keys else ""
@@ -77,8 +91,24 @@ def read_rollout(findings: Findings, node: Node, *, stepped: bool, adopts: bool)
         pause_s=PAUSE_S * bool(steps) if pause_s is None else pause_s,
         drain_s=drain_s,
         start_allowance_s=allowance_s,
+        before=backup,
         **{name: bool(flag.value) for name, flag in flags.items()},
     )
+
+
+def _before(findings: Findings, node: Node) -> Before | None:
+    keys = findings.keys(node, ("command", "service", "timeout_s")) if node.mapping else {}
+    if "command" not in keys:
+        findings.problem(node, "rollout before: expected a block such as {command: [sh, -c, ./backup.sh]}")
+        return None
+    command = texts(findings, "rollout before command", keys["command"])
+    service = text(findings, "rollout before service", keys["service"], longest=200) if "service" in keys else ""
+    limit = (
+        number(findings, "rollout before timeout_s", keys["timeout_s"], 1, BEFORE_S_MAX)
+        if "timeout_s" in keys
+        else None
+    )
+    return Before(command=command or (), service=service or "", timeout_s=limit or BEFORE_S)
 
 
 def _steps(findings: Findings, node: Node) -> tuple[int | str, ...]:

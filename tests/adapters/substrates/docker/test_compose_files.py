@@ -174,6 +174,21 @@ def test_a_deploy_that_would_skip_a_migration_requires_approval_until_that_has_r
     file.write_text(file.read_text().replace(json.dumps(job), json.dumps(job | {"image": NEXT_IMAGE})))
     rig.docker("compose", "-p", "web", "-f", str(file), "up", "migrate")
     assert bench.see(bench.service()).unconfirmed == ""
+    succeeds(bench.act(Kind.DEPLOY, bench.service(), version=NEXT_IMAGE))
+    assert "its job web-migrate-1" in bench.see(bench.service()).unconfirmed
+
+
+@pytest.mark.deep
+def test_a_migration_that_was_pruned_is_found_in_the_files_or_else_in_the_labels(bench, rig, tmp_path):
+    job = {"image": IMAGE, "network_mode": "none", "command": ["true"]}
+    app = {"image": IMAGE, "network_mode": "none", "stop_grace_period": "1s"}
+    app["depends_on"] = {"migrate": {"condition": "service_completed_successfully"}}
+    file = up(rig, tmp_path, {}, services={"migrate": job, "app": app})
+    rig.docker("container", "prune", "--force")
+    eventually(lambda: "its job migrate has the same image" in bench.see(bench.service()).unconfirmed)
+    file.unlink()
+    awaiting = bench.service(docker={"compose": {"project": "web", "service": "app"}, "trust_clone": True})
+    assert "its job migrate was removed, and may have the same image" in bench.see(awaiting).unconfirmed
 
 
 @pytest.mark.deep

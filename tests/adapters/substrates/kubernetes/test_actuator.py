@@ -353,3 +353,15 @@ def test_helm_conflicts_with_a_count_that_it_sets_but_keeps_one_that_it_omits(be
     assert 'conflict with "fleetwarden"' in upgrade(spec).stderr
     del spec["replicas"]
     assert (upgrade(spec).returncode, kube.replicas()) == (0, 2)
+
+
+@pytest.mark.deep
+def test_helm_upgrades_without_a_conflict_after_an_update(bench, kube, tmp_path):
+    (tmp_path / "chart/templates").mkdir(parents=True)
+    (tmp_path / "chart/Chart.yaml").write_text("{apiVersion: v2, name: shop, version: 1.0.0}")
+    manifest = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"}}
+    (tmp_path / "chart/templates/web.yaml").write_text(json.dumps(manifest | {"spec": workload_spec("web", 0)}))
+    kube.helm("install", "shop", tmp_path / "chart")
+    call = bench.call(Kind.DEPLOY, bench.declare(), version=V2)
+    assert bench.actuator.actuate(replace(call, request=replace(call.request, source="follow"))).ok
+    assert (kube.helm("upgrade", "shop", tmp_path / "chart", check=False).returncode, kube.image()) == (0, V1)

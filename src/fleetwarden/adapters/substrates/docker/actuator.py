@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from fleetwarden.adapters.substrates.docker import guards
+from fleetwarden.adapters.substrates.docker.backup import before_of
 from fleetwarden.adapters.substrates.docker.container_actions import ContainerActions
 from fleetwarden.adapters.substrates.docker.engine import EngineError
 from fleetwarden.adapters.substrates.docker.hooks import HOOK_S
@@ -69,7 +70,9 @@ class DockerActuator:
         else:
             wanted = int(request.params.get("replicas", 0))
             seconds = wanted * (PER_REPLICA_S + hooks_s) + max(0, count - wanted) * stop_s
-        return min(DEADLINE_MAX_S, BASE_S + seconds + (PULL_S if request.kind == Kind.DEPLOY else 0))
+        if request.kind == Kind.DEPLOY:
+            seconds += PULL_S + (before.timeout_s if (before := before_of(service, containers[0])) else 0)
+        return min(DEADLINE_MAX_S, BASE_S + seconds)
 
     def refusal(self, request: ActionRequest, service: Service) -> str | None:
         try:

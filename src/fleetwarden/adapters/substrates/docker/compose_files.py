@@ -12,13 +12,14 @@ import shutil
 import subprocess
 import time
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from itertools import islice
 from pathlib import Path, PurePosixPath
 from threading import Event, Thread
 from typing import Any
 
 from fleetwarden.adapters.substrates.docker.container import Container
-from fleetwarden.adapters.substrates.docker.labels import COMPOSE, CONFIG_HASH, NUMBER, config_hash
+from fleetwarden.adapters.substrates.docker.labels import COMPLETED, COMPOSE, CONFIG_HASH, NUMBER, config_hash
 from fleetwarden.domain.images import unpinned
 from fleetwarden.domain.records import Record
 
@@ -37,6 +38,7 @@ _UNHASHED = [  # by ever older versions
 _GO_ESCAPES = {ord(each): f"\\u{ord(each):04x}" for each in "<>&\u2028\u2029"}
 _INHERITED = ("PATH", "HOME", "DOCKER_CONFIG")  # the plane's other variables may be secrets
 _EXTRAS = re.compile(rb"post_start|pre_stop|secrets|configs|include|extends")
+_JOBS = re.compile(rb"service_completed_successfully|include|extends")
 _KEYS = {"user": "User", "working_dir": "WorkingDir", "stop_signal": "StopSignal", "entrypoint": "Entrypoint"}
 _KEYS |= {"command": "Cmd", "platform": "Platform"}
 
@@ -66,6 +68,8 @@ class Declared(Record):
     skips_start_hook: bool = False  # it declares one that does not run
     skipped_hooks: str = ""  # which hooks do not run, and why
     start_first: bool = False
+    has_pre_start: bool = False
+    jobs: Mapping[str, str] = {}  # the image of each service whose completion another one in the project awaits
     overlay: Mapping[str, Any] = {}  # what Compose replaces in the service before it computes the hash
 
 
@@ -157,11 +161,18 @@ class ComposeFiles:
             problem = "" if same else "its Compose files or their variables have changed since it was created"
             if service.get("pre_start"):
                 problem = "it has a pre_start hook, which only Compose runs"
-            return _declared(project, service, overlay, problem)
+            return _declared(project, service, overlay, problem, _jobs(self._whole(container) or project))
         except _Unresolved as error:
             return Declared(problem=str(error))
         except (ValueError, KeyError, TypeError, AttributeError):
             return Declared(problem=_UNREADABLE)
+
+    def _whole(self, container: Container) -> Mapping[str, Any] | None:
+        """All services, if the files may declare a job. A mistake in another service is no problem of this one."""
+        with suppress(OSError, _Unresolved):
+            if any(_JOBS.search(Path(file).read_bytes()) for file in files_of(container)):
+                return dict(json.loads(self._config(container, None, RESOLVE_S, "--format", "json", "")))
+        return None
 
     def _method(self, container: Container, overlay: Mapping[str, Any], limit_s: float = RUN_S) -> int | None:
         """The position in `_hashes` of the container's own hash, or None."""
@@ -215,7 +226,7 @@ class ComposeFiles:
                     "config",
                     *words[:-1],
                     *(["--"] if "--hash" not in words else []),
-                    words[-1],
+                    *filter(None, words[-1:]),
                 ],
                 input=json.dumps({"services": {words[-1]: overlay}}) if overlay else "",
                 capture_output=True,
@@ -269,8 +280,15 @@ def _overlay(container: Container, service: Mapping[str, Any]) -> dict[str, Any]
     return {key: value for key, value in shared.items() if str(service.get(key, "")).startswith("service:")}
 
 
+def _jobs(project: Mapping[str, Any]) -> dict[str, str]:
+    services = project["services"]
+    needs = (need for each in services.values() for need in (each.get("depends_on") or {}).items())
+    awaited = {name for name, need in needs if need.get("condition") == COMPLETED and name in services}
+    return {name: services[name].get("image", "") for name in awaited}
+
+
 def _declared(
-    project: Mapping[str, Any], service: Mapping[str, Any], overlay: dict[str, Any], problem: str
+    project: Mapping[str, Any], service: Mapping[str, Any], overlay: dict[str, Any], problem: str, jobs: dict[str, str]
 ) -> Declared:
     files = [
         (kind, str(PurePosixPath(folder, use.get("target") or use["source"])), project[kind][use["source"]])
@@ -294,6 +312,8 @@ def _declared(
         skips_start_hook=bool(problem and (service.get("post_start") or service.get("pre_start"))),
         skipped_hooks=skipped and f"its hooks are skipped ({skipped}), because {problem}",
         start_first=order == "start-first",
+        has_pre_start=bool(service.get("pre_start")),
+        jobs=jobs,
         overlay=overlay,
     )
 

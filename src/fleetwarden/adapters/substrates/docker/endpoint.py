@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
@@ -27,7 +28,6 @@ from fleetwarden.domain.availability.crash_loops import is_crash_loop, typical_s
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.fleet import Inactive, InstanceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros
-from fleetwarden.domain.images import same_tag
 from fleetwarden.ports.system import Clock
 
 __all__ = ["Endpoint"]
@@ -333,25 +333,15 @@ class Endpoint:
         server = container.restarts or container.health or container.labels.get(labels.JOB) == "false"
         return not (declared or server) and self._others_restart(container)
 
-    def jobs_with_image_of(self, container: Container) -> list[str]:
-        """The jobs of its project that a service awaits and that run its image, such as a migration.
-
-        Compose would run them again first.
-        """
-        project = container.labels.get(f"{labels.COMPOSE}project")
-        own = (
-            each.labels
-            for each in self.listed
-            if each.labels and each.labels.get(f"{labels.COMPOSE}project") == project
-        )
-        needs = (need for found in own for need in labels.dependencies(found).items()) if project else ()
-        awaited = {spec for spec, condition in needs if condition == labels.COMPLETED}
-        jobs = (each for spec in awaited for each in self._containers_of(spec) if each.id != container.id)
-        return sorted(
-            each.name
-            for each in jobs
-            if same_tag(container.version, each.version) or container.image_id == each.image_id
-        )
+    def awaited_jobs(self, container: Container) -> dict[str, tuple[Sequence[Container], Sequence[Container]]]:
+        """By service, the jobs of its project: their containers, if any are left, and those that await them."""
+        key, waiters = f"{labels.COMPOSE}project", defaultdict[DockerSpec, list[Container]](list)
+        for entry in self.listed if key in container.labels else ():
+            if entry.labels and entry.labels.get(key) == container.labels[key]:
+                for spec, condition in labels.dependencies(entry.labels).items():
+                    if condition == labels.COMPLETED:
+                        waiters[spec] += filter(None, [self.inventory.details(entry)])
+        return {spec.service: (self._containers_of(spec), found) for spec, found in waiters.items()}
 
     def _containers_of(self, spec: DockerSpec) -> list[Container]:
         service = f"{labels.COMPOSE}service"

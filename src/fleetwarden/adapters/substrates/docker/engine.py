@@ -32,6 +32,7 @@ __all__ = ["STREAM_IDLE_S", "Engine", "EngineError", "Json", "require_sdk"]
 Json = dict[str, Any]
 READ_TIMEOUT_S = 8  # below the observer port's bound of 10 s
 API_MAX = "1.51"  # later versions cannot tell a declared MAC address from a generated one
+OUTPUT_MAX = 131_072  # bytes
 STREAM_IDLE_S = 300  # a silent stream may be a dead connection
 
 
@@ -113,6 +114,17 @@ class Engine:
             response = _request(client, method, path, params=query, timeout=timeout_s, headers=headers, **content)
             reply = response.json() if response.content.strip() else {}
             return reply if isinstance(reply, dict) else {}  # the removal of an image returns a list
+
+    def attach(self, path: str, timeout_s: float) -> bytes:
+        """Start an exec, and return the end of its output: whole lines, of both streams."""
+        options = {"json": {"Detach": False}, "stream": True, "timeout": (READ_TIMEOUT_S, timeout_s + READ_TIMEOUT_S)}
+        output = b""
+        with self._client() as client, _request(client, "POST", path, **options) as response:
+            while header := response.raw.read(8):
+                output += response.raw.read(int.from_bytes(header[4:]))
+                if len(output) > OUTPUT_MAX:
+                    output = output[-OUTPUT_MAX // 2 :].partition(b"\n")[2]
+        return output
 
     def credentials(self, image: str) -> dict[str, bytes]:
         """The header with the current `docker login` for an image's registry, if any.  Tokens expire: never keep it."""

@@ -77,6 +77,11 @@ class Capture:
         variables = partial(container_variables, self._endpoint.engine, self._endpoint.compose, container)
         return self._tail(f"/containers/{container.id}", variables, container.env, WITHHELD)
 
+    def of_command(self, container: Container, output: bytes) -> tuple[str, ...]:
+        """The last lines of a command that ran in this container."""
+        variables = partial(container_variables, self._endpoint.engine, self._endpoint.compose, container)
+        return self._redacted(output, variables, container.env, WITHHELD).lines
+
     def _tail(
         self, path: str, variables: Callable[[], Mapping[str, str] | None], env: Mapping[str, str], instead: str
     ) -> _Tail:
@@ -84,6 +89,11 @@ class Capture:
             output = _unframe(self._endpoint.engine.read(f"{path}/logs", stdout=1, stderr=1, tail=self._lines_max + 1))
         except EngineError:  # some logging drivers cannot be read
             output = b""
+        return self._redacted(output, variables, env, instead)
+
+    def _redacted(
+        self, output: bytes, variables: Callable[[], Mapping[str, str] | None], env: Mapping[str, str], instead: str
+    ) -> _Tail:
         truncated = len(output) > READ_BYTES_MAX
         # A partial first line is dropped: a secret that is cut in two would not be recognised.
         lines = output[-READ_BYTES_MAX:].decode(errors="replace").splitlines()[1 if truncated else 0 :]

@@ -12,6 +12,7 @@ NUMBER = f"{COMPOSE}container-number"
 CONFIG_HASH = f"{COMPOSE}config-hash"
 SWARM_SERVICE = "com.docker.swarm.service.name"
 AUTOHEAL_TIMEOUT = "autoheal.stop.timeout"
+PRE_UPDATE = "com.centurylinklabs.watchtower.lifecycle.pre-update"
 
 PROTECTED = "fleetwarden.protected"  # set by users
 JOB = "fleetwarden.job"  # set by users, and to false by a deploy that replaces a running container

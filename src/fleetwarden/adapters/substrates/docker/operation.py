@@ -10,6 +10,7 @@ from fleetwarden.adapters.substrates.docker.engine import EngineError, Json
 from fleetwarden.adapters.substrates.docker.spec import spec_of
 from fleetwarden.domain.actions import Kind, Revision
 from fleetwarden.domain.errors import NotCalled, Refused
+from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.rollouts.revisions import DEFINITION
 from fleetwarden.ports.actuation import ActuationCall
 
@@ -36,7 +37,7 @@ class Operation:
         self.revision = call.request.revision or (named if restores else Revision(version=named.version))
         clones = restores and not self.spec.swarm
         self.served = endpoint.served.get(self.spec.selector, self.revision) if clones else None
-        self.evidence: dict[str, str] = {}  # for the outcome
+        self.evidence: dict[str, JsonValue] = {}  # for the outcome
 
     @property
     def left_s(self) -> float:

@@ -21,7 +21,10 @@ class DockerProvider:
     name = DockerSpec.substrate
     capabilities = CONTAINERS
     discovers = ("docker", "swarm")
-    selector_flags: ClassVar[Mapping[str, Sequence[str]]] = {"docker": ("trust_clone",), "swarm": ("registry_auth",)}
+    selector_flags: ClassVar[Mapping[str, Sequence[str]]] = {
+        "docker": ("trust_clone", "hooks"),
+        "swarm": ("registry_auth",),
+    }
 
     def parse(self, node: Node, findings: Findings, context: ParseContext) -> DockerSpec | None:
         return read_docker(findings, node, context.folder)
@@ -35,6 +38,10 @@ class DockerProvider:
                 reason = f"{spec.selector} already belongs to {owner.name!r} ({owner.source}): remove one entry"
             elif spec.container and (service.scaling.max if service.scaling else service.replicas) > 1:
                 reason = "a named container is one replica: remove replicas and scaling, or select a Compose service"
+            elif spec.container and service.rollout.before is not None and service.rollout.before.service:
+                reason = (
+                    "rollout before service names a service of the same Compose project: select this one by compose"
+                )
             elif service.version and (problem := reference_problem(service.version)):
                 reason = problem
             else:

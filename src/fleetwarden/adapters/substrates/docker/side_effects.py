@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 
+from fleetwarden.adapters.substrates.docker.backup import before_of, skipped_backup
 from fleetwarden.adapters.substrates.docker.compose_files import Declared, files_of
+from fleetwarden.adapters.substrates.docker.container import Container
 from fleetwarden.adapters.substrates.docker.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.labels import NUMBER
 from fleetwarden.adapters.substrates.docker.order import wants_start_first, why_no_second_copy
@@ -12,6 +14,7 @@ from fleetwarden.adapters.substrates.docker.replicas import Replica
 from fleetwarden.adapters.substrates.docker.spec import spec_of
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.fleet import Service
+from fleetwarden.domain.images import same_repository, same_tag
 from fleetwarden.domain.specs.follow import Track
 
 __all__ = ["side_effects", "unconfirmed"]
@@ -32,7 +35,7 @@ def side_effects(
     endpoint: Endpoint,
 ) -> Mapping[str, tuple[str, ...]]:
     spec, first = spec_of(service), replicas[0].container
-    deploy = [_LOST]
+    deploy = [_LOST, *["a backup runs first"] * (before_of(service, first) is not None)]
     if service.follow is not None and service.follow.track is Track.DIGEST and not spec.override_file:
         deploy += ["docker compose up would undo it until its watch has passed"] * (NUMBER in first.labels)
     elif not spec.override_file and NUMBER in first.labels:
@@ -60,12 +63,33 @@ def side_effects(
 
 def unconfirmed(service: Service, replicas: Sequence[Replica], declared: Declared | None, endpoint: Endpoint) -> str:
     """What a deploy might miss that `docker run` or `docker compose up` would do, or ""."""
-    jobs = endpoint.jobs_with_image_of(replicas[0].container)
-    skipped = (
-        f"its job {', '.join(jobs[:3])} has the same image, and only docker compose up would run the new one first"
-    )
-    kept = _KEPT if _keeps_old_defaults(replicas, declared, endpoint) else ""
-    return "; and ".join(filter(None, (skipped if jobs else "", _lost_in_clone(service, replicas, declared), kept)))
+    first, kept = replicas[0].container, _KEPT if _keeps_old_defaults(replicas, declared, endpoint) else ""
+    skipped = (_skipped_jobs(first, declared, endpoint), skipped_backup(service, first))
+    return "; and ".join(filter(None, (*skipped, _lost_in_clone(service, replicas, declared), kept)))
+
+
+def _skipped_jobs(container: Container, declared: Declared | None, endpoint: Endpoint) -> str:
+    """Compose would run the awaited jobs of its image again first. One that was pruned is known only from the files."""
+    in_files, same, unknown = {} if declared is None else declared.jobs, [], []
+    for name, (jobs, waiters) in (dict.fromkeys(in_files, ((), ())) | endpoint.awaited_jobs(container)).items():
+        if jobs:
+            same += [each.name for each in jobs if each.id != container.id and _has_image_of(container, each)]
+        elif name in in_files:
+            same += [name] * same_repository(container.version, in_files[name])
+        elif any(_has_image_of(container, each) for each in waiters):
+            unknown.append(name)
+    if declared is not None and declared.has_pre_start:
+        return "only docker compose up would run its pre_start hook"
+    if not (same or unknown):
+        return ""
+    jobs_have = f"{', '.join(sorted(same or unknown)[:3])} {'has' if same else 'was removed, and may have'}"
+    return f"its job {jobs_have} the same image, and only docker compose up would run the new one first"
+
+
+def _has_image_of(container: Container, other: Container) -> bool:
+    """Another tag counts too, unless it was run since the container was created, as for the next release."""
+    same = container.image_id == other.image_id or same_tag(container.version, other.version)
+    return same or (other.created_at < container.created_at and same_repository(container.version, other.version))
 
 
 def _keeps_old_defaults(replicas: Sequence[Replica], declared: Declared | None, endpoint: Endpoint) -> bool:

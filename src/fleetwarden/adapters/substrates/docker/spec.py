@@ -52,6 +52,7 @@ class DockerSpec(Record):
     folder: str = ""  # where a health command runs
     override_file: str = ""  # a Compose file that the plane keeps current with the image that it deploys
     trust_clone: bool = False  # a deploy needs no approval where the Compose files cannot be resolved
+    hooks: bool = False  # its labels may set a backup, which runs in its own container
 
     substrate: ClassVar[str] = "docker"
     versions: ClassVar[Mapping[str, VersionSpec]] = {}
@@ -104,7 +105,7 @@ def read_docker(findings: Findings, node: Node, folder: str) -> DockerSpec | Non
     """Parse the block, or record at least one problem and return None."""
     before = len(findings.problems)
     keys = (
-        findings.keys(node, (*_WORKLOADS, "endpoint", "tls", "host", "health", *_SWARM_ONLY, *_COMPOSE_ONLY))
+        findings.keys(node, (*_WORKLOADS, "endpoint", "tls", "host", "health", "hooks", *_SWARM_ONLY, *_COMPOSE_ONLY))
         if node.mapping
         else {}
     )
@@ -127,14 +128,15 @@ def read_docker(findings: Findings, node: Node, folder: str) -> DockerSpec | Non
         if (file := keys.get("override_file")) is not None
         else "",
         trust_clone="trust_clone" in keys and keys["trust_clone"].value is True,
+        hooks="hooks" in keys and keys["hooks"].value is True,
     )
-    for flag in ("registry_auth", "trust_clone"):
+    for flag in ("registry_auth", "trust_clone", "hooks"):
         if flag in keys and not isinstance(keys[flag].value, bool):
             findings.problem(keys[flag], f"invalid docker {flag}; expected true or false")
     if "override_file" in keys and compose is None:
         findings.problem(keys["override_file"], "override_file applies to Compose services only: remove it")
-    if "trust_clone" in keys and "swarm" in keys:
-        findings.problem(keys["trust_clone"], "trust_clone does not apply to Swarm services: remove it")
+    for flag in filter(keys.__contains__, ("trust_clone", "hooks") if "swarm" in keys else ()):
+        findings.problem(keys[flag], f"{flag} does not apply to Swarm services: remove it")
     return spec if len(findings.problems) == before else None
 
 

@@ -14,11 +14,14 @@ from msgspec.structs import replace
 
 from fleetwarden.adapters.substrates.docker import guards, hooks, images, labels, order, recreate
 from fleetwarden.adapters.substrates.docker.background import Background
+from fleetwarden.adapters.substrates.docker.backup import Backups
 from fleetwarden.adapters.substrates.docker.configuration import differences
 from fleetwarden.adapters.substrates.docker.container import Container, ExitCause
+from fleetwarden.adapters.substrates.docker.data_paths import moved_data
 from fleetwarden.adapters.substrates.docker.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.engine import EngineError
 from fleetwarden.adapters.substrates.docker.evidence import Capture
+from fleetwarden.adapters.substrates.docker.image_defaults import config_of
 from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver
 from fleetwarden.adapters.substrates.docker.operation import NoResponse, Operation
 from fleetwarden.adapters.substrates.docker.override_file import record_image
@@ -108,8 +111,11 @@ class _Steps:
         first = next((each for each in found if each.name == rollout.replica), found[0]).container
         timeout_s = math.inf if first.stop_timeout_s < 0 else first.stop_timeout_s + SLACK_S
         skipped_hooks = endpoint.compose.declared(first).skipped_hooks
+        ahead = self._kind == Kind.DEPLOY and bool(image_id) and not (rollout.replacing or rollout.replaced)
         return View(
             replicas=replicas,
+            risk=self._moved_data(first, image_id) if ahead and not self._call.request.is_manual else "",
+            backup=Backups(self.operation, self._background, rollout, first).view() if ahead else None,
             failure=failure or self._failure(targets),
             prepared=bool(image_id) or self._kind == Kind.RESTART,
             preparing=f"pulling {self.operation.version}" if self._background.running(self._key, PULL) else "",
@@ -121,6 +127,14 @@ class _Steps:
             needs_volume=endpoint.needs_volume(first),
             caveat="" if failure else "; ".join(filter(None, (self._caveat(targets), skipped_hooks))),
         )
+
+    def _moved_data(self, old: Container, image_id: str) -> str:
+        endpoint = self._endpoint
+        if not old.has_volume or old.image_id == image_id:
+            return ""
+        config = config_of(endpoint.engine.find(f"/images/{image_id}/json"))
+        defaults, declared = images.defaults(endpoint, old.image_id), endpoint.compose.declared(old)
+        return "" if config is None else moved_data(old, defaults, declared, config)
 
     def _with_latest_probes(self, found: Sequence[Found]) -> list[Found]:
         """They tell a failure of the release from an outage that is reaching all replicas."""
@@ -292,6 +306,10 @@ class _Steps:
             images.keep(self._endpoint, self._call.service, recheck=True)  # the pull may take its last tag
             self._in_background(PULL, lambda operation: images.pull(operation, like=running))
             return
+        if step.verb is Verb.BACK_UP:
+            own = self._endpoint.last[self._spec.selector][0].container
+            Backups(self.operation, self._background, self._rollout, own).step()
+            return
         replicas = self._endpoint.replicas_of(self._spec)
         if (replica := next((each for each in replicas if each.name == self._rollout.replica), None)) is None:
             raise Refused(f"{self._rollout.replica} was removed", code="target_changed")
@@ -338,6 +356,7 @@ class _Steps:
             )
         if self._kind == Kind.DEPLOY:  # an injected observer may not have done so
             images.keep(self._endpoint, self._call.service)
+            self.operation.note(self._moved_data(old, image_id))
         if self._kind == Kind.ROLLBACK and (shortfall := self._shortfall(created)):
             self.operation.evidence[UNRESTORED] = shortfall
 

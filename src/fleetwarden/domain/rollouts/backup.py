@@ -1,0 +1,51 @@
+"""The backup between the pull of a release and its first replica: its next step, from the substrate's view. Pure."""
+
+from __future__ import annotations
+
+from enum import StrEnum, auto
+
+from fleetwarden.domain.identifiers import SECOND, Micros
+from fleetwarden.domain.records import Record
+from fleetwarden.domain.rollout_state import Halt, Rollout, Step, Verb
+from fleetwarden.domain.rollouts.versions import BACKUP_FAILED, BACKUP_LATER
+
+__all__ = ["EXECS", "Backup", "BackupState", "next_of_backup"]
+
+EXECS = "backups"  # in a rollout's evidence: the substrate's name of each run
+LATER_EXIT_CODE = 75  # EX_TEMPFAIL
+RUNS_MAX = 3
+FRESH_FOR: Micros = 300 * SECOND  # beyond its timeout; a rollout that was held for longer backs up again
+
+
+class BackupState(StrEnum):
+    ABSENT = auto()  # none was created, or the substrate has forgotten it
+    CREATED = auto()
+    RUNNING = auto()
+    ENDED = auto()
+
+
+class Backup(Record):
+    """`exit_code` is None if it could not be started. `detail` has its last output, or the cause."""
+
+    state: BackupState
+    timeout_s: float
+    exit_code: int | None = None
+    detail: str = ""
+
+
+def next_of_backup(rollout: Rollout, backup: Backup, now: Micros) -> Step | Halt | str | None:
+    """A step, a halt, what the rollout waits for, or None once it has a fresh backup."""
+    overrun = now - rollout.done_at.get(Verb.BACK_UP, now) - int(backup.timeout_s * SECOND)
+    if backup.state is BackupState.RUNNING:
+        late = f"its backup has not ended after {backup.timeout_s:g} s, and may still be running"
+        return Halt(code=BACKUP_FAILED, reason=late) if overrun >= 0 else "waiting for its backup"
+    if backup.state is BackupState.ENDED and backup.exit_code != 0:
+        later = backup.exit_code == LATER_EXIT_CODE
+        how = "could not run" if backup.exit_code is None else f"exited with code {backup.exit_code}"
+        reason = "; ".join(filter(None, (f"its backup {how}, so nothing was replaced", backup.detail)))
+        return Halt(code=BACKUP_LATER if later else BACKUP_FAILED, reason=reason)
+    if backup.state is BackupState.ENDED and overrun < FRESH_FOR:
+        return None
+    if backup.state is not BackupState.CREATED and len(rollout.evidence.get(EXECS, ())) >= RUNS_MAX:
+        return Halt(code=BACKUP_FAILED, reason=f"the result of its backup was lost or out of date {RUNS_MAX} times")
+    return Step(verb=Verb.BACK_UP)

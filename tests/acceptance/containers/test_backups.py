@@ -1,0 +1,131 @@
+"""An update of the shipped program backs up first, and asks before an image looks for its data elsewhere."""
+
+import json
+import signal
+
+import pytest
+
+from tests.acceptance.cli.world import eventually
+from tests.acceptance.containers.test_revisions import finished
+from tests.acceptance.containers.test_updates import (
+    WATCHTOWER,
+    await_states,
+    check,
+    manage,
+    registry,  # noqa: F401 (a fixture)
+    update,
+)
+from tests.docker_rig import IMAGE
+from tests.trial.waiting import wait_for
+
+pytestmark = [pytest.mark.needs("docker"), pytest.mark.needs("registry")]
+SERVICE = {"network_mode": "none", "stop_grace_period": "1s", "volumes": ["data:/data"]}
+
+
+@pytest.fixture
+def shop(rig, registry, tmp_path):  # noqa: F811
+    def up(**labels):
+        registry.push("shop", "latest", "1")
+        web = SERVICE | {"image": registry.shop, "labels": {"fleetwarden.follow": "digest", **labels}}
+        services = {"web": web | {"environment": {"DB_PASSWORD": "hunter2-hunter2"}}, "db": SERVICE | {"image": IMAGE}}
+        (tmp_path / "compose.yml").write_text(json.dumps({"services": services, "volumes": {"data": {}}}))
+        rig.docker("compose", "-p", "shop", "-f", str(tmp_path / "compose.yml"), "up", "-d")
+        return registry
+
+    return up
+
+
+def before(script, **more):
+    return {"fleetwarden.rollout": json.dumps({"before": {"command": ["sh", "-c", script], **more}})}
+
+
+def in_db(rig, script):
+    return rig.docker("exec", "shop-db-1", "sh", "-c", script).split()
+
+
+def test_a_failed_backup_holds_the_update_with_its_output_until_a_check_finds_it_working(world, rig, shop):
+    script = "test -e /data/space || { echo no space for $$DB_PASSWORD; exit 3; }; cat /tmp/index.html >/data/backup"
+    images = shop(**before(script))
+    manage(world, hooks=True)
+    started = rig.started("shop-web-1")
+    update(world, images, "2")
+    await_states(world, "held")
+    [action] = world.ask("/actions")["items"]
+    assert "exited with code 3, so nothing was replaced; last output: no space for ***" in action["detail"]
+    assert (rig.started("shop-web-1"), world.ask("/quarantines")["items"]) == (started, [])
+    in_db(rig, "touch /data/space")
+    check(world)
+    await_states(world, "current")
+    assert (rig.version("shop-web-1"), in_db(rig, "cat /data/backup")) == ("2", ["1"])
+
+
+@pytest.mark.deep
+def test_a_backup_in_another_service_runs_once_although_the_plane_is_killed(world, rig, shop):
+    images = shop()
+    script = "hostname >>/data/runs; until test -e /data/go; do sleep 0.2; done; echo finished"
+    rollout = {"before": {"service": "db", "command": ["sh", "-c", script]}}
+    web = {"name": "web", "docker": {"compose": {"project": "shop", "service": "web"}}, "follow": "digest"}
+    world.write("fleet.yml", json.dumps({"version": 1, "services": [web | {"rollout": rollout}]}))
+    world.write("policy.yml", json.dumps({"version": 1, "defaults": {"tier": "auto"}}))
+    plane = world.up()
+    await_states(world, "current")
+    images.push("shop", "latest", "2")
+    check(world)
+    eventually(lambda: in_db(rig, "cat /data/runs; true"))
+    plane.ends(signal.SIGKILL)
+    world.up()
+    wait_for(lambda: "waiting for its backup" in world.run("rollout", "status", "web").out, lambda: "it does not wait")
+    assert rig.version("shop-web-1") == "1"
+    in_db(rig, "touch /data/go")
+    wait_for(lambda: finished(world, "deploy_service") == ["succeeded"], lambda: world.run("updates").out)
+    assert (rig.version("shop-web-1"), in_db(rig, "cat /data/runs")) == ("2", in_db(rig, "hostname"))
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize(
+    ("labels", "state", "reason"),
+    [
+        ({f"{WATCHTOWER}.lifecycle.pre-update": "exit 75"}, "waiting", "exited with code 75"),
+        (before("sleep 60", timeout_s=1), "held", "has not ended after 1 s"),
+    ],
+    ids=["later", "timeout"],
+)
+def test_a_backup_that_declines_or_hangs_replaces_nothing(world, rig, shop, labels, state, reason):
+    images = shop(**labels)
+    manage(world, hooks=True)
+    update(world, images, "2")
+    eventually(lambda: reason in str(world.ask("/updates")["items"]))
+    await_states(world, state)
+    assert (rig.version("shop-web-1"), world.ask("/incidents")["items"]) == ("1", [])
+
+
+@pytest.mark.deep
+def test_watchtowers_hook_holds_the_update_unless_the_selector_allows_it(world, rig, shop):
+    images = shop(**{f"{WATCHTOWER}.lifecycle.pre-update": "touch /data/backup"})
+    manage(world)
+    images.push("shop", "latest", "2")
+    check(world)
+    [approval] = wait_for(lambda: world.ask("/approvals")["items"], lambda: world.run("updates").out)
+    assert "pre-update hook would not run" in str(approval)
+    assert (rig.version("shop-web-1"), in_db(rig, "ls /data")) == ("1", [])
+
+
+@pytest.mark.deep
+def test_an_image_that_moves_its_data_waits_for_a_person_before_anything_stops(world, rig):
+    old = rig.build("localhost/db:17", "ENV DATA=/var/db/data\nVOLUME /var/db/data")
+    new = rig.build("localhost/db:18", "ENV DATA=/var/db/18/data\nVOLUME /var/db")
+    rig.docker("run", "--detach", "--name=db", "--network=none", "--stop-timeout=1", "--volume=db:/var/db/data", old)
+    world.write("policy.yml", json.dumps({"version": 1, "defaults": {"tier": "auto"}}))
+    entry = {"name": "db", "docker": {"container": "db"}}
+    world.write("fleet.yml", json.dumps({"version": 1, "services": [entry | {"version": old}]}))
+    world.up()
+    eventually(lambda: world.ask("/services/db")["status"] == "up")
+    started = rig.started("db")
+    world.write("fleet.yml", json.dumps({"version": 1, "services": [entry | {"version": new}]}))
+    wait_for(lambda: world.ask("/services/db/rollout")["state"] == "paused", lambda: world.run("status").out)
+    message = world.ask("/services/db/rollout")["message"]
+    assert "drops the volume /var/db/data, and adds the volume /var/db, and changes DATA from /var/db/data" in message
+    assert rig.started("db") == started
+    assert world.run("rollout", "promote", "db").code == 0
+    wait_for(lambda: finished(world, "deploy_service") == ["succeeded"], lambda: world.run("status").out)
+    assert rig.inspect(".Config.Image", "db") == [new]
