@@ -475,6 +475,13 @@ def test_a_lack_of_nodes_in_the_watch_of_a_good_release_is_not_blamed_on_it():
     assert ("oll it back" in result.pages[0], result.builds) == (False, [2])
 
 
+@pytest.mark.parametrize("order", ["stop-first", "start-first"])
+@pytest.mark.parametrize("released_by", ["file", "hand", "follow"])
+def test_a_migration_that_a_person_stops_and_starts_goes_on(order, released_by):
+    shape = replace(APP, released_by=released_by, rollout=(("order", order),))
+    assert outcome(single(COMPOSE, shape, (3, "release", 0, "migrates"), (80, "stop", 200))).serving == ["migrates"]
+
+
 def test_at_most_four_swarm_services_are_updated_at_once():
     shapes = tuple(Shape(f"app{number}", 3, released_by="follow") for number in range(8))
     with SimulatedWorld(Story(SWARM, shapes, ())) as world:

@@ -60,9 +60,10 @@ def test_a_failed_backup_holds_the_update_with_its_output_until_a_check_finds_it
 
 
 @pytest.mark.deep
-def test_a_backup_in_another_service_runs_once_although_the_plane_is_killed(world, rig, shop):
+@pytest.mark.parametrize(("last", "result", "version"), [("true", "succeeded", "2"), ("seq 9999", "failed", "1")])
+def test_a_backup_in_another_service_runs_once_although_the_plane_is_killed(world, rig, shop, last, result, version):
     images = shop()
-    script = "hostname >>/data/runs; until test -e /data/go; do sleep 0.2; done; echo finished"
+    script = f"hostname >>/data/runs; until test -e /data/go; do sleep 0.2; done; {last}"
     rollout = {"before": {"service": "db", "command": ["sh", "-c", script]}}
     web = {"name": "web", "docker": {"compose": {"project": "shop", "service": "web"}}, "follow": "digest"}
     world.write("fleet.yml", json.dumps({"version": 1, "services": [web | {"rollout": rollout}]}))
@@ -77,8 +78,10 @@ def test_a_backup_in_another_service_runs_once_although_the_plane_is_killed(worl
     wait_for(lambda: "waiting for its backup" in world.run("rollout", "status", "web").out, lambda: "it does not wait")
     assert rig.version("shop-web-1") == "1"
     in_db(rig, "touch /data/go")
-    wait_for(lambda: finished(world, "deploy_service") == ["succeeded"], lambda: world.run("updates").out)
-    assert (rig.version("shop-web-1"), in_db(rig, "cat /data/runs")) == ("2", in_db(rig, "hostname"))
+    eventually(lambda: finished(world, "deploy_service"))
+    assert finished(world, "deploy_service") == [result]
+    assert ("whose result is unknown" in str(world.ask("/actions"))) == (result == "failed")
+    assert (rig.version("shop-web-1"), in_db(rig, "cat /data/runs")) == (version, in_db(rig, "hostname"))
 
 
 @pytest.mark.deep

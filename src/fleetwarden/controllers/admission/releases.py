@@ -95,7 +95,8 @@ class ReleaseDetector:
 
     def _watch(self, tx: Tx, history: History, release: Release, need: _Need, observed: ObservedService) -> None:
         earlier = tx.watches.these([release.watch_seq]).get(release.watch_seq) if release.watch_seq else None
-        previous = next((each.revision.version for each in history.before(release)), "")
+        replaced = (each for each in history.before(release) if each.phase is not Phase.ROLLED_BACK)
+        previous = next((each.revision.version for each in replaced), "")
         judges = need is not _Need.RECOVERY
         rolls_back = judges and release.origin is not Origin.ROLLBACK
         unchecked = release.accepted and release.failure is not None and release.failure.cause is FailureCause.CHECK

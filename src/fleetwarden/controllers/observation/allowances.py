@@ -50,6 +50,8 @@ class StartAllowances:
 
 
 def _applied(tx: Tx, service: Service, observed: ObservedService) -> ObservedService:
-    served = (*observed.revisions, *tx.releases.of(service.name).ready)
+    history = tx.releases.of(service.name)
+    new = history.watched  # its first ready replica does not show that the others have finished migrating
+    served = (*(each for each in observed.revisions if not (new and new.revision.matches(each))), *history.ready)
     restarts = tx.outbox.list(Page(target=service.name, kind=Kind.RESTART, limit=RESTARTS_READ))
     return with_allowance(service, observed, served, restarts)

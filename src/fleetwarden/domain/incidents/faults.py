@@ -274,7 +274,7 @@ def _failed_at(release: Release) -> Micros:
 def _release_failure(fault: Fault, situation: Situation) -> str:
     """Why the release of this fault has failed, or ""."""
     release = situation.release
-    named = release is not None and fault.failed_version == release.revision.version
+    named = release is not None and fault.failed_version == release.revision.version and not situation.superseded
     return release.failure.text if release is not None and named and release.failure is not None else ""
 
 

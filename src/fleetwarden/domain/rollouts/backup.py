@@ -22,6 +22,7 @@ class BackupState(StrEnum):
     CREATED = auto()
     RUNNING = auto()
     ENDED = auto()
+    LOST = auto()  # it may still run, and its result will not be known
 
 
 class Backup(Record):
@@ -39,6 +40,8 @@ def next_of_backup(rollout: Rollout, backup: Backup, now: Micros) -> Step | Halt
     if backup.state is BackupState.RUNNING:
         late = f"its backup has not ended after {backup.timeout_s:g} s, and may still be running"
         return Halt(code=BACKUP_FAILED, reason=late) if overrun >= 0 else "waiting for its backup"
+    if backup.state is BackupState.LOST:
+        return Halt(code=BACKUP_LATER, reason="the plane stopped during its backup, whose result is unknown")
     if backup.state is BackupState.ENDED and backup.exit_code != 0:
         later = backup.exit_code == LATER_EXIT_CODE
         how = "could not run" if backup.exit_code is None else f"exited with code {backup.exit_code}"

@@ -340,7 +340,8 @@ class _Replacement:
         serves_alone = self._is_ready() and (leaving or old_failed)
         halts = halt is not None and not serves_alone
         held = self._situation.held and not (leaving or serves_alone or self._rollout.protected)
-        if old is not None and ((halts and not (started and self._irreversible)) or held or self._rollout.reverting):
+        stays = started and (self._irreversible or self._was_stopped_with_data())
+        if old is not None and ((halts and not stays) or (held and not (halts and stays)) or self._rollout.reverting):
             if halts and started and self._allowance_s and self._rollout.release:
                 self._rollout = replace(self._rollout, notes=tuple(dict.fromkeys((*self._rollout.notes, DATA_STAYS))))
             return self._first(
@@ -355,6 +356,14 @@ class _Replacement:
         if self._awaits and not self._is_ready() and not halts:
             return self._wait("it to become ready" + (f" ({new.detail})" if new and new.unreachable else ""))
         return self._first(None if old is None else (old, False), then=Verb.COMMIT)
+
+    def _was_stopped_with_data(self) -> bool:
+        """Whether a person has stopped a release that may have migrated. Their next start must not run the old copy."""
+        rollout, copies = self._rollout, (self._replica.old, self._replica.new)
+        by_hand = rollout.halt is not None and rollout.halt.code == TARGET_CHANGED
+        return (
+            by_hand and rollout.release and bool(self._allowance_s) and all(_is(each, Life.EXITED) for each in copies)
+        )
 
     def _is_recreated(self) -> bool:
         return self._replica.creates and not _is(self._replica.old, Life.EXITED)

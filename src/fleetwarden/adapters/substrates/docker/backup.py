@@ -1,7 +1,7 @@
 """The backup before a deploy: a command in a running container.
 
-One step creates its exec, and the next starts it. The engine starts an exec only once and keeps its exit code, so a
-plane that is killed in between neither runs two backups at once nor loses the result. Only the output needs the plane.
+One step creates its exec, and the next starts it. The engine starts an exec only once, so a plane that is killed in
+between runs no second backup beside it.
 """
 
 from __future__ import annotations
@@ -24,6 +24,7 @@ from fleetwarden.domain.specs.rollout import BEFORE_S_MAX, Before
 __all__ = ["Backups", "before_of", "skipped_backup"]
 
 WATCHTOWER_MINUTES = 1  # the default of its timeout label, where 0 means no limit
+DETACHED = 126  # the engine also gives it to a command that writes output after its client has gone
 LINES_MAX, BYTES_MAX = 3, 400
 
 
@@ -62,6 +63,8 @@ class Backups:
             return Backup(state=BackupState.RUNNING if attached else BackupState.ABSENT, timeout_s=timeout_s)
         if attached or found["Running"]:
             return Backup(state=BackupState.RUNNING, timeout_s=timeout_s)
+        if found["ExitCode"] == DETACHED and not self._background.begun(self._key, self._exec):
+            return Backup(state=BackupState.LOST, timeout_s=timeout_s)
         detail = self._background.failure(self._key, self._exec)
         if found["ExitCode"] is None and not detail:
             return Backup(state=BackupState.CREATED, timeout_s=timeout_s)
