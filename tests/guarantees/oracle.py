@@ -270,6 +270,10 @@ class Oracle:
             keeps_crashing = keeps_crashing and age_s < 2 * self._longest_run_s(stop) + self._lag_s
             protected = (shape.volume or (release and self.story.may_hold_data(shape))) and not keeps_crashing
             visible = any(_time(each["finished_at"]) > stop.started_at for each in recent)  # else Swarm acted late
+            seen_ready = any(
+                run.ready and run.started_at == stop.started_at for run in self._runs_at(shape, stop.at - 1)
+            )
+            protected = protected and not (seen_ready and {each["kind"] for each in recent} == {"deploy_service"})
             killed = stop.phase == "starting" and protected and visible and age_s < ALLOWANCE_S
             self._require(not killed, "killed_start", shape.name, f"{stop.build.tag} was stopped after {age_s:.0f} s")
             repaired = stop.phase == "serving" and {each["kind"] for each in recent} == {"restart_service"}

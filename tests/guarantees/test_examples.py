@@ -482,6 +482,19 @@ def test_a_migration_that_a_person_stops_and_starts_goes_on(order, released_by):
     assert outcome(single(COMPOSE, shape, (3, "release", 0, "migrates"), (80, "stop", 200))).serving == ["migrates"]
 
 
+def test_an_update_that_compose_undoes_in_its_migration_is_deployed_again():
+    with SimulatedWorld(story := single(COMPOSE, replace(APP, released_by="follow"), (3, "release"))) as world:
+        world.start().begin(story.events[0], Build(2, "migrates", 1))
+        world.wait(90)
+        old, new = world.managed.of("web")
+        new.stop()
+        world.wait(5)
+        world.managed.delete_containers(new.id, None, {})
+        old.start()
+        world.wait(400)
+        assert [(run.build.number, run.ready) for run in world.runs("web")] == [(2, True)]
+
+
 def test_at_most_four_swarm_services_are_updated_at_once():
     shapes = tuple(Shape(f"app{number}", 3, released_by="follow") for number in range(8))
     with SimulatedWorld(Story(SWARM, shapes, ())) as world:

@@ -10,7 +10,6 @@ from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.images import digest_in, same_tag
 from fleetwarden.domain.lifecycles import ApprovalState, Phase
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.redaction import without_output
 from fleetwarden.domain.rollouts.releases import History, Release, running_revisions
 from fleetwarden.domain.rollouts.versions import BACKUP_FAILED, BACKUP_LATER, IMAGE_MISSING
 from fleetwarden.domain.updates.candidates import Follower
@@ -138,7 +137,9 @@ def _answered(tx: Tx, name: str, digests: Collection[str], requested_at: Micros)
         ended_at, version = record.finished_at or 0, str(record.request.params.get("version"))
         stage, delay = _RETRIED[outcome.code]
         if digest_in(version) in digests and requested_at < ended_at > tx.now() - delay:
-            reason = f"on {name}, {without_output(outcome.detail)[:300]} ({record.id})"
+            reason = (
+                f"on {name}, {outcome.detail.partition('; ')[0][:300]}: see fleetwarden executions show {record.id}"
+            )
             if stage is Stage.NOT_PULLED:
                 reason = f"{name} could not pull it: {outcome.detail.rpartition(' (')[2].rstrip(')')[:300]}"
             return Attempt(stage=stage, reason=reason, until=ended_at + delay)

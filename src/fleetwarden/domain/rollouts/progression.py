@@ -102,7 +102,7 @@ def action_ended(
     """Without an outcome, its call did not begin. If it is `watched`, its watch begins in the same transaction."""
     if (release := history.rolling) is None or release.action_seq != record.seq:
         return history
-    reverted = record.rollout is not None and record.rollout.stopped_old and not (outcome and outcome.ok)
+    reverted = record.rollout is not None and record.rollout.replacing and not (outcome and outcome.ok)
     history = replace(history, at=now, unrecovered=history.unrecovered or reverted or release.is_rollback)
     if outcome is None or not (watched or outcome.code == "partial"):
         return _with(history, _moved(release, Phase.CANCELLED, runs=False, at=now))

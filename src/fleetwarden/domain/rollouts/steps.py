@@ -46,6 +46,7 @@ __all__ = [
 STEP_LATENESS_S = 2.0  # after its deadline, or the death of its plane
 KILL_WAIT: Micros = 30 * SECOND  # after SIGKILL, only an uninterruptible system call keeps a process
 RECOVERY: Micros = 60 * SECOND  # for new replicas, once an outage that they shared is over
+OTHER_TOOL_S = 10.0  # `compose up` may remove the copy that it has stopped, so the other one is kept until then
 RETRIES_MAX = 2  # the release itself may be what causes the outage
 UNANSWERED_MAX = 3
 NOTES_MAX = 6
@@ -341,6 +342,8 @@ class _Replacement:
         halts = halt is not None and not serves_alone
         held = self._situation.held and not (leaving or serves_alone or self._rollout.protected)
         stays = started and (self._irreversible or self._was_stopped_with_data())
+        if stays and _is(new, Life.EXITED) and self._was_stopped_with_data() and not self._has_lasted(OTHER_TOOL_S):
+            return self._wait("the tool that has stopped it")
         if old is not None and ((halts and not stays) or (held and not (halts and stays)) or self._rollout.reverting):
             if halts and started and self._allowance_s and self._rollout.release:
                 self._rollout = replace(self._rollout, notes=tuple(dict.fromkeys((*self._rollout.notes, DATA_STAYS))))
@@ -358,12 +361,16 @@ class _Replacement:
         return self._first(None if old is None else (old, False), then=Verb.COMMIT)
 
     def _was_stopped_with_data(self) -> bool:
-        """Whether a person has stopped a release that may have migrated. Their next start must not run the old copy."""
-        rollout, copies = self._rollout, (self._replica.old, self._replica.new)
+        """Whether a person has stopped a release that may have migrated, and has not gone back to the old copy."""
+        rollout, old, new = self._rollout, self._replica.old, self._replica.new
         by_hand = rollout.halt is not None and rollout.halt.code == TARGET_CHANGED
-        return (
-            by_hand and rollout.release and bool(self._allowance_s) and all(_is(each, Life.EXITED) for each in copies)
-        )
+        preferred = _is(old, Life.EXITED) or not (rollout.start_first or _is(new, Life.EXITED))
+        return by_hand and rollout.release and bool(self._allowance_s) and preferred
+
+    def _has_lasted(self, seconds: float) -> bool:
+        """Whether this much time has passed since the first call for this replica."""
+        self._rollout = replace(self._rollout, done_at={TARGET_CHANGED: self._situation.now, **self._rollout.done_at})
+        return self._elapsed(TARGET_CHANGED, seconds)
 
     def _is_recreated(self) -> bool:
         return self._replica.creates and not _is(self._replica.old, Life.EXITED)

@@ -37,7 +37,7 @@ def side_effects(
     spec, first = spec_of(service), replicas[0].container
     deploy = [_LOST, *["a backup runs first"] * (before_of(service, first) is not None)]
     if service.follow is not None and service.follow.track is Track.DIGEST and not spec.override_file:
-        deploy += ["docker compose up would undo it until its watch has passed"] * (NUMBER in first.labels)
+        deploy += ["docker compose up would undo it until every replica is ready"] * (NUMBER in first.labels)
     elif not spec.override_file and NUMBER in first.labels:
         files = ", ".join(file for file in files_of(first) if file != "-") or "its file"
         deploy.append(f"docker compose up returns to the image in {files}: edit that, or use docker.override_file")
@@ -83,7 +83,8 @@ def _skipped_jobs(container: Container, declared: Declared | None, endpoint: End
     if not (same or unknown):
         return ""
     jobs_have = f"{', '.join(sorted(same or unknown)[:3])} {'has' if same else 'was removed, and may have'}"
-    return f"its job {jobs_have} the same image, and only docker compose up would run the new one first"
+    remedy = "docker compose pull, and docker compose up with the job's service"
+    return f"its job {jobs_have} the same image, and the plane runs no job (first run {remedy})"
 
 
 def _has_image_of(container: Container, other: Container) -> bool:
