@@ -14,7 +14,7 @@ from datetime import datetime
 from itertools import pairwise
 
 from tests.guarantees.configuration import JOBS_PER_REPLICA, OBSERVATION_S
-from tests.guarantees.story import COMPOSE, PROCESS, SWARM
+from tests.guarantees.story import COMPOSE, KUBERNETES, PROCESS, SWARM
 
 PAGE_S, FROZEN_PAGE_S, ALLOWANCE_S, WATCH_S = 60, 300, 900, 300
 PROBES_S = 20  # the plane's own check fails at the second probe
@@ -217,6 +217,8 @@ class Oracle:
         incidents = self._open_incidents()
         reported = set().union(*map(_members, incidents))
         paused = {each["target"] for each in self.world.get("/actions?state=running")["items"] if each["paused"]}
+        pending = self.world.get("/approvals?state=pending")["items"]
+        paused |= {each["target"] for each in pending if each["kind"] == "deploy_service"}
         for shape in self._services:
             name, kinds = shape.name, self._kinds(shape.name)
             if name in reported or kinds & DELIBERATE or self._was_warned_of_guess(shape):
@@ -444,6 +446,8 @@ class Oracle:
         offered = any((each["kind"], each["source"]) == ("rollback_service", "deploy_watch") for each in pending)
         rolled_back = {each["version"] for each in failed} | (bad if shape.released_by == "follow" else set())
         unjudged = bad and not (judged and (reported or offered or any(tag in str(rolled_back) for tag in bad)))
+        pulled = self.story.platform == KUBERNETES and shape.released_by == "follow" and state == "none"
+        unjudged = unjudged and not (pulled and any(name in _failing(each) for each in incidents))
         self._require(not unjudged or state in ("paused", "pending"), "unjudged", name, f"keeps crashing in {bad}")
         if offered and "rollout" not in self._kinds(name, 0):
             steady = self._is_as_declared(shape, 2 * WATCH_S + 60)

@@ -493,6 +493,31 @@ def test_an_update_that_compose_undoes_in_its_migration_is_deployed_again():
         old.start()
         world.wait(400)
         assert [(run.build.number, run.ready) for run in world.runs("web")] == [(2, True)]
+        assert [(each.name, each.policy) for each in world.managed.of("web")] == [("shop-web-1", "unless-stopped")]
+
+
+def test_a_withdrawn_canary_that_has_migrated_is_not_taken_back_unasked():
+    shape = replace(APP, replicas=3, released_by="follow", pause_s=600)
+    with SimulatedWorld(story := single(COMPOSE, shape, (3, "release"))) as world:
+        world.start().begin(story.events[0], Build(2, "migrates", 1))
+        world.wait(200)
+        world.begin(story.events[0], Build())
+        world.wait(300)
+        assert sorted(run.build.number for run in world.runs("web") if run.ready) == [1, 1, 2]
+        assert "may not work with its data" in str(world.get("/approvals?state=pending"))
+
+
+def test_a_second_rollback_goes_no_further_back_after_the_first_has_failed():
+    with SimulatedWorld(story := single(COMPOSE, replace(APP, released_by="follow"), (3, "release"))) as world:
+        world.start()
+        for build in Build(2), Build(3, "migrates", 1):
+            world.begin(story.events[0], build)
+            world.wait(600)
+        world.command("rollback", "web", "--reason", "a story")
+        world.wait(200)
+        code, output = world.command("rollback", "web", "--reason", "a story")
+        assert (code != 0, "only if you name it" in output) == (True, True), output
+        assert not [each for _, each in world.messages if "docker tag" in each["text"]]
 
 
 def test_at_most_four_swarm_services_are_updated_at_once():

@@ -67,8 +67,8 @@ class Rollout(Record):
     skippers: tuple[str, ...] = ()  # those of them who have voted to skip all its pauses
     restarts: tuple[str, ...] = ()  # to be replaced even if they run the revision
     ready_before: tuple[str, ...] = ()
-    unconfirmed: bool = False  # it waits for a person to accept a risk to the data
-    confirmed: bool = False
+    unconfirmed: tuple[str, ...] = ()  # the risks to its data that it waits for a person to accept
+    confirmed: tuple[str, ...] = ()
     replacing: bool = False  # it has begun its first replica
     replica: str = ""  # the one that is being replaced
     start_first: bool = False  # of that replica

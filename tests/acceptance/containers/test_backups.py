@@ -132,3 +132,18 @@ def test_an_image_that_moves_its_data_waits_for_a_person_before_anything_stops(w
     assert world.run("rollout", "promote", "db").code == 0
     wait_for(lambda: finished(world, "deploy_service") == ["succeeded"], lambda: world.run("status").out)
     assert rig.inspect(".Config.Image", "db") == [new]
+
+
+@pytest.mark.deep
+def test_a_service_that_is_down_takes_its_fix_without_a_backup_once_a_person_agrees(world, rig, shop):
+    images = shop(**before("true"))
+    manage(world, hooks=True)
+    world.write("policy.yml", json.dumps({"version": 1, "rules": [{"kind": "deploy_service", "tier": "auto"}]}))
+    images.push("shop", "2", "2")
+    rig.crash("shop-web-1")
+    eventually(lambda: world.ask("/services/shop-web")["status"] == "down")
+    assert world.run("deploy", "shop-web", f"{images.shop}:2", "--reason", "a fix").code == 0
+    eventually(lambda: "rollout promote shop-web" in str(world.ask("/incidents?state=open")["items"]))
+    assert world.run("rollout", "promote", "shop-web").code == 0
+    eventually(lambda: finished(world, "deploy_service") == ["succeeded"])
+    assert rig.version("shop-web-1") == "2"

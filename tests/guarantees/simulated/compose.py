@@ -288,6 +288,8 @@ class Compose(Engine):
     def get_networks(self, name, *_):
         return {"Name": name}
 
+    get_volumes = get_networks
+
     def get_containers_json(self, name, *_):
         return self._named(name).inspected() if name else [each.listed() for each in self.containers]
 

@@ -119,7 +119,7 @@ def _commanded(name: str, rollout: Rollout, command: str, why: str, person: str,
         raise Conflict("the rollout is not in a step's pause", code="not_paused", hint="--full skips all later pauses")
     count = _EVERY_REPLICA if full else rollout.updated
     promoted = replace(rollout, promoted=count, paused_by="", waiting="", until=None, needs_person=False)
-    promoted = replace(promoted, confirmed=rollout.confirmed or rollout.unconfirmed)
+    promoted = replace(promoted, confirmed=(*rollout.confirmed, *rollout.unconfirmed), unconfirmed=())
     return promoted, "goes on without further pauses" if full else "goes on to its next step"
 
 

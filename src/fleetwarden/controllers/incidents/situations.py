@@ -97,6 +97,7 @@ def situations(
             remedy=target,
             rollback=_rollback(history) if judged else None,
             superseded=release is not None and history.latest is not None and _supersedes(history.latest, release),
+            unconfirmed=() if record is None or record.rollout is None else record.rollout.unconfirmed,
             watched=_watched(history, observed) if watched and observed is not None else None,
             verified_at=_verified_at(tx, name) if fault is not None and fault.healthy_since is not None else 0,
             recurs=name in troubled,

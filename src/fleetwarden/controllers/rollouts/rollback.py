@@ -138,7 +138,7 @@ class WatchFollowUp:
             by=Source.DEPLOY_WATCH,
             acting=self._acting,
         )
-        why, provisional = _needs_approval(history, release, service, seen), False
+        why, provisional = _needs_approval(history, release, service, seen, has_data=has_data), False
         if has_data and not why and crashed_once(release, seen) and not self._is_queued(request):
             if provisional := is_healthy(seen):
                 why = "the release serves again after one crash, and the earlier one may not work with its data"
@@ -281,16 +281,24 @@ class WatchFollowUp:
         return FollowUpResult(after_s=None, note=what, severity=severity, told=summary, action=action)
 
 
-def _needs_approval(history: History, release: Release, service: Service, seen: ObservedService) -> str:
+def _needs_approval(
+    history: History, release: Release, service: Service, seen: ObservedService, *, has_data: bool
+) -> str:
     """Why its rollback requires approval whatever its tier, or ""."""
     if _protected(release, seen):
         return "a new replica has never been ready, and may still be migrating its data"
+    if has_data and release.halted and any(_serves(release, each) for each in seen.instances):
+        return "the release has not failed, and the earlier one may not work with its data"
     if release.origin is not Origin.EXTERNAL:
         return ""
     if any(each.has_failed for each in history.before(release) if each.revision == release.revision):
         return "another tool has applied this failed revision again"
     owned = "another tool made the release, and may own it (see rollout.roll_back_external)"
     return "" if service.rollout.roll_back_external else owned
+
+
+def _serves(release: Release, replica: ObservedInstance) -> bool:
+    return replica.status is InstanceStatus.UP and replica.version == release.revision.version
 
 
 def _restart_time(seen: ObservedService) -> Micros:

@@ -87,6 +87,7 @@ class Situation(Record):
     - `running`: the request that is being executed. `changing`: the observation may show that, and no failure.
     - `release`: its last release that failed. `remedy`: the rollback for that one.
     - `rollback`: its latest release, if that is a rollback. `superseded`: it is a newer one than `release`.
+    - `unconfirmed`: the risks for which its deploy waits for a person.
     - `watched`: the version of a release that is still being judged, or None.
     - `verified_at`: when a watch last succeeded with every replica ready.
     - `recurs`: it had an incident a short while ago.
@@ -108,6 +109,7 @@ class Situation(Record):
     remedy: Target | NoRollback | None = None
     rollback: Release | None = None
     superseded: bool = False
+    unconfirmed: tuple[str, ...] = ()
     watched: str | None = None
     verified_at: Micros = 0
     recurs: bool = False
@@ -512,7 +514,7 @@ def _plan(situation: Situation, observed: ObservedService, release: Release | No
     if not _approvals(situation) and (left := _left_alone(situation, observed)) is not None:
         progress, steps, blocked_by = left[0], [left[1], remedies.inspect(name)], ""
     progress, steps = _on_probation(situation, observed, release, steps) or (progress, steps)
-    progress, steps = _after_rollback(situation, observed) or (progress, steps)
+    progress, steps = _of_rollout(situation, observed) or (progress, steps)
     progress = progress or _tag_in_quarantine(situation.service, release)
     steps = _past_denial(steps, situation.denial)
     if situation.simulated or situation.service.mode is Mode.OBSERVE:
@@ -539,8 +541,10 @@ def _on_probation(
     return "It serves again after one crash, and the earlier revision may not work with its data", [first, *steps]
 
 
-def _after_rollback(situation: Situation, observed: ObservedService) -> tuple[str, list[NextStep]] | None:
+def _of_rollout(situation: Situation, observed: ObservedService) -> tuple[str, list[NextStep]] | None:
     name, rollback = situation.service.name, situation.rollback
+    if situation.unconfirmed:
+        return f"Its deploy waits, because {situation.unconfirmed[0]}", [remedies.promote(name), remedies.inspect(name)]
     if situation.running is not None or _approvals(situation):
         return None
     if rest := _unrestored(situation, observed):

@@ -18,6 +18,7 @@ __all__ = [
     "correct_entry",
     "for_block",
     "inspect",
+    "promote",
     "restart",
     "restore_rest",
     "roll_back",
@@ -94,9 +95,14 @@ def roll_back(service: str, version: str, current: str = "") -> NextStep:
 
 
 def restore_rest(service: str) -> NextStep:
-    label = "Restore the rest with the tool that released it, as by helm rollback, and then close this incident"
+    label = "Restore the rest with the tool that released it, and then close this incident"
     command = f"fleetwarden rollout accept {service}"
     return NextStep(action=Remedy.INSPECT, label=label, command=command, service=service)
+
+
+def promote(service: str) -> NextStep:
+    command = f"fleetwarden rollout promote {service}"
+    return NextStep(action=Remedy.INSPECT, label="If that is safe, let it go on", command=command, service=service)
 
 
 def restart(service: str, replica: str, label: str) -> NextStep:

@@ -69,9 +69,13 @@ def stable(history: History, leaving: Revision, service: Service, known: Restora
     if leaving.version in known.irreversible:
         return NoRollback(reason=f"version {leaving.version}, which it would leave, is marked irreversible")
     skipped: list[str] = []
+    left = history.of_revision(leaving)
     for release in (each for each in history.candidates() if not each.revision.matches(leaving)):
+        if release.origin is Origin.ROLLBACK and release.has_failed and left and left.number < release.number:
+            failed = f"its rollback to {release.revision.version or 'its last definition'} has failed"
+            return NoRollback(reason=f"{failed}, and an older version is restored only if you name it")
         if not (reason := _unfit(release, service, known)):
-            return _target(release, history.of_revision(leaving), leaving)
+            return _target(release, left, leaving)
         skipped.append(f"{release.revision.version or 'an earlier definition'} {reason}")
     detail = f" ({'; '.join(skipped[:5])})" if skipped else ""
     return NoRollback(reason=f"no other version of {service.name} was verified healthy here{detail}")

@@ -106,7 +106,7 @@ class View(Record):
     ready_within_s: float = 0.0
     stable_s: float = 0.0  # how long a copy without a health check must run
     caveat: str = ""  # for the outcome
-    risk: str = ""  # to the data, for a person to accept before the first replica
+    risks: tuple[str, ...] = ()  # to the data, for a person to accept before the first replica
     backup: Backup | None = None  # until the first replica
     has_volume: bool = False  # see `ObservedService`
     needs_volume: bool = False
@@ -148,7 +148,7 @@ def leaves_gap(rollout: Rollout) -> bool:
 def next_step(kind: str, rollout: Rollout, view: View, situation: Situation) -> tuple[Rollout, Step | None]:
     """The rollout's new state and its next step. Without a step it is `waiting`, or else it has finished."""
     rollout = replace(rollout, waiting="", until=None, needs_person=False, protected=False)
-    rollout = replace(rollout, unapproved=False, unconfirmed=False)
+    rollout = replace(rollout, unapproved=False, unconfirmed=())
     if not rollout.total:
         restarts = tuple(each.id for each in view.replicas if kind == Kind.RESTART)
         ready = tuple(each.id for each in view.replicas if _is(each.old, Life.READY))
@@ -182,8 +182,9 @@ def next_step(kind: str, rollout: Rollout, view: View, situation: Situation) -> 
 
 
 def _before_replicas(rollout: Rollout, view: View, now: Micros) -> tuple[Rollout, Step | None] | None:
-    if view.risk and not rollout.confirmed:
-        return replace(rollout, waiting=view.risk, needs_person=True, unapproved=True, unconfirmed=True), None
+    if risks := tuple(each for each in view.risks if each not in rollout.confirmed):
+        waiting = "; and ".join(risks)
+        return replace(rollout, waiting=waiting, needs_person=True, unapproved=True, unconfirmed=risks), None
     match None if view.backup is None else next_of_backup(rollout, view.backup, now):
         case Step() as step:
             return rollout, step
@@ -347,9 +348,8 @@ class _Replacement:
         if old is not None and ((halts and not stays) or (held and not (halts and stays)) or self._rollout.reverting):
             if halts and started and self._allowance_s and self._rollout.release:
                 self._rollout = replace(self._rollout, notes=tuple(dict.fromkeys((*self._rollout.notes, DATA_STAYS))))
-            return self._first(
-                None if new is None else (new, True), (old, False) if leaving else None, then=Verb.RESTORE
-            )
+            ending = (old, False) if leaving and not old.returned else None
+            return self._first(None if new is None else (new, True), ending, then=Verb.RESTORE)
         if new is None and self._replica.creates:
             return Step(verb=Verb.CREATE)
         if not started and not (halts and new is not None):

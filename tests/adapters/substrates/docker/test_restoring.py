@@ -19,7 +19,7 @@ from tests.adapters.substrates.docker.test_swarm import await_version, swarm
 from tests.docker_rig import IMAGE, NEXT_IMAGE
 
 pytestmark = pytest.mark.needs("docker")
-TAG, KEPT = "localhost/app:built", "localhost/fleetwarden-rollback"
+TAG, KEPT = "localhost/app:built", "0.localhost/fleetwarden-rollback"
 QUICK = "--update-monitor=1ms"
 
 
@@ -73,6 +73,26 @@ def test_a_local_build_is_restored_after_a_rebuild_of_its_tag_and_a_prune(bench,
     rig.docker("image", "prune", "--force")
     succeeds(act(bench, Kind.ROLLBACK, bench.service("built"), version=TAG, definition=good))
     assert releases(rig) == ["good"]
+
+
+@pytest.mark.deep
+def test_a_prune_of_all_images_leaves_a_running_one_its_own_tag(bench, rig):
+    rig.compose("built", replicas=1, probe=False, image=rig.build(TAG, "LABEL pruned=true"))
+    definitions(bench, service := bench.service("built"))
+    assert kept_tags(rig, service)
+    rig.docker("image", "prune", "--all", "--force", "--filter=label=pruned")
+    assert rig.inspect(".Id", TAG) == rig.inspect(".Image", "built-web-1")
+
+
+@pytest.mark.deep
+def test_a_revision_whose_volume_was_removed_is_not_restored_empty(bench, rig, tmp_path):
+    service = bench.service()
+    up(rig, tmp_path, {"volumes": ["first:/data"]}, volumes={"first": {}})
+    [good] = definitions(bench, service)
+    up(rig, tmp_path, {"volumes": ["second:/data"]}, volumes={"second": {}})
+    rig.docker("volume", "rm", "web_first")
+    assert "the volume web_first of that revision was removed" in obstacle(bench, service, IMAGE, good)
+    assert act(bench, Kind.ROLLBACK, service, version=IMAGE, definition=good).code == "configuration_changed"
 
 
 @pytest.mark.deep

@@ -108,7 +108,7 @@ def test_a_prune_keeps_the_image_that_a_rollback_needs(bench, rig):
 def test_a_rollback_to_a_removed_image_is_refused_before_anything_stops(bench, rig, proxy):
     service = container(bench, image=rig.build(TAG, "ENV VERSION=pruned"))
     succeeds(act(bench, Kind.DEPLOY, service, version=NEXT_IMAGE))
-    kept = rig.docker("images", "--format={{.Repository}}:{{.Tag}}", "localhost/fleetwarden-rollback").split()
+    kept = rig.docker("images", "--format={{.Repository}}:{{.Tag}}", "0.localhost/fleetwarden-rollback").split()
     rig.docker("rmi", TAG, *kept)
     rig.docker("tag", IMAGE, TAG)
     proxy.requests.clear()

@@ -6,12 +6,15 @@ between runs no second backup beside it.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from fleetwarden.adapters.substrates.docker import labels
 from fleetwarden.adapters.substrates.docker.background import Background
 from fleetwarden.adapters.substrates.docker.container import Container
 from fleetwarden.adapters.substrates.docker.engine import EngineError, Json
 from fleetwarden.adapters.substrates.docker.evidence import Capture
 from fleetwarden.adapters.substrates.docker.operation import Operation
+from fleetwarden.adapters.substrates.docker.replicas import Replica
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec, spec_of
 from fleetwarden.domain.errors import NotCalled, Refused
 from fleetwarden.domain.fleet import Service
@@ -25,6 +28,7 @@ __all__ = ["Backups", "before_of", "skipped_backup"]
 
 WATCHTOWER_MINUTES = 1  # the default of its timeout label, where 0 means no limit
 DETACHED = 126  # the engine also gives it to a command that writes output after its client has gone
+WITHOUT_BACKUP = "it would go without its backup, for which no container is running"
 LINES_MAX, BYTES_MAX = 3, 400
 
 
@@ -52,11 +56,18 @@ class Backups:
         self._operation, self._background, self._own = operation, background, own
         self._before = before_of(operation.call.service, own)
         self._exec: str = next(reversed(rollout.evidence.get(EXECS, ())), "")
-        self._key = operation.call.key
+        self._key, self._waived = operation.call.key, WITHOUT_BACKUP in rollout.confirmed
+
+    def risk(self, replicas: Sequence[Replica]) -> str:
+        """A service that is down cannot back itself up, and the deploy may be its fix."""
+        if self._before is None or self._before.service or self._exec:
+            return ""
+        steady = (each.container for each in replicas if each.container.serving or not each.container.restart_count)
+        return "" if any(each.state == "running" for each in steady) else WITHOUT_BACKUP
 
     def view(self) -> Backup | None:
-        """None if the service has no backup."""
-        if self._before is None:
+        """None if the service has no backup, or a person has waived it."""
+        if self._before is None or self._waived:
             return None
         timeout_s, attached = self._before.timeout_s, self._background.running(self._key, self._exec)
         if (found := self._inspect()) is None:

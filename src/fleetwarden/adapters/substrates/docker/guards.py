@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import json
 import re
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from fleetwarden.adapters.substrates.docker import configuration, images, order
 from fleetwarden.adapters.substrates.docker.container import Container
@@ -21,7 +22,14 @@ from fleetwarden.domain.rollouts.revisions import DEFINITION
 from fleetwarden.domain.rollouts.steps import is_rolling
 from fleetwarden.domain.rollouts.versions import ROLLOUTS
 
-__all__ = ["check_containers", "check_other_healer", "check_scalable", "check_swarm", "configuration_difference"]
+__all__ = [
+    "check_containers",
+    "check_other_healer",
+    "check_scalable",
+    "check_swarm",
+    "configuration_difference",
+    "removed_part",
+]
 
 
 def check_scalable(spec: DockerSpec, template: Container) -> None:
@@ -123,6 +131,19 @@ def configuration_difference(endpoint: Endpoint, spec: DockerSpec, revision: Rev
     remedy = "run the container again with the earlier settings"
     remedy = remedy if spec.container else "undo the edit and run docker compose up -d"
     return f"{replica_name(container.name)} differs from that revision in {names}; {remedy}"
+
+
+def removed_part(spec: DockerSpec, earlier: Container, exists: Callable[[str], bool]) -> str:
+    """Why a container cannot be created like this one any more, or "". The engine would make a volume anew, empty."""
+    body = json.loads(earlier.inspection)
+    for network in body["NetworkSettings"]["Networks"] or ():
+        if not exists(f"/networks/{network}"):
+            remedy = "create it again" if spec.container else "undo the edit and run docker compose up -d"
+            return f"the network {network} of that revision was removed; {remedy}"
+    for volume in (each["Name"] for each in body["Mounts"] or () if each["Type"] == "volume"):
+        if not configuration.ANONYMOUS_VOLUME.fullmatch(volume) and not exists(f"/volumes/{volume}"):
+            return f"the volume {volume} of that revision was removed; create it again with its data"
+    return ""
 
 
 def _on_request_only(request: ActionRequest, what: str, reason: str) -> Refused:

@@ -24,7 +24,9 @@ from fleetwarden.ports.updates import ImageChange
 __all__ = ["KeptImages"]
 
 log = structlog.get_logger(__name__)
-REPOSITORY = "localhost/fleetwarden-rollback"
+# `prune --all` removes the names of an image in use in their order, until one is left. That must be the user's.
+REPOSITORY = "0.localhost/fleetwarden-rollback"
+FORMER_REPOSITORY = "localhost/fleetwarden-rollback"
 CHECK_S = 300.0  # `docker image prune --all` also removes further tags of images that are in use
 BACKOFF_S = 30.0
 REMOVE_S = 60.0
@@ -64,12 +66,11 @@ class KeptImages:
         selector = spec_of(service).selector
         wanted, _ = self._checked.get(selector, ((), 0.0))
         for tag in [each for each in self._state.kept_tags(selector) if each not in wanted] if wanted else ():
-            if self._engine.find(f"/images/{REPOSITORY}:{tag}/json") is None:
-                self._state.forget_kept_tag(selector, tag)
+            names = (f"{repository}:{tag}" for repository in (REPOSITORY, FORMER_REPOSITORY))
+            if name := next((each for each in names if self._engine.find(f"/images/{each}/json") is not None), ""):
+                yield ImageChange(f"remove the tag {name}", partial(self._untag, selector, tag, name), removes=True)
             else:
-                yield ImageChange(
-                    f"remove the tag {REPOSITORY}:{tag}", partial(self._untag, selector, tag), removes=True
-                )
+                self._state.forget_kept_tag(selector, tag)
 
     def tagged_by_others(self, image: Json) -> bool:
         """Whether an inspection shows a `docker tag` or a build that was not the plane's."""
@@ -84,8 +85,8 @@ class KeptImages:
         if not self.tagged_by_others(body):
             self._state.record_own_tag_time(body["Id"], _tagged_at(self._engine.find(f"/images/{image}/json") or {}))
 
-    def _untag(self, selector: str, tag: str) -> None:
-        self._engine.write("DELETE", f"/images/{REPOSITORY}:{tag}", None, {}, REMOVE_S)
+    def _untag(self, selector: str, tag: str, name: str) -> None:
+        self._engine.write("DELETE", f"/images/{name}", None, {}, REMOVE_S)
         self._state.forget_kept_tag(selector, tag)
 
     def _failed(self, service: Service, error: EngineError) -> None:

@@ -12,6 +12,7 @@ from fleetwarden.adapters.substrates.docker import clone, hooks, labels
 from fleetwarden.adapters.substrates.docker.container import Container, ExitCause, platform_in
 from fleetwarden.adapters.substrates.docker.copied_files import read_files
 from fleetwarden.adapters.substrates.docker.engine import Json
+from fleetwarden.adapters.substrates.docker.guards import removed_part
 from fleetwarden.adapters.substrates.docker.image_defaults import config_of
 from fleetwarden.adapters.substrates.docker.images import (
     compose_label,
@@ -27,7 +28,17 @@ from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.fleet import InstanceStatus
 from fleetwarden.domain.images import same_tag, unpinned
 
-__all__ = ["add_replica", "admit", "complete", "create_replacement", "rename", "resolve", "revert", "start"]
+__all__ = [
+    "add_replica",
+    "admit",
+    "complete",
+    "create_replacement",
+    "reinstate",
+    "rename",
+    "resolve",
+    "revert",
+    "start",
+]
 
 
 def start(operation: Operation, container_id: str) -> None:
@@ -127,10 +138,8 @@ def _shared_hash(operation: Operation) -> str:
 def _as_earlier(operation: Operation, old: Container, source: Json, earlier: Container) -> Json:
     """If a release has renewed the anonymous volumes, the earlier ones return unless the new ones were in use."""
     before, engine = json.loads(earlier.inspection), operation.engine
-    for network in before["NetworkSettings"]["Networks"] or ():
-        if not engine.exists(f"/networks/{network}"):
-            reason = f"the network {network} of that revision was removed; restore the file and run docker compose up"
-            raise Refused(reason, code="configuration_changed")
+    if reason := removed_part(operation.spec, earlier, engine.exists):
+        raise Refused(reason, code="configuration_changed")
     own = labels.replica_name(earlier.name) == labels.replica_name(old.name)
     volumes, current = clone.anonymous_volumes(before) if own else {}, clone.anonymous_volumes(source)
     in_use = old.revision in operation.endpoint.state.revisions(operation.spec.selector)
@@ -197,12 +206,23 @@ def revert(operation: Operation, old_id: str, new_id: str, *, restart: bool) -> 
     rename(operation, old, "")
     if old_body["HostConfig"]["RestartPolicy"] != (policy := new_body["HostConfig"]["RestartPolicy"]):
         operation.write(f"/containers/{old_id}/update", {"RestartPolicy": policy})
+    operation.endpoint.state.update(old_id, restart_policy=None)
     if not restart and not old.alive:
         operation.endpoint.state.update(old_id, own_cause=ExitCause.STOPPED)
     elif not old.alive:
         operation.write(f"/containers/{old_id}/start")
         operation.note(hooks.post_start(operation, old))
     operation.write(f"/containers/{new_id}", method="DELETE", v=1)  # inherited volumes are mounted by name, and stay
+
+
+def reinstate(operation: Operation, old: Container) -> None:
+    """Give a container its name and restart policy back, after another tool has removed its replacement."""
+    if (policy := operation.endpoint.state.history(old.id).restart_policy) is not None:
+        name, retries = policy
+        operation.write(f"/containers/{old.id}/update", {"RestartPolicy": {"Name": name, "MaximumRetryCount": retries}})
+        if all(each.name != labels.replica_name(old.name) for each in operation.endpoint.listed):
+            rename(operation, old, "")
+        operation.endpoint.state.update(old.id, restart_policy=None)
 
 
 def _create(operation: Operation, name: str, body: Json, version: str, image_id: str, platform: str = "") -> str:

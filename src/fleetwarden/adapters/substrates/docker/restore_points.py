@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import re
 from collections.abc import Callable, Iterator, Sequence
 from functools import cache, partial
@@ -13,7 +12,7 @@ from fleetwarden.adapters.substrates.docker.background import Background
 from fleetwarden.adapters.substrates.docker.container import Container
 from fleetwarden.adapters.substrates.docker.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.engine import Engine, EngineError
-from fleetwarden.adapters.substrates.docker.guards import configuration_difference
+from fleetwarden.adapters.substrates.docker.guards import configuration_difference, removed_part
 from fleetwarden.adapters.substrates.docker.labels import replica_name
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec
 from fleetwarden.adapters.substrates.docker.state import REVISIONS_MAX
@@ -102,11 +101,8 @@ class RestorePoints:
                 return RestorePoint(revision=revision, obstacle=self._lost(spec, revision, other))
             return RestorePoint(revision=revision, note=ONLY_THE_IMAGE)
         before = served.like(replica_name(other.name))
-        for network in json.loads(before.inspection)["NetworkSettings"]["Networks"] or ():
-            if not exists(f"/networks/{network}"):
-                remedy = "create it again" if spec.container else "undo the edit and run docker compose up -d"
-                obstacle = f"the network {network} of that revision was removed; {remedy}"
-                return RestorePoint(revision=revision, obstacle=obstacle)
+        if obstacle := removed_part(spec, before, exists):
+            return RestorePoint(revision=revision, obstacle=obstacle)
         names = configuration.differences(before.settings, other.settings) if before.image_id == other.image_id else ()
         named = ", ".join(name for name in names if name != "ComposeFile")
         return RestorePoint(revision=revision, note="its settings are restored too" + f" ({named})" * bool(named))

@@ -47,6 +47,7 @@ class History(msgspec.Struct, frozen=True, omit_defaults=True):
     healthy_run: Micros = -1  # a time within the last run that was healthy
     recovering_since: Micros = -1  # within a run that has been healthy
     hooked_key: str = ""  # of the rollout that has run its post_start hook
+    restart_policy: tuple[str, int] | None = None  # with its retries, while a replacement has set another
     started_at: Micros = -1
     unpaused_at: Micros = -1
     runs: tuple[Micros, ...] = ()  # the lengths of the last ones that have ended, the latest first

@@ -112,10 +112,12 @@ class _Steps:
         timeout_s = math.inf if first.stop_timeout_s < 0 else first.stop_timeout_s + SLACK_S
         skipped_hooks = endpoint.compose.declared(first).skipped_hooks
         ahead = self._kind == Kind.DEPLOY and bool(image_id) and not (rollout.replacing or rollout.replaced)
+        backups = Backups(self.operation, self._background, rollout, first)
+        moved = self._moved_data(first, image_id) if ahead and not self._call.request.is_manual else ""
         return View(
             replicas=replicas,
-            risk=self._moved_data(first, image_id) if ahead and not self._call.request.is_manual else "",
-            backup=Backups(self.operation, self._background, rollout, first).view() if ahead else None,
+            risks=tuple(filter(None, (moved, backups.risk(found) if ahead else ""))),
+            backup=backups.view() if ahead else None,
             failure=failure or self._failure(targets),
             prepared=bool(image_id) or self._kind == Kind.RESTART,
             preparing=f"pulling {self.operation.version}" if self._background.running(self._key, PULL) else "",
@@ -248,6 +250,7 @@ class _Steps:
         old, new = self._copies(found)
         newest, awaited = new or found.container, found.name == self._rollout.replica
         beside = self._rollout.start_first if awaited else old is not None and old.serving and self._starts_first(old)
+        parked = self._endpoint.state.history(found.container.id).restart_policy is not None
         held = new is not None and labels.ALIASES in new.labels
         configured = (
             new is not None or self.operation.served is None or newest.revision.matches(self.operation.revision)
@@ -259,7 +262,7 @@ class _Steps:
             current=self._kind == Kind.RESTART
             or (configured and (newest.version, newest.image_id) == (self.operation.version, image_id)),
             creates=self._kind in ROLLOUTS or beside,
-            leftover=found.leftover is not None and new is None,
+            leftover=new is None and (found.leftover is not None or parked),
         )
 
     def _copy(self, container: Container, *, drains: bool = False) -> Copy:
@@ -349,11 +352,6 @@ class _Steps:
         self.operation.evidence[DEFINITION] = created.revision.definition
         if changed and self.operation.served is None:
             self.operation.note(f"these settings followed the new image: {', '.join(changed)}")
-        if self._kind == Kind.ROLLBACK and images.local_id(self._endpoint.engine, version) not in ("", image_id):
-            command = f"docker tag {image_id.removeprefix('sha256:')[:12]} {version}"
-            self.operation.note(
-                f"{version} names another image, which a recreate would run; to prevent that: {command}"
-            )
         if self._kind == Kind.DEPLOY:  # an injected observer may not have done so
             images.keep(self._endpoint, self._call.service)
             self.operation.note(self._moved_data(old, image_id))
@@ -391,7 +389,9 @@ class _Steps:
             self._set_restart_policy(old, "no")
 
     def _set_restart_policy(self, old: Container, name: str) -> None:
-        """A revert takes the declared one from the new container."""
+        """A revert takes the declared one from the new container, or else from the plane's state."""
+        if self._endpoint.state.history(old.id).restart_policy is None:
+            self._endpoint.state.update(old.id, restart_policy=(old.restart_policy, old.retries_max))
         self.operation.write(f"/containers/{old.id}/update", {"RestartPolicy": {"Name": name}})
 
     def _start(self, old: Container | None, new: Container | None) -> None:
@@ -421,6 +421,12 @@ class _Steps:
     def _commit(self, old: Container | None, new: Container) -> None:
         if new.labels.get(labels.ACTION) == self._key:
             recreate.complete(self.operation, new, old)
+        named = images.local_id(self._endpoint.engine, new.version) if self._kind == Kind.ROLLBACK else ""
+        if named not in ("", new.image_id) and self._rollout.halt is None:
+            command = f"docker tag {new.image_id.removeprefix('sha256:')[:12]} {new.version}"
+            self.operation.note(
+                f"{new.version} names another image, which a recreate would run; to prevent that: {command}"
+            )
         if self._spec.override_file and self._kind in ROLLOUTS:
             pinned = (
                 new.version if images.local_id(self._endpoint.engine, new.version) == new.image_id else new.image_id
@@ -431,6 +437,8 @@ class _Steps:
         halt = self._rollout.halt
         if new is None and replica.leftover is not None:
             recreate.resolve(self.operation, replica)
+        elif old is not None and new is None:
+            recreate.reinstate(self.operation, old)
         elif old is not None and new is not None:
             capture = Capture(self._endpoint, None, 3, 300)
             lines = capture.tail(new)[0] if halt and halt.code == NOT_UP else ()
