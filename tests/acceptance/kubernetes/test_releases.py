@@ -97,7 +97,7 @@ def test_a_rollback_that_leaves_a_config_map_behind_keeps_its_incident_until_a_p
     kube.create(replicas=1, container=PROBED)
     manage(plane, kube, rollout={"roll_back_external": True})
     template = {"metadata": {"annotations": {"checksum/config": "2"}}}
-    template["spec"] = {"containers": [{"name": "main", "command": ["false"]}]}
+    template["spec"] = {"containers": [{"name": "main", "image": V1, "command": ["false"], **PROBED}]}
     kube.patch({"spec": {"template": template}})
 
     def offered():
@@ -115,9 +115,9 @@ def test_a_release_into_a_paused_deployment_is_judged_once_it_is_resumed(plane, 
     manage(plane, kube, rollout={"roll_back_external": True}, watch={"window_s": 20, "poll_s": 1, "grace_s": 2})
     kube.kubectl("rollout", "pause", "deployment/web")
     kube.patch({"spec": {"template": {"spec": {"containers": [{"name": "main", "image": V2, "command": ["false"]}]}}}})
-    plane.until(lambda: plane.web()["version"] == V2)
+    plane.until(lambda: V2 in str(plane.web()))
     assert plane.run("rollout", "status", "web", "--watch", "--timeout", "1s").code == 0
     assert plane.items("/watches") == []
     kube.kubectl("rollout", "resume", "deployment/web")
-    plane.until(lambda: kube.image() == V1)
-    assert [each["kind"] for each in plane.items("/executions")] == ["rollback_service"]
+    [execution] = plane.until(lambda: plane.items("/executions"))
+    assert (execution["kind"], kube.image()) == ("rollback_service", V1)

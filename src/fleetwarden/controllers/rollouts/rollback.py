@@ -158,7 +158,7 @@ class WatchFollowUp:
                 held=True,
             )
         [admission] = self._gate.admit([request], fence=fence)
-        step = self._answered(watch, target, admission)
+        step = self._answered(watch, target, admission, has_data=has_data)
         return replace(step, provisional=provisional) if isinstance(step, FollowUpResult) and step.approval else step
 
     def _is_queued(self, request: ActionRequest) -> bool:
@@ -171,7 +171,8 @@ class WatchFollowUp:
         inputs = PolicyInputs(self._configuration)
         return self._store.read(lambda tx: postponed(inputs.open(tx, [request.target]), request))
 
-    def _answered(self, watch: DeployWatch, target: Target, answer: Admission) -> Step:
+    def _answered(self, watch: DeployWatch, target: Target, answer: Admission, *, has_data: bool) -> Step:
+        caveats = "".join(f"; {each}" for each in (target.caveat, DATA_STAYS * has_data) if each)
         description = f"rollback of {watch.service} to {target.name}"
         if answer.answer in (AdmissionResult.BUSY, AdmissionResult.STALE, AdmissionResult.DEFERRED):
             wait_s = BUSY_S if answer.answer is AdmissionResult.BUSY else AGAIN_S
@@ -180,13 +181,13 @@ class WatchFollowUp:
             return self._escalated(watch, f"{description} was not allowed: {answer.reason}")
         if answer.approval is not None:
             result = self._result_with_notice(
-                watch, "warning", f"{description} waits for approval {answer.approval.id}"
+                watch, "warning", f"{description} waits for approval {answer.approval.id}{caveats}"
             )
             return replace(result, approval=answer.approval.seq)
         if answer.record is None:
             return self._result_with_notice(watch, "warning", f"{description} goes ahead (simulated)")
         return self._result_with_notice(
-            watch, "warning", f"{description} goes ahead ({answer.record.id})", action=answer.record.seq
+            watch, "warning", f"{description} goes ahead ({answer.record.id}){caveats}", action=answer.record.seq
         )
 
     def _scale_back(self, watch: DeployWatch, service: Service, seen: ObservedService, fence: LeaseFence) -> Step:

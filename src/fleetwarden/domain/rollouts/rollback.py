@@ -38,6 +38,7 @@ class Target(Record):
     release: Release
     params: Mapping[str, JsonValue]
     reason: str
+    caveat: str = ""
 
     @property
     def name(self) -> str:
@@ -106,9 +107,10 @@ def _target(release: Release, left: Release | None, leaving: Revision) -> Target
     name = "its earlier revision" if edit else f"version {revision.version}"
     watched = release.verified and release.watch_seq and release.failure is None and not external
     evidence = f"passed watch {show_id('V', release.watch_seq or 0)}" if watched else "was the last to be fully ready"
-    moved = "; its tag still names the failed image, which applying the manifest again would bring back"
+    moved = "its tag still names the failed image, which applying the manifest again would bring back"
+    caveat = moved if release.pinned and not exact else ""
     return Target(
-        release=release, params=params, reason=f"{name} {evidence}{moved if release.pinned and not exact else ''}"
+        release=release, params=params, reason="; ".join(filter(None, (f"{name} {evidence}", caveat))), caveat=caveat
     )
 
 
