@@ -51,7 +51,9 @@ def image_of_containers(endpoint: Endpoint, replicas: Sequence[Replica]) -> Runn
     """That of the oldest replica. A proxy may hide images."""
     oldest = min((each.settled for each in replicas), key=lambda container: container.created_at)
     with suppress(EngineError):
-        return _inspected(endpoint.engine, oldest.image_id, oldest.version, oldest.platform, _minute(endpoint))
+        image = _inspected(endpoint.engine, oldest.image_id, oldest.version, oldest.platform, _minute(endpoint))
+        source = "" if image.digests else endpoint.state.source(image_in(oldest.revision.definition))
+        return replace(image, digests=(digest_in(source),)) if source else image  # a prune may remove its digest
     return RunningImage(unproven=True)
 
 

@@ -15,6 +15,7 @@ from fleetwarden.adapters.substrates.docker.spec import spec_of
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.images import same_repository, same_tag
+from fleetwarden.domain.rollouts.versions import DATA_STAYS
 from fleetwarden.domain.specs.follow import Track
 
 __all__ = ["side_effects", "unconfirmed"]
@@ -45,7 +46,8 @@ def side_effects(
         deploy.append(_KEPT)
     elif NUMBER not in first.labels:
         deploy.append(_FOLLOWS)
-    effects: dict[str, tuple[str, ...]] = {Kind.DEPLOY: tuple(deploy), Kind.ROLLBACK: (_LOST,)}
+    rollback = (_LOST, *[DATA_STAYS] * (first.has_volume or first.names_database))
+    effects: dict[str, tuple[str, ...]] = {Kind.DEPLOY: tuple(deploy), Kind.ROLLBACK: rollback}
     if not spec.container:
         effects[Kind.SCALE] = ("the removed containers' files outside volumes are lost",)
     notes = ["the job runs again"] if any(replica.job for replica in replicas) else []
