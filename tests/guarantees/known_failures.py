@@ -7,7 +7,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from tests.guarantees.oracle import HARMLESS, RELEASES
-from tests.guarantees.simulated.application import MIGRATION_S
+from tests.guarantees.simulated.application import EXITS, MIGRATION_S
 from tests.guarantees.story import COMPOSE, FOREVER, SWARM, Event, Shape, Story, single
 
 
@@ -35,7 +35,13 @@ def _keeps_failing_after_migration(story, events):
         later = [each.kind for each in events if each.service == shape.name and each.at + each.lasts_s >= release.at]
         crashes = later.count("crash") + later.count("crash_all")
         killed = story.platform == SWARM and shape.start_period_s < MIGRATION_S
-        if killed or crashes > shape.restart_policy or {"failing_starts", "recovery", "hang"}.intersection(later):
+        inherited = any(each.service == shape.name and each.at > release.at and each.value in EXITS for each in events)
+        if (
+            killed
+            or inherited
+            or crashes > shape.restart_policy
+            or {"failing_starts", "recovery", "hang"}.intersection(later)
+        ):
             return True
     return False
 

@@ -517,7 +517,7 @@ def test_a_second_rollback_goes_no_further_back_after_the_first_has_failed():
         world.wait(200)
         code, output = world.command("rollback", "web", "--reason", "a story")
         assert (code != 0, "only if you name it" in output) == (True, True), output
-        assert not [each for _, each in world.messages if "docker tag" in each["text"]]
+        assert not [each for _, each in world.messages if "docker tag" in each["text"] or "it back now" in each["text"]]
 
 
 def test_at_most_four_swarm_services_are_updated_at_once():

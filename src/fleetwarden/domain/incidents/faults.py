@@ -31,7 +31,7 @@ from fleetwarden.domain.incidents.wording import action_phrase, clipped
 from fleetwarden.domain.lifecycles import Phase
 from fleetwarden.domain.reconciliation.planner import still_needed
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.rollouts.releases import Origin, Release, running_revisions
+from fleetwarden.domain.rollouts.releases import APPROVAL, Origin, Release, running_revisions
 from fleetwarden.domain.rollouts.rollback import NoRollback, Outlook, Target
 
 __all__ = [
@@ -513,7 +513,7 @@ def _plan(situation: Situation, observed: ObservedService, release: Release | No
         steps.append(remedies.clear_quarantine(name, release.revision.version))
     if not _approvals(situation) and (left := _left_alone(situation, observed)) is not None:
         progress, steps, blocked_by = left[0], [left[1], remedies.inspect(name)], ""
-    progress, steps = _on_probation(situation, observed, release, steps) or (progress, steps)
+    progress, steps = _against_rollback(situation, observed, release, steps) or (progress, steps)
     progress, steps = _of_rollout(situation, observed) or (progress, steps)
     progress = progress or _tag_in_quarantine(situation.service, release)
     steps = _past_denial(steps, situation.denial)
@@ -531,14 +531,22 @@ def _plan(situation: Situation, observed: ObservedService, release: Release | No
     }
 
 
-def _on_probation(
+def _against_rollback(
     situation: Situation, observed: ObservedService, release: Release | None, steps: list[NextStep]
 ) -> tuple[str, list[NextStep]] | None:
-    """Its rollback must not be the first step, which a person may take without reading on."""
-    if situation.running is not None or not _is_on_probation(release, observed):
+    """A rollback that may do harm must not be the first step, which a person may take without reading on."""
+    name, last = situation.service.name, situation.rollback
+    if situation.running is not None or not steps:
         return None
-    first = remedies.inspect(situation.service.name, "It is kept if it passes another watch. Read its logs")
-    return "It serves again after one crash, and the earlier revision may not work with its data", [first, *steps]
+    if _is_on_probation(release, observed):
+        first = remedies.inspect(name, "It is kept if it passes another watch. Read its logs")
+        return "It serves again after one crash, and the earlier revision may not work with its data", [first, *steps]
+    if steps[0].action is Remedy.ROLL_BACK and last is not None and last.failure is not None:
+        return "Its last rollback has failed", [remedies.inspect(name), *steps[1:]]
+    held = (APPROVAL in each.request.evidence.facts for each in _approvals(situation)[:1])
+    if release is not None and release.halted and any(held):
+        return "The earlier revision may not work with the data of its new replicas", steps
+    return None
 
 
 def _of_rollout(situation: Situation, observed: ObservedService) -> tuple[str, list[NextStep]] | None:
