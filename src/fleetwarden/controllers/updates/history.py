@@ -109,6 +109,8 @@ def _absent(history: History, follower: Follower, digests: Collection[str]) -> A
         return None
     if follower.observed.observed_at <= last.at:
         return Attempt(stage=Stage.IN_PROGRESS, reason="it is rolling out")
+    if history.rolling is not None and history.rolling.is_rollback:
+        return Attempt(stage=Stage.IN_PROGRESS, reason="it is being rolled back")
     if last.cleared:
         return None
     if last.phase is Phase.WATCHING and follower.observed.reverted:  # its watch is about to fail
