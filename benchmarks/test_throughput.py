@@ -185,7 +185,7 @@ def test_actions_beside_the_last_release(figures, tmp_path: Path, tmp_path_facto
         rounds = [[rate_in(tree, next(files), count, submit) for tree in trees] for _ in range(ROUNDS)]
         ours, peer = map(median, zip(*rounds, strict=True))
         row = {"Run": name, "Count": count, "Per second": ours, release: peer, "Ratio": ours / peer}
-        figures("Action throughput beside the last release", row)
+        figures("Beside the last release", row)
 
 
 @pytest.mark.parametrize("store", ["SQLite", pytest.param("PostgreSQL", marks=pytest.mark.needs("postgresql"))])
