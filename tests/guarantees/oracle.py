@@ -480,7 +480,9 @@ class Oracle:
         last = [each for each in self.story.events if each.service in names and each.kind not in ("vote", "rollout")]
         restarted = last and last[-1].kind == "revert"
         unexplained = "power_cut" in self._kinds("", 0) and not all(self.story.shape(n).restart_policy for n in names)
-        held = (behind and (frozen or "deploy" in asks)) or (restarted and (frozen or "restart" in asks or unexplained))
+        used = sum((each["kind"], each["target"]) == ("restart_service", shape.name) for each in actions)
+        unrepaired = frozen or "restart" in asks or used >= self.story.restarts_per_hour or unexplained
+        held = (behind and (frozen or "deploy" in asks)) or (restarted and unrepaired)
         # How many old tasks a failing update spares depends on its timing.
         chance = self.story.platform == SWARM and not behind
         chance = chance and all(each["source"] == "operator" for each in actions if each["target"] in names)

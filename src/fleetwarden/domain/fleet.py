@@ -481,6 +481,7 @@ class ObservedInstance(Record, gc=False):  # 10,000 per pass, and never in a ref
     outdated: bool = False  # the platform is replacing it by a replica of its current template
     inactive: Inactive | None = None
     starting_since: Micros | None = None  # the start of its run or recovery, until it has been ready
+    stopping: bool = False  # another tool has asked it to exit, whether or not it had failed before
     interrupted: bool = False  # an action has left it halfway
     recovering: bool = False  # its data, within a run that has been ready
     start_period_s: float = 0.0  # the time for a start that its user has declared to the platform

@@ -19,7 +19,7 @@ from fleetwarden.domain.fleet import Mode, ObservedService, Presence, Service, S
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.incidents.faults import REPAIRS, Escalation, Situation
 from fleetwarden.domain.incidents.model import Fault
-from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
+from fleetwarden.domain.lifecycles import ApprovalState, OutboxState, Phase
 from fleetwarden.domain.reconciliation.planner import with_evidence
 from fleetwarden.domain.rollouts import versions
 from fleetwarden.domain.rollouts.releases import History, Origin, Release, running_revisions
@@ -168,9 +168,10 @@ def _verified_at(tx: Tx, name: str) -> Micros:
 
 
 def _failed(history: History, service: Service, observed: ObservedService) -> Release | None:
-    """The last release that failed, as it is now. The failure of a rollback is no release's."""
-    failed = (each for each in as_observed(history, service, observed).releases if each.failure is not None)
-    if (release := next((each for each in failed if each.origin is not Origin.ROLLBACK), None)) is None:
+    """The failed release that runs, or else the last one. The failure of a rollback is no release's."""
+    releases = as_observed(history, service, observed).releases
+    failed = [each for each in releases if each.failure is not None and each.origin is not Origin.ROLLBACK]
+    if (release := max(failed, key=lambda each: each.runs and each.phase is Phase.FAILED, default=None)) is None:
         return None
     running = running_revisions(observed)
     return replace(release, runs=release.runs and (not running or any(map(release.revision.matches, running))))

@@ -251,7 +251,8 @@ def _is_unresolved(situation: Situation, observed: ObservedService) -> bool:
     if release is None or not release.runs or release.phase is Phase.KEPT:
         return False
     waits = release.undecided or any(each.request.kind == Kind.ROLLBACK for each in situation.approvals)
-    tolerated = release.accepted or release.origin is Origin.EXTERNAL or not release.revision.version
+    unquarantined = release.origin is Origin.EXTERNAL or not release.revision.version
+    tolerated = release.accepted or (unquarantined and not release.relapsed)
     settled = observed.status is ServiceStatus.UP and situation.running is None and not observed.stepping
     return not (tolerated and settled and not waits and len(running_revisions(observed)) <= 1)
 

@@ -272,7 +272,7 @@ def _unavailable_reason(
         since = observed.observed_at - START_MAX
         starting = any(each.starting_since and each.starting_since > since for each in observed.instances)
         reasons = {
-            "which is being stopped": is_stopping(observed),
+            "which is being stopped": not observed.ready and any(each.stopping for each in observed.instances),
             "which has not been seen ready since it started": starting,
         }
         return next(filter(reasons.get, reasons), None)

@@ -163,6 +163,7 @@ def observe_containers(
             start_grace_s=replica.container.startup_s if replica.container.in_first_start else 0.0,
             incurable=replica.status is InstanceStatus.DOWN and replica.crash_looping,
             inactive=replica.inactive,
+            stopping=replica.container.state == "running" and replica.cause is ExitCause.STOPPED,
             interrupted=replica.interrupted,
             starting_since=replica.starting_since,
             recovering=(replica.starting_since or 0) > replica.container.started_at,
