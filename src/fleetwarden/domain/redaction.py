@@ -47,7 +47,7 @@ _RULES: tuple[tuple[tuple[str, ...], re.Pattern[str], str], ...] = (
         _NAMES,
         re.compile(
             rf"(?i)(?<![A-Za-z0-9])({SECRET_WORD}(?:\\?[\"'])?\s{{0,8}}(?:=>|[:=])\s{{0,8}}[b\\]?([\"']))"
-            r"(?:\\.|(?!\2).)++"
+            r"(?>(?:\\.|(?!\2).)+)"
         ),
         rf"\1{MASK}",
     ),
