@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from fleetwarden.domain.actions import ActionRequest, OutboxRecord, Outcome, Revision
+from fleetwarden.domain.actions import ActionRequest, Kind, OutboxRecord, Outcome, Revision
 from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.domain.rollouts import progression
 from fleetwarden.domain.rollouts.releases import History, Release, Rollback
@@ -61,7 +61,7 @@ def watch_began(tx: Tx, watch: DeployWatch, replaced: DeployWatch | None) -> Non
 
 def watch_ended(tx: Tx, watch: DeployWatch, verdict: WatchVerdict, *, rolls_back: bool) -> Release | None:
     """Returns the release that this watch has judged or kept, if any."""
-    if not (watch.changes_version or watch.proven or watch.status is WatchStatus.FAILED):
+    if not (watch.changes_version or watch.proven or watch.status is WatchStatus.FAILED or watch.kind == Kind.START):
         return None
     before = tx.releases.of(watch.service)
     after = tx.releases.change(

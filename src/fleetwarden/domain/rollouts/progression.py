@@ -22,7 +22,7 @@ from fleetwarden.domain.rollouts.releases import (
     Rollback,
     running_revisions,
 )
-from fleetwarden.domain.rollouts.watch import DeployWatch, WatchStatus, WatchVerdict
+from fleetwarden.domain.rollouts.watch import DeployWatch, Sight, WatchStatus, WatchVerdict
 
 __all__ = [
     "ATTEMPTS_MAX",
@@ -202,6 +202,7 @@ def watch_began(history: History, watch: DeployWatch, replaced: DeployWatch | No
 def watch_ended(history: History, watch: DeployWatch, verdict: WatchVerdict, *, rolls_back: bool) -> History:
     now = watch.ended_at or 0
     if not watch.changes_version:
+        history = history if watch.proven else _seen_ready(history, watch)
         if watch.status is WatchStatus.FAILED:
             return _each(history, lambda each: replace(each, relapsed=True) if each.phase is Phase.FAILED else each)
         return _passed_again(history, watch) if watch.proven else history
@@ -224,6 +225,22 @@ def watch_ended(history: History, watch: DeployWatch, verdict: WatchVerdict, *, 
         return _with(history, release)
     due = verdict.repeatable and release.resumed < RESUMED_MAX
     return _with(history, _moved(release, Phase.UNVERIFIED, due=due))
+
+
+def _seen_ready(history: History, watch: DeployWatch) -> History:
+    """A start that was fully ready is a rollback target, although its watch has not passed."""
+    ready_at = next(
+        (each.at for each in watch.probes if each.sight is Sight.HEALTHY and each.version == watch.version), None
+    )
+    if ready_at is None or watch.kind != Kind.START or not watch.version:
+        return history
+    revision = Revision(version=watch.version, definition=watch.definition)
+    if not history.releases:
+        history = _added(history, _next(history, revision, Origin.FOUND, Phase.UNVERIFIED, ready_at))
+    release = history.of_revision(revision)
+    if release is None or release.ready_at or release.failure:
+        return history
+    return _with(history, replace(release, ready_at=ready_at))
 
 
 def _passed_again(history: History, watch: DeployWatch) -> History:

@@ -334,6 +334,9 @@ def with_crashes(watch: DeployWatch, probe: Probe, observed: ObservedService | N
     if not restarts:
         return probe, before
     risen = {name: more for name, count in restarts.items() if (more := count - before.restarts.get(name, count)) > 0}
+    # Swarm keeps only a few tasks, so its count stops rising. The successor of a crashed one still shows as new.
+    new = (each for each in ours if observed.template and (each.started_at or 0) > (watch.last_at or probe.at))
+    risen = {each.id: 1 for each in new if each.restarts and each.id in before.restarts} | risen
     crashes = before.crashes + (sum(risen.values()) if probe.at >= watch.grace_until else 0)
     if crashes > before.crashes and crashes >= limit:
         detail = f"{', '.join(risen)} crashed and was restarted" + (
