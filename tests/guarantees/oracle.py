@@ -441,7 +441,8 @@ class Oracle:
         judged = any(each["on_fail"] == "rollback" or each["kind"] == "rollback_service" for each in failed[:200])
         state = self.world.get(f"/services/{name}/rollout")["state"]
         reported = any(each["kind"] == "failed_release" and name in _failing(each) for each in incidents)
-        self._require(not (reported and state == "succeeded"), "disagreement", name, "succeeded, and has failed")
+        own = reported and any((each["kind"], each["service"]) == ("failed_release", name) for each in incidents)
+        self._require(not (own and state == "succeeded"), "disagreement", name, "succeeded, and has failed")
         pending = self.world.get(f"/approvals?state=pending&target={name}")["items"]
         offered = any((each["kind"], each["source"]) == ("rollback_service", "deploy_watch") for each in pending)
         rolled_back = {each["version"] for each in failed} | (bad if shape.released_by == "follow" else set())

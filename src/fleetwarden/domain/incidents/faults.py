@@ -544,6 +544,12 @@ def _against_rollback(
         return "It serves again after one crash, and the earlier revision may not work with its data", [first, *steps]
     if steps[0].action is Remedy.ROLL_BACK and last is not None and last.failure is not None:
         return "Its last rollback has failed", [remedies.inspect(name), *steps[1:]]
+    if steps[0].action is Remedy.ROLL_BACK and last is not None:  # a second one has to name its version
+        target = situation.remedy if isinstance(situation.remedy, Target) else None
+        named = target and replace(
+            steps[0], command=f"fleetwarden rollback {name} {target.params['version']} --reason …"
+        )
+        return "It has been rolled back once", [named or remedies.inspect(name), *steps[1:]]
     held = (APPROVAL in each.request.evidence.facts for each in _approvals(situation)[:1])
     if release is not None and release.halted and any(held):
         return "The earlier revision may not work with the data of its new replicas", steps
