@@ -16,23 +16,8 @@ REGRESSIONS = (
     (30255, 30558, 30653, 30655, 31897, 32405, 32707, 33190, 33364),
 )
 WITH_RARE_EVENTS = (
-    343,
-    387,
-    1271,
-    40226,
-    41012,
-    42223,
-    43055,
-    50068,
-    60189,
-    60365,
-    60593,
-    60713,
-    60953,
-    62011,
-    62194,
-    63051,
-    63069,
+    (343, 387, 1271, 40226, 41012, 42223, 43055, 50068, 60189, 60365),
+    (60593, 60713, 60953, 62011, 62194, 63051, 63069, 63147, 63152, 63458),
 )
 OF_RELEASES = (0, 1, 2, 3, 4, 11, 46, 58, 66)  # the last four found wrong targets and stale rollbacks
 
@@ -41,7 +26,7 @@ OF_RELEASES = (0, 1, 2, 3, 4, 11, 46, 58, 66)  # the last four found wrong targe
     "seeds",
     [
         range(4),
-        *(pytest.param(seeds, marks=pytest.mark.deep) for seeds in (*REGRESSIONS, WITH_RARE_EVENTS)),
+        *(pytest.param(seeds, marks=pytest.mark.deep) for seeds in (*REGRESSIONS, *WITH_RARE_EVENTS)),
         *(pytest.param(range(first, first + 14), marks=pytest.mark.slow) for first in range(4, IN_CI, 14)),
         *(pytest.param(range(first, first + 50), marks=pytest.mark.deep) for first in range(IN_CI, 1000, 50)),
     ],

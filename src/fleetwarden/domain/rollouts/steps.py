@@ -386,7 +386,8 @@ class _Replacement:
             return
         within_s = self._view.ready_within_s
         if new.unreachable:  # no evidence, no verdict
-            self._rollout = replace(self._rollout, blind=True, needs_person=self._elapsed(Verb.START, within_s))
+            late, protected = self._elapsed(Verb.START, within_s), not self._elapsed(Verb.START, self._allowance_s)
+            self._rollout = replace(self._rollout, blind=True, needs_person=late, protected=protected)
             return
         if self._rollout.blind:  # its time begins again
             done_at = {**self._rollout.done_at, Verb.START: self._situation.now}
