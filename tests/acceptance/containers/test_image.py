@@ -51,7 +51,7 @@ def test_the_plane_heals_a_container_from_inside_its_image_through_the_socket_pr
     registry = yaml.safe_load(registry.replace("dry_run", "live"))
     registry["services"][0]["docker"]["trust_clone"] = True  # or a deploy of a piped-in Compose file waits for approval
     registry["services"].append({"name": "me", "docker": {"container": plane}})
-    (fleet / "policy.yml").write_text(AUTO)
+    (fleet / "policy.yml").write_text(AUTO + "options: {allow_self_approval: true}\n")
     (fleet / "fleet.yml").write_text(yaml.safe_dump(registry))
 
     def run(command):
@@ -62,9 +62,8 @@ def test_the_plane_heals_a_container_from_inside_its_image_through_the_socket_pr
     before = rig.started(name)
     eventually(lambda: rig.started(name) != before and rig.answers(name))
     assert "is this plane" in run("fleetwarden action propose restart me --reason test --wait")
-    assert "not allowed by" in run(
-        f"fleetwarden action propose deploy shop-web --param version={NEXT_IMAGE} --reason t --wait"
-    )
+    run(f"fleetwarden deploy shop-web {NEXT_IMAGE} --reason t; fleetwarden approvals grant A-1")  # images are hidden
+    eventually(lambda: "not allowed by" in run("fleetwarden actions --json"))
     assert run("id -u") == "10001"
     assert run("cat admin.token") not in rig.shell([f"docker logs {plane} 2>&1"], tmp_path)
     rig.docker("stop", plane)

@@ -21,7 +21,8 @@ def interrupt(bench, proxy, step, kind, service, **params):
     with closing(DockerBench(bench.folder, bench.rig, proxy.address)) as first:
         call = first.call(kind, service, **params)
         proxy.fail_write(step, "lose")
-        assert first.actuator.actuate(call).unknown_outcome
+        last = len(proxy.writes) + step  # a container that crashes as it is stopped changes the number of writes
+        assert first.actuator.actuate(call).unknown_outcome == (len(proxy.writes) >= last)
     with closing(DockerBench(bench.folder, bench.rig)) as second:
         verdict = second.judge(call).done
 
