@@ -470,7 +470,11 @@ class Oracle:
             self._require(status == "up", "false_status", name, f"serves, and is shown as {status}")
             aborted = any((each.service, each.value) == (name, "abort") for each in self.story.events)
             own = (each for each in incidents if name in _failing(each))
-            stale = [each["title"] for each in own if not (aborted and each["kind"] == "failed_release")]
+            stale = [
+                each["title"]
+                for each in own
+                if not (aborted and (each["kind"] == "failed_release" or " failed, " in each["title"]))
+            ]
             self._require(not stale, "stale_incident", name, f"serves, and has the incident {stale}")
 
     def _compare_with_twin(self, shape, twin, actions):

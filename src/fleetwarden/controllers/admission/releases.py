@@ -135,8 +135,8 @@ def _need(
         return None
     mixed = len(running.revisions) > 1
     if release.phase is Phase.FAILED and release.rollback and release.rollback.provisional and not release.accepted:
-        unwatched = has_failed(observed) and tx.watches.running(service.name) is None
-        if (release.relapsed or unwatched) and not outage_among(service, seen):
+        again = any(each.restarts > 1 for each in observed.instances) or tx.watches.running(service.name) is None
+        if (release.relapsed or (again and has_failed(observed))) and not outage_among(service, seen):
             return release, _Need.ROLLBACK
     if release.may_be_kept:
         ready = running.complete and is_healthy(observed) and tx.now() >= release.recheck_at

@@ -378,7 +378,7 @@ def _failing(
     if release is not None:
         notify_at = min(notify_at, _failed_at(release) + FOLLOW_UP_MAX * release.undecided)
         handled = (release.undecided and not frozen) or (situation.running is not None and not _approvals(situation))
-        handled = handled or _is_on_probation(release, observed)
+        handled = handled or bool(release.rollback and release.rollback.provisional)  # another failure rolls it back
     else:
         handled = fault.escalated_at is None or restored
         notify_at = notify_at if fault.escalated_at is None else min(notify_at, fault.escalated_at)

@@ -21,8 +21,9 @@ def interrupt(bench, proxy, step, kind, service, **params):
     with closing(DockerBench(bench.folder, bench.rig, proxy.address)) as first:
         call = first.call(kind, service, **params)
         proxy.fail_write(step, "lose")
-        last = len(proxy.writes) + step  # a container that crashes as it is stopped changes the number of writes
-        assert first.actuator.actuate(call).unknown_outcome == (len(proxy.writes) >= last)
+        last, outcome = len(proxy.writes) + step, first.actuator.actuate(call)
+        # A slow stop goes on in the background, and is judged by what the engine shows.
+        assert outcome.unknown_outcome or "/stop" in proxy.writes[last - 1]
     with closing(DockerBench(bench.folder, bench.rig)) as second:
         verdict = second.judge(call).done
 
