@@ -451,7 +451,7 @@ class Oracle:
         unjudged = unjudged and not (pulled and any(name in _failing(each) for each in incidents))
         self._require(not unjudged or state in ("paused", "pending"), "unjudged", name, f"keeps crashing in {bad}")
         if offered and "rollout" not in self._kinds(name, 0):
-            steady = self._is_as_declared(shape, 2 * WATCH_S + 60)
+            steady = self._is_as_declared(shape, 2 * WATCH_S + 60) and len(self.world.runs(name)) >= self._needed(shape)
             self._require(not steady, "disagreement", name, "has served for two watches, and a rollback is offered")
 
     def _check_final_state(self, shape, incidents, actions):
