@@ -129,7 +129,7 @@ class ReleaseDetector:
 def _need(
     tx: Tx, history: History, service: Service, seen: Mapping[str, ObservedService]
 ) -> tuple[Release, _Need] | None:
-    """What the newest running release lacks."""
+    """The watch or rollback that the newest running release lacks."""
     release, observed = history.current, seen[service.name]
     if release is None or not (running := Running.of(observed)).revisions:
         return None

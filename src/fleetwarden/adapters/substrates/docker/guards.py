@@ -134,7 +134,7 @@ def configuration_difference(endpoint: Endpoint, spec: DockerSpec, revision: Rev
 
 
 def removed_part(spec: DockerSpec, earlier: Container, exists: Callable[[str], bool]) -> str:
-    """Why a container cannot be created like this one any more, or "". The engine would make a volume anew, empty."""
+    """Name a removed network or volume of this container, or return "". The engine would create an empty volume."""
     body = json.loads(earlier.inspection)
     for network in body["NetworkSettings"]["Networks"] or ():
         if not exists(f"/networks/{network}"):
