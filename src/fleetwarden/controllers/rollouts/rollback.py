@@ -288,6 +288,8 @@ def _needs_approval(
     """Why its rollback requires approval whatever its tier, or ""."""
     if _protected(release, seen):
         return "a new replica has never been ready, and may still be migrating its data"
+    if release.cause is FailureCause.DEPENDANT:
+        return "the release itself serves, and the failure of its dependant may have another cause"
     if has_data and release.halted and any(_serves(release, each) for each in seen.instances):
         return "the release has not failed, and the earlier one may not work with its data"
     if release.origin is not Origin.EXTERNAL:

@@ -10,7 +10,7 @@ from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.images import digest_in, same_tag
 from fleetwarden.domain.lifecycles import ApprovalState, Phase
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.rollouts.releases import History, Release, running_revisions
+from fleetwarden.domain.rollouts.releases import FailureCause, History, Release, running_revisions
 from fleetwarden.domain.rollouts.versions import BACKUP_FAILED, BACKUP_LATER, IMAGE_MISSING
 from fleetwarden.domain.updates.candidates import Follower
 from fleetwarden.ports.stores import Tx
@@ -76,7 +76,7 @@ def attempt_of(tx: Tx, follower: Follower, digests: Collection[str], requested_a
     history = tx.releases.of(name)
     if any(each in digests for each in follower.image.digests):
         return _present(history, follower, digests)
-    return _absent(history, follower, digests) or _answered(tx, name, digests, requested_at) or Attempt()
+    return _absent(history, follower, digests, requested_at) or _answered(tx, name, digests, requested_at) or Attempt()
 
 
 def _names(approval: ActionApproval, digests: Collection[str]) -> bool:
@@ -102,7 +102,7 @@ def _present(history: History, follower: Follower, digests: Collection[str]) -> 
     return Attempt()
 
 
-def _absent(history: History, follower: Follower, digests: Collection[str]) -> Attempt | None:
+def _absent(history: History, follower: Follower, digests: Collection[str], requested_at: Micros) -> Attempt | None:
     """The last deploy brought the image, which no longer runs. Deploying it again would fight whoever removed it."""
     deploys = [each for each in history.effective if each.is_deploy and each.action_seq is not None]
     if not deploys or digest_in((last := deploys[0]).revision.version) not in digests:
@@ -113,6 +113,10 @@ def _absent(history: History, follower: Follower, digests: Collection[str]) -> A
         return Attempt(stage=Stage.IN_PROGRESS, reason="it is being rolled back")
     if last.cleared:
         return None
+    if last.failure is not None and last.cause is FailureCause.NOT_PULLED:
+        reason, until = f"{history.service} could not pull it: {last.failure.text[:300]}", last.failure.at + PULL_AGAIN
+        waits = requested_at < last.failure.at and follower.observed.observed_at < until
+        return Attempt(stage=Stage.NOT_PULLED, reason=reason, until=until) if waits else None
     if last.phase is Phase.WATCHING and follower.observed.reverted:  # its watch is about to fail
         return Attempt(stage=Stage.IN_PROGRESS, reason="it is being watched")
     later = (each for each in history.effective if each.is_rollback and each.number > last.number)

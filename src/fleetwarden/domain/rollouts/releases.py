@@ -50,7 +50,14 @@ class FailureCause(StrEnum):
     UNHEALTHY = auto()
     CHECK = auto()
     ABORTED = auto()  # by a person, so only a person can keep it
-    HALTED = auto()  # its rollout ended halfway, which says nothing about the revision
+    DEPENDANT = auto()  # it serves, and an unchanged service that needs it keeps failing
+    HALTED = auto()  # its rollout ended halfway
+    NOT_PULLED = auto()  # by its platform
+    ALREADY_DOWN = auto()  # it did not end an outage that had begun before it
+    TOGETHER = auto()  # another member of its application was taken back
+
+
+_NO_VERDICT = (FailureCause.HALTED, FailureCause.NOT_PULLED, FailureCause.ALREADY_DOWN, FailureCause.TOGETHER)
 
 
 class Failure(Record):
@@ -98,8 +105,13 @@ class Release(Record, omit_defaults=True):
     verified: bool = False  # it has passed a whole watch with its checks
 
     @property
+    def cause(self) -> FailureCause | None:
+        return None if self.failure is None else self.failure.cause
+
+    @property
     def halted(self) -> bool:
-        return self.failure is not None and self.failure.cause is FailureCause.HALTED
+        """Whether it has ended for a cause that says nothing about its revision."""
+        return self.cause in _NO_VERDICT
 
     @property
     def has_failed(self) -> bool:

@@ -10,6 +10,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from fleetwarden.adapters.substrates.docker.engine import Engine
 from fleetwarden.adapters.substrates.docker.provider import DockerProvider
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import Retryable
@@ -74,6 +75,17 @@ def test_a_named_ca_without_a_key_usage_is_accepted_and_the_host_name_is_checked
         assert bench.see(bench.service(docker=block)).ready == 1
         with pytest.raises(Retryable, match="mismatch"):
             bench.see(bench.service(docker=block | {"endpoint": secure.address.replace("127.0.0.1", "localhost")}))
+
+
+def test_an_event_stream_that_is_cancelled_between_two_reads_closes_its_socket(rig, tmp_path):
+    with (
+        proxy_to(rig, issued(tmp_path / "certs")) as secure,
+        closing(Engine({}, secure.address, str(tmp_path / "certs"))) as engine,
+    ):
+        with engine.events(["die"]) as stream:
+            connection = stream._response.raw.connection.sock
+            stream.close()
+        assert connection.fileno() == -1
 
 
 def test_contexts_select_the_engine_as_they_do_for_the_cli(bench, rig, tmp_path):

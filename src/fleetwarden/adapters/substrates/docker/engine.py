@@ -154,7 +154,8 @@ class Engine:
             with _request(client, "POST", "/images/create", stream=True, timeout=timeout, **options) as response:
                 yield from (json.loads(line) for line in response.iter_lines() if line)
 
-    def events(self, actions: Sequence[str]) -> CancellableStream[Json]:
+    @contextmanager
+    def events(self, actions: Sequence[str]) -> Iterator[CancellableStream[Json]]:
         """Stream container events, beginning with those that the engine still has (at most 256 of any type).
 
         Podman has a whole journal of them, so its stream begins after the last one that was seen, or a day ago.
@@ -166,8 +167,9 @@ class Engine:
             query = {"since": since, "filters": json.dumps({"type": ["container"], "event": actions})}
             timeout = (READ_TIMEOUT_S, STREAM_IDLE_S)
             response = _request(client, "GET", "/events", params=query, stream=True, timeout=timeout)
+        with response:  # the stream's `close` only ends a read, and leaves the socket open if there is none
             stream = (json.loads(line) for line in response.iter_lines() if line)
-            return CancellableStream(self._podman_events(stream) if self.is_podman else stream, response)
+            yield CancellableStream(self._podman_events(stream) if self.is_podman else stream, response)
 
     def _podman_events(self, stream: Iterator[Json]) -> Iterator[Json]:
         for event in podman.events(stream, self._was_stopped):

@@ -13,6 +13,7 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from threading import Event, Lock, Thread
 from time import monotonic
+from typing import TYPE_CHECKING
 
 import structlog
 
@@ -20,6 +21,9 @@ from fleetwarden.adapters.substrates.docker.engine import STREAM_IDLE_S, Engine,
 from fleetwarden.adapters.substrates.docker.inventory import Inventory
 from fleetwarden.adapters.substrates.docker.labels import SWARM_SERVICE, specs_of
 from fleetwarden.adapters.substrates.docker.state import EndpointState
+
+if TYPE_CHECKING:
+    from docker.types import CancellableStream
 
 __all__ = ["EventWatcher"]
 
@@ -66,15 +70,16 @@ class EventWatcher:
     def _run(self) -> None:
         while not self._closed.is_set():
             try:
-                self._follow()
+                with self._engine.events(_ACTIONS) as stream:
+                    self._follow(stream)
             except Exception as error:  # noqa: BLE001 -- the SDK leaks transport errors; the observer reports outages
                 report = log.debug if self._attempted.is_set() else log.warning
                 report("Docker event stream failed", error=str(error))
             self._attempted.set()
             self._closed.wait(RECONNECT_S)
 
-    def _follow(self) -> None:
-        stream, last_event_s = self._engine.events(_ACTIONS), monotonic()
+    def _follow(self, stream: CancellableStream[Json]) -> None:
+        last_event_s = monotonic()
         try:
             with self._lock:
                 self._cancel = stream.close
