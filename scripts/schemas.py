@@ -64,6 +64,7 @@ def fleet() -> Schema:
             reversible=FLAG,
             start_allowance_s=SECONDS,
             before=block("command", command=COMMAND, service=TEXT, timeout_s=SECONDS),
+            jobs=choice(("ask", "run")),
         ),
         follow={
             "anyOf": [
@@ -76,6 +77,7 @@ def fleet() -> Schema:
                     include=TEXTS,
                     exclude=TEXTS,
                     at_most=TEXT,
+                    set=TEXT,
                 ),
             ]
         },

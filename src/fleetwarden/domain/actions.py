@@ -17,6 +17,7 @@ from fleetwarden.domain.rollout_state import Rollout
 
 __all__ = [
     "ACTUATED_KINDS",
+    "APPLICATION",
     "KNOWN_KINDS",
     "OBSERVING_KINDS",
     "PROPOSALS",
@@ -61,6 +62,7 @@ ACTUATED_KINDS = frozenset({Kind.RESTART, Kind.SCALE, Kind.STOP, Kind.START, Kin
 OBSERVING_KINDS = frozenset({Kind.DIAGNOSE, Kind.NOTIFY, Kind.NOOP})  # change nothing
 KNOWN_KINDS = frozenset(Kind)
 _SCALE_REASONS = frozenset({"from_replicas", "direction", "signal", "value", "target"})  # params that only explain
+APPLICATION = "application"  # in a request's evidence: see `domain.rollouts.applications`
 PROPOSALS = frozenset({Kind.INVESTIGATE, Kind.FAILURE_GAP})  # manual tasks: a grant means that someone took it on
 
 
@@ -163,9 +165,20 @@ class ActionRequest(Record, gc=False):
         """Whether an operator or an API client made the request, and no controller."""
         return self.source in (Source.OPERATOR, Source.API)
 
+    @property
+    def application(self) -> JsonValue:
+        """The release of several services that it is a part of, or None. Only the plane's own requests have one."""
+        own = self.source in (Source.FOLLOW, Source.DEPLOY_WATCH)
+        return self.evidence.facts.get(APPLICATION) if own else None
+
     def digest(self) -> str:
-        """Digest of kind, target, identity and params (decision 5). Approvals are bound to it."""
+        """Digest of kind, target, identity and params, and of its application's members. Approvals are bound to it."""
         params = self.params
+        if self.application:
+            params = {
+                **params,
+                APPLICATION: {each["name"]: each.get("version") for each in self.application["members"]},
+            }
         if self.source == Source.AUTOSCALER:  # a newer sample must not void an approval
             params = {name: value for name, value in params.items() if name not in _SCALE_REASONS}
         return digest([self.kind, self.target, self.identity, params])

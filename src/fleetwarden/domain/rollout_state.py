@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from enum import StrEnum, auto
+from enum import IntEnum, StrEnum, auto
 
 from fleetwarden.domain.identifiers import JsonValue, Micros
 from fleetwarden.domain.records import Record
 
-__all__ = ["CheckState", "Halt", "Rollout", "Step", "Verb"]
+__all__ = ["CheckState", "Halt", "JobProgress", "Rollout", "Stage", "Step", "Verb"]
 
 
 class Verb(StrEnum):
@@ -16,6 +16,9 @@ class Verb(StrEnum):
 
     PREPARE = auto()  # begin to fetch what the revision needs, such as its image
     BACK_UP = auto()  # create the backup's run, or start it
+    CREATE_JOB = auto()
+    START_JOB = auto()
+    END_JOB = auto()  # clean up after it
     CREATE = auto()  # create the new copy without starting it
     START = auto()
     DRAIN = auto()  # take a copy out of its proxy, or begin its pre-stop hook
@@ -26,11 +29,27 @@ class Verb(StrEnum):
     RESTORE = auto()  # the old copy takes its place again
 
 
+class Stage(IntEnum):
+    """The parts of a deploy, in their order."""
+
+    PULL = 0
+    BACKUP = 10
+    JOBS = 40
+    REPLACE = 50
+
+
+class JobProgress(StrEnum):
+    STARTED = auto()  # or may have been
+    DONE = auto()
+    FAILED = auto()
+
+
 class Step(Record):
-    """One change to one replica. `new` selects the copy that a DRAIN, STOP, SWEEP or KILL is for."""
+    """One change to one replica or `job`. `new` selects the copy that a DRAIN, STOP, SWEEP or KILL is for."""
 
     verb: Verb
     new: bool = False
+    job: str = ""
 
     @property
     def name(self) -> str:
@@ -69,6 +88,9 @@ class Rollout(Record):
     ready_before: tuple[str, ...] = ()
     unconfirmed: tuple[str, ...] = ()  # the risks to its data that it waits for a person to accept
     confirmed: tuple[str, ...] = ()
+    stage: Stage = Stage.PULL  # that it works on, or waits to begin
+    jobs: Mapping[str, JobProgress] = {}  # by name, with those that other members of its application have run
+    untidy: tuple[str, ...] = ()  # the jobs that could not be cleaned up
     replacing: bool = False  # it has begun its first replica
     replica: str = ""  # the one that is being replaced
     start_first: bool = False  # of that replica
@@ -99,3 +121,8 @@ class Rollout(Record):
     blind: bool = False  # no health check reaches its new copy
     notes: tuple[str, ...] = ()
     evidence: Mapping[str, JsonValue] = {}
+
+    @property
+    def is_at_work(self) -> bool:
+        """Whether it is in the middle of a replica or a job."""
+        return bool(self.replica) or JobProgress.STARTED in self.jobs.values()

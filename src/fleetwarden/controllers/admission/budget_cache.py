@@ -13,7 +13,7 @@ from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.policy.budgets import ACCOUNT, Accounts, Use, Wave
 from fleetwarden.ports.stores import DecisionDraft, Tx
 
-__all__ = ["BudgetCache", "ExcludingUses"]
+__all__ = ["BudgetCache", "ExcludingUses", "WithUses"]
 
 NOT_NUMBERED = 0  # placeholder for a decision of this transaction that has no number yet
 EXCLUDED_MAX = 1000
@@ -93,6 +93,21 @@ class BudgetCache:
         for (kind, _, dry_run), wave in self._waves.items():
             if (kind, dry_run) == (request.kind, request.dry_run):
                 wave.add(use)
+
+
+class WithUses:
+    """A view of budgets in which these further uses count towards a blast radius."""
+
+    def __init__(self, budgets: BudgetCache, further: Sequence[Use]) -> None:
+        self._budgets, self._further = budgets, further
+        self.uses = budgets.uses
+
+    def targets(self, kind: str, since: Micros, *, dry_run: bool) -> Wave:
+        earlier = self._budgets.targets(kind, since, dry_run=dry_run)
+        wave = Wave(earlier.newest("", earlier.others("")))
+        for use in self._further:
+            wave.add(use)
+        return wave
 
 
 class ExcludingUses:

@@ -13,13 +13,14 @@ from functools import cached_property
 
 import msgspec
 
-from fleetwarden.controllers.admission.budget_cache import BudgetCache, ExcludingUses
+from fleetwarden.controllers.admission.budget_cache import NOT_NUMBERED, BudgetCache, ExcludingUses, WithUses
 from fleetwarden.controllers.admission.callers import account_of_approval
 from fleetwarden.controllers.admission.change import Change, change_of, is_first_start, removed_twin
 from fleetwarden.controllers.admission.override_authors import requested_by_author
 from fleetwarden.controllers.admission.read_ahead import ReadAhead
 from fleetwarden.controllers.observation.circuit_breaker import read_storms
 from fleetwarden.controllers.observation.group_health import shortfall
+from fleetwarden.controllers.state.applications import covering_approval
 from fleetwarden.controllers.state.capacity import CapacityCache, unit_refusal
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.image_verdicts import unverified
@@ -49,12 +50,13 @@ from fleetwarden.domain.policy.commands import (
     Command,
     objection,
 )
-from fleetwarden.domain.policy.difference import IMPLIED_KIND, IMPLIES, Exemption, strictest
+from fleetwarden.domain.policy.difference import IMPLIED_KIND, IMPLIES, Effect, Exemption, strictest
 from fleetwarden.domain.policy.document import account_of, caller_rules, deciding_rule, general_rule, pending_limit
 from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.policy.explain import Considered, explain
 from fleetwarden.domain.policy.rules import Rule
 from fleetwarden.domain.reconciliation.ownership import not_ours
+from fleetwarden.domain.rollouts.applications import application_of, request_of_member
 from fleetwarden.domain.rollouts.releases import APPROVAL
 from fleetwarden.domain.rollouts.revisions import AS_BEFORE
 from fleetwarden.domain.rollouts.versions import ROLLOUTS
@@ -117,6 +119,10 @@ class PolicyContext:
         """The ruling of `decide`."""
         return self.decide(request, approval=approval, exclude=exclude)[1]
 
+    def unapproved(self, request: ActionRequest, *, exclude: int | None = None) -> Ruling:
+        """The ruling without any approval, not even that of its application."""
+        return self._decide(request, None, exclude)[1]
+
     def decide(
         self, request: ActionRequest, *, approval: ActionApproval | None = None, exclude: int | None = None
     ) -> tuple[ActionRequest, Ruling]:
@@ -124,10 +130,13 @@ class PolicyContext:
 
         `approval` waives the checks that it was requested for, if its votes satisfy the approvers in force.
         `exclude` is the decision being checked again, whose own use of a budget does not count. A ruling that does not
-        allow the request has its `block`.
+        allow the request has its `block`. A member of an application has the approval of the one that went first.
         """
+        granted = approval is not None and approval.status is ApprovalState.GRANTED
+        if approval is None and request.application:
+            granted = (approval := covering_approval(self.tx, request)) is not None
         request, ruling = self._decide(request, approval, exclude)
-        if approval is None or approval.status is not ApprovalState.GRANTED or ruling.verdict is Verdict.DENY:
+        if approval is None or not granted or ruling.verdict is Verdict.DENY:
             return request, ruling
         unwaived = self._decide(request, None, exclude)[1]
         needed = self.quorum(approval, unwaived)
@@ -212,6 +221,8 @@ class PolicyContext:
             return request, self._refuse(request, Cause.POLICY_ERROR, "error", reason, "internal error")
         if change.effects and ruling.verdict is not Verdict.DENY:
             ruling = self._other_kinds(ruling, change, approval, pending)
+        if request.application and request.kind == Kind.DEPLOY and exclude is None:  # later, each answers for itself
+            ruling = self._other_members(ruling, request, frozenset(approval.waives if approval else ()))
         if ruling.verdict is not Verdict.DENY and service and (reason := self._barred_author(service, change, exclude)):
             return request, self._refuse(request, Cause.FORBIDDEN, "tier", reason, "rules of the override's author")
         if ruling.verdict is not Verdict.DENY and not stands_for_intent(request):  # an intent can wait for its window
@@ -248,7 +259,29 @@ class PolicyContext:
             for approval in tx.approvals.in_state(ApprovalState.PENDING)
         )
 
-    def _own_kind(self, change: Change, granted: frozenset[str], exclude: int | None, pending: int) -> Ruling:
+    def _other_members(self, ruling: Ruling, request: ActionRequest, granted: frozenset[str]) -> Ruling:
+        """The first member of an application goes ahead only if all may."""
+        application, services = application_of(request), self.configuration.last_good_fleet.services
+        if application is None or application.names[0] != request.target:
+            return ruling
+        uses = [Use(decision_seq=NOT_NUMBERED, target=name, at=self.tx.now()) for name in application.names]
+        for count, member in enumerate(application.members):
+            if count and member.name in services:
+                other = request_of_member(request, member, services[member.name])
+                its = self._own_kind(Change(request=other), granted, None, 0, WithUses(self.budgets, uses[:count]))
+                if its.block is not None and its.code == "blast" and count >= its.numbers["blast"]["max"]:
+                    its = msgspec.structs.replace(its, block=msgspec.structs.replace(its.block, until=None))
+                ruling = strictest(ruling, its, Effect(request=other, description=f"it updates {member.name} too"))
+        return ruling
+
+    def _own_kind(
+        self,
+        change: Change,
+        granted: frozenset[str],
+        exclude: int | None,
+        pending: int,
+        budgets: BudgetLedger | None = None,
+    ) -> Ruling:
         request, facts = change.request, change.request.evidence.facts if change.request.kind in ROLLOUTS else {}
         situation = msgspec.structs.replace(
             self._situation(request),
@@ -262,7 +295,7 @@ class PolicyContext:
             if exclude is None and is_first_start(request)
             else "",
         )
-        budgets: BudgetLedger = self.budgets
+        budgets = budgets or self.budgets
         ruling = self._walk(request, situation, budgets, granted, exclude)
         if ruling.code == "rate" and request.kind == Kind.RESTART and request.revision is not None:
             budgets = self._without_failed_revisions(request)

@@ -37,6 +37,7 @@ from fleetwarden.domain.reconciliation.dependencies import holds_up, repairs
 from fleetwarden.domain.reconciliation.planner import still_needed, undecidable
 from fleetwarden.domain.reconciliation.recovery import may_still_land
 from fleetwarden.domain.records import Record
+from fleetwarden.domain.rollouts.applications import application_of
 from fleetwarden.domain.rollouts.coexistence import may_proceed
 from fleetwarden.domain.rollouts.restoring import cannot_restore
 from fleetwarden.domain.rollouts.rollback import obsolete
@@ -266,6 +267,9 @@ def dependencies_ready(context: PolicyContext, subject: Subject) -> Block | None
     service = _service(context, subject)
     if service is None or not service.depends_on or subject.request.is_manual:
         return None
+    if (application := application_of(subject.request)) is not None:  # its members keep their order themselves
+        needed = tuple(name for name in service.depends_on if name not in application.names)
+        service = msgspec.structs.replace(service, depends_on=needed)
     repaired = repairs(list(context.tx.outbox.open_of_each(service.depends_on).values()))
     return holds_up(service, subject.request, context.configuration.fleet.services, subject.dependencies, repaired)
 

@@ -6,18 +6,21 @@ from fleetwarden.controllers.admission.context import PolicyContext
 from fleetwarden.domain.actions import Kind, Needed, OutboxRecord, Source, Verdict
 from fleetwarden.domain.blocks import Cause
 from fleetwarden.domain.fleet import DesiredState, Mode, Service
+from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.images import abbreviated, digest_in
 from fleetwarden.domain.policy.approvers import needed_for
 from fleetwarden.domain.policy.difference import restated
 from fleetwarden.domain.policy.engine import Ruling
-from fleetwarden.domain.rollout_state import Rollout
+from fleetwarden.domain.rollout_state import Halt, Rollout
 from fleetwarden.domain.rollouts import steps, versions
-from fleetwarden.domain.rollouts.versions import FORBIDDEN, SUPERSEDED
+from fleetwarden.domain.rollouts.members import Others
+from fleetwarden.domain.rollouts.versions import FORBIDDEN, INCOMPLETE, MEMBER_FAILED, SUPERSEDED
 from fleetwarden.domain.updates.model import UpdateState
 from fleetwarden.ports.stores import Tx
 
 __all__ = ["approvers_of", "forbids_rollback", "ruling_on", "under_policy"]
 
+JOIN_WITHIN: Micros = 600 * SECOND
 _HOLDS = (Cause.FREEZE, Cause.FREEZE_FILE, Cause.RESTORED, Cause.POLICY_ERROR)
 _RECHECKED = frozenset({"tier", "window"})  # the other checks limit how many changes begin
 
@@ -29,15 +32,20 @@ def ruling_on(context: PolicyContext, record: OutboxRecord) -> Ruling:
 
 def approvers_of(context: PolicyContext, record: OutboxRecord, service: Service) -> Needed | None:
     """Who would have to approve the rollout if it were requested now, or None if nobody."""
-    ruling = context.evaluate(record.request, exclude=record.decision_seq)
+    ruling = context.unapproved(record.request, exclude=record.decision_seq)
     return needed_for(ruling.approvers, service.owner) if ruling.verdict is Verdict.QUEUE_APPROVAL else None
 
 
-def under_policy(context: PolicyContext, record: OutboxRecord, rollout: Rollout) -> tuple[Rollout, str, str]:
+def under_policy(
+    context: PolicyContext, record: OutboxRecord, rollout: Rollout, others: Others
+) -> tuple[Rollout, str, str]:
     """The rollout, halted if it is forbidden or withdrawn; why it is held; and why its next replica needs approval."""
     if (service := context.configuration.fleet.services.get(record.request.target)) is None:
         return rollout, "the registry cannot be read", ""
-    if reason := _withdrawn(record, rollout, service) or _no_longer_offered(context.tx, record, rollout):
+    if halt := _with_others(context.tx, record, rollout, others):
+        return steps.halted(rollout, halt.code, halt.reason), "", ""
+    owed = (rollout.jobs or others.changed) and not rollout.replaced  # its old replicas may no longer work
+    if reason := _withdrawn(record, rollout, service) or (not owed and _no_longer_offered(context.tx, record, rollout)):
         return steps.halted(rollout, SUPERSEDED, reason), "", ""
     if service.mode is not Mode.LIVE:
         return rollout, f"its mode is now {service.mode}", ""
@@ -56,6 +64,19 @@ def forbids_rollback(context: PolicyContext, record: OutboxRecord) -> bool:
     """Whether a rule forbids the rollback of this release. The policy's defaults are no rule."""
     version = {"version": record.request.evidence.facts.get("version") or record.request.params.get("version", "")}
     return context.forbidden_by_rule(restated(record.request, Kind.ROLLBACK, version))
+
+
+def _with_others(tx: Tx, record: OutboxRecord, rollout: Rollout, others: Others) -> Halt | None:
+    """Why its application does not go on, if it does not."""
+    if others.failed:
+        reason = f"the update of {others.failed}, which it moves with, has failed"
+        return Halt(code=MEMBER_FAILED if rollout.replacing else SUPERSEDED, reason=reason)
+    if others.cancelled and not rollout.replacing:
+        return Halt(code=SUPERSEDED, reason=f"the update of {others.cancelled}, which it moves with, has ended")
+    late = others.absent and tx.now() > (record.started_at or 0) + JOIN_WITHIN
+    if late and not tx.approvals.open_of(others.absent, Kind.DEPLOY):
+        return Halt(code=INCOMPLETE, reason=f"the update of {others.absent}, which it moves with, has not begun")
+    return None
 
 
 def _no_longer_offered(tx: Tx, record: OutboxRecord, rollout: Rollout) -> str:

@@ -22,6 +22,7 @@ from fleetwarden.controllers.execution.rollout_evidence import RolloutEvidence
 from fleetwarden.controllers.execution.rollout_policy import forbids_rollback, under_policy
 from fleetwarden.controllers.execution.settlement import end_rollout
 from fleetwarden.controllers.runtime.wakeups import Wakeups
+from fleetwarden.controllers.state import applications
 from fleetwarden.domain.actions import Kind, LeaseFence, OutboxRecord, Outcome
 from fleetwarden.domain.errors import Fenced, FleetError, NotCalled, Retryable, StoreUnavailable
 from fleetwarden.domain.fleet import DesiredState, Service
@@ -33,6 +34,8 @@ from fleetwarden.domain.reconciliation.priority import is_urgent
 from fleetwarden.domain.reconciliation.recovery import after_horizon, may_still_land
 from fleetwarden.domain.rollout_state import Rollout
 from fleetwarden.domain.rollouts import steps
+from fleetwarden.domain.rollouts.applications import application_of
+from fleetwarden.domain.rollouts.members import Others
 from fleetwarden.domain.rollouts.versions import SUPERSEDED
 from fleetwarden.ports.actuation import STEP_S, ActuationCall, Stepper
 from fleetwarden.ports.configuration import ConfigurationSource
@@ -150,7 +153,7 @@ class RolloutController:
                     stepped_at = self._clock.monotonic()
                     continue
                 soon = self._clock.monotonic() - stepped_at < LINGER_S and not self._has_backlog(seq)
-                if not (self._patient or soon) or not rollout.replica or self._closing:
+                if not (self._patient or soon) or not rollout.is_at_work or self._closing:
                     return
                 self._clock.wait(Event(), POLL_S)
         except Fenced as error:
@@ -225,7 +228,9 @@ class RolloutController:
         ):
             rollout = replace(rollout, excused_at=max(rollout.excused_at, called.finished_at or 0))
         judged = turn.judge(rollout)
-        rollout, held, unapproved = under_policy(context, record, judged)
+        application = application_of(record.request) if rollout.release else None
+        others = Others() if application is None else applications.others(tx, application, name)
+        rollout, held, unapproved = under_policy(context, record, judged, others)
         situation = steps.Situation(
             now=tx.now(),
             block=turn.service.rollout,
@@ -233,6 +238,7 @@ class RolloutController:
             outage=turn.outage,
             unapproved=unapproved,
             rollback_forbidden=rollout.release and rollout.stopped_old and forbids_rollback(context, record),
+            others=others,
         )
         if self._closing and not rollout.replica:
             situation = replace(situation, held=held or "the plane is stopping")
@@ -250,6 +256,9 @@ class RolloutController:
         record = tx.outbox.get(turn.record.seq)
         if (rollout := self._decide(context, record, turn)) is None:
             return None
+        ends = not (rollout.step or rollout.waiting)
+        if record.request.application and (ends or (record.rollout and record.rollout.stage != rollout.stage)):
+            tx.after_commit(self._wakes.waker("action_executor"))  # for the turn of the next member
         if rollout.step is not None:
             horizon_at = tx.now() + self._plan.gap_us + self._plan.deadline_us + (self._plan.lateness_us or 0)
             return tx.outbox.roll(replace(record, rollout=rollout, idle=False, fence=fence, horizon_at=horizon_at))
@@ -340,7 +349,7 @@ def _notify_stalled(tx: Tx, record: OutboxRecord, rollout: Rollout) -> None:
     name = record.request.target
     go_on = (
         ""
-        if rollout.replica
+        if rollout.is_at_work
         else f"{'approve' if rollout.unapproved else 'go on'}: fleetwarden rollout promote {name}; "
     )
     tx.journal.write(

@@ -34,6 +34,8 @@ from fleetwarden.domain.rollouts.versions import (
     BACKUP_LATER,
     CHECK_FAILED,
     FORBIDDEN,
+    JOB_FAILED,
+    MEMBER_FAILED,
     NOT_UP,
     ROLLOUTS,
     SUPERSEDED,
@@ -121,8 +123,8 @@ def _judge(tx: Tx, record: OutboxRecord, to: OutboxState, outcome: Outcome, wind
     """End the rollout of the action's release, and begin or fail its watch."""
     request = record.request
     if request.kind == Kind.DEPLOY or releases_edit(request):
-        halfway = outcome.code == "partial" and failed_by(outcome, FORBIDDEN)
-        failed = halfway or failed_by(outcome, NOT_UP, CHECK_FAILED, ABORTED)
+        halfway = outcome.code == "partial" and failed_by(outcome, FORBIDDEN, MEMBER_FAILED)
+        failed = halfway or failed_by(outcome, NOT_UP, CHECK_FAILED, ABORTED, JOB_FAILED)
     else:
         failed = request.kind in ROLLOUTS and not_up(outcome)
     done = to is OutboxState.SUCCEEDED and is_watched(request, down_too=down_too) and not _changed_nothing(record)

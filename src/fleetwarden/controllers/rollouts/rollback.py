@@ -20,6 +20,7 @@ from fleetwarden.controllers.autoscaler.intent_writer import IntentWriter
 from fleetwarden.controllers.observation.collector import ObservationCollector
 from fleetwarden.controllers.reconciler.controller import request_for
 from fleetwarden.controllers.runtime.worker import Step
+from fleetwarden.controllers.state.applications import take_back_others
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.versions import remedy_of
 from fleetwarden.controllers.state.watch_finish import FollowUpResult, describe_failure
@@ -32,16 +33,18 @@ from fleetwarden.domain.contract.records import RollbackPolicy
 from fleetwarden.domain.fleet import InstanceStatus, Mode, ObservedInstance, ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, Micros, digest, seconds
 from fleetwarden.domain.reconciliation.planner import PlannedAction
+from fleetwarden.domain.rollouts.applications import Application, Member, with_application
 from fleetwarden.domain.rollouts.progression import ATTEMPTS_MAX
 from fleetwarden.domain.rollouts.releases import APPROVAL, FailureCause, History, Origin, Release
 from fleetwarden.domain.rollouts.rollback import NoRollback, Outlook, Target, crashed_once
 from fleetwarden.domain.rollouts.versions import DATA_STAYS
 from fleetwarden.domain.rollouts.watch import DeployWatch, OnFail
 from fleetwarden.ports.configuration import ConfigurationSource
-from fleetwarden.ports.stores import Store
+from fleetwarden.ports.stores import Store, Tx
 
 __all__ = ["AGAIN_S", "PATIENCE_S", "Refusal", "WatchFollowUp"]
 
+NOT_FAILED = "the release has not failed, and the earlier one may not work with its data"
 AGAIN_S = 5.0  # retry delay when a proposal is not yet possible
 BUSY_S = 1.0  # shorter for a busy target, which may be under continual repair
 PATIENCE_S = 3_600.0  # time from the verdict until the follow-up is left to operators
@@ -114,13 +117,7 @@ class WatchFollowUp:
             lambda tx: (history := tx.releases.of(service.name), remedy_of(tx, history, release, service, seen))
         )
         if isinstance(target, NoRollback):
-            if target.outlook is Outlook.WAIT:
-                return self._later(watch, BUSY_S, target.reason)
-            if target.outlook is Outlook.SUPERSEDED:
-                return Step.done(f"no rollback is needed: {target.reason}")
-            return self._escalated(
-                watch, target.reason, severity="warning" if target.outlook is Outlook.DONE else "critical"
-            )
+            return self._without_rollback(watch, release, target, fence)
         if release.rollback.attempt >= ATTEMPTS_MAX:
             return self._escalated(watch, f"gave up after {ATTEMPTS_MAX} rollbacks to {target.name}")
         if any(each.status is InstanceStatus.STARTING for each in _protected(release, seen)):
@@ -128,6 +125,8 @@ class WatchFollowUp:
         has_data = may_hold_data(service, seen, needs_volume=self._observations.allowances.needs_volume(service))
         how = "was halted" if release.halted else f"failed watch {watch.id}"
         reason = f"version {watch.version or 'unversioned'} {how} ({watch.reason[:300]}); {target.reason}"
+        if release.cause is not FailureCause.TOGETHER and (others := [*filter(service.name.__ne__, release.members)]):
+            reason += f"; it takes back {', '.join(others)} too"
         need = PlannedAction(kind=Kind.ROLLBACK, params=target.params, reason=reason + f"; {DATA_STAYS}" * has_data)
         request = request_for(
             need,
@@ -139,6 +138,10 @@ class WatchFollowUp:
             acting=self._acting,
         )
         why, provisional = _needs_approval(history, release, service, seen, has_data=has_data), False
+        if release.application:
+            members = tuple(Member(name=name) for name in release.members)
+            request = with_application(request, Application(id=release.application, members=members))
+            why = why or self._store.read(lambda tx: _went_first(tx, release, seen, has_data=has_data))
         if has_data and not why and crashed_once(release, seen) and not self._is_queued(request):
             if provisional := is_healthy(seen):
                 why = "the release serves again after one crash, and the earlier one may not work with its data"
@@ -160,6 +163,15 @@ class WatchFollowUp:
         [admission] = self._gate.admit([request], fence=fence)
         step = self._answered(watch, target, admission, has_data=has_data)
         return replace(step, provisional=provisional) if isinstance(step, FollowUpResult) and step.approval else step
+
+    def _without_rollback(self, watch: DeployWatch, release: Release, why: NoRollback, fence: LeaseFence) -> Step:
+        if why.outlook is Outlook.WAIT:
+            return self._later(watch, BUSY_S, why.reason)
+        if why.outlook is Outlook.SUPERSEDED:
+            return Step.done(f"no rollback is needed: {why.reason}")
+        if why.outlook is Outlook.DONE and release.application:
+            self._store.transact("take_back", lambda tx: _take_back_others(tx, watch.service, release, fence))
+        return self._escalated(watch, why.reason, severity="warning" if why.outlook is Outlook.DONE else "critical")
 
     def _is_queued(self, request: ActionRequest) -> bool:
         """Whether policy requires approval in any case."""
@@ -290,14 +302,33 @@ def _needs_approval(
         return "a new replica has never been ready, and may still be migrating its data"
     if release.cause is FailureCause.DEPENDANT:
         return "the release itself serves, and the failure of its dependant may have another cause"
-    if has_data and release.halted and any(_serves(release, each) for each in seen.instances):
-        return "the release has not failed, and the earlier one may not work with its data"
+    if release.migrated and service.rollout.reversible is not True:
+        return "a job of the release has run, and the earlier one may not work with its data"
+    if has_data and release.cause is FailureCause.HALTED and any(_serves(release, each) for each in seen.instances):
+        return NOT_FAILED
     if release.origin is not Origin.EXTERNAL:
         return ""
     if any(each.has_failed for each in history.before(release) if each.revision == release.revision):
         return "another tool has applied this failed revision again"
     owned = "another tool made the release, and may own it (see rollout.roll_back_external)"
     return "" if service.rollout.roll_back_external else owned
+
+
+def _went_first(tx: Tx, release: Release, seen: ObservedService, *, has_data: bool) -> str:
+    """Why a serving member needs approval to go back: it did not wait for the failed one, and may have migrated."""
+    if not (
+        has_data and release.cause is FailureCause.TOGETHER and any(_serves(release, each) for each in seen.instances)
+    ):
+        return ""
+    now = (each.current for each in tx.releases.these(list(release.follows)).values())
+    left = any(each is None or each.is_rollback or each.application != release.application for each in now)
+    return "" if left else NOT_FAILED
+
+
+def _take_back_others(tx: Tx, name: str, release: Release, fence: LeaseFence) -> None:
+    tx.lock_admission(exclusive=True)
+    tx.leases.check(fence)
+    take_back_others(tx, name, release)
 
 
 def _serves(release: Release, replica: ObservedInstance) -> bool:

@@ -11,16 +11,25 @@ from fleetwarden.domain.actions import OutboxRecord, Outcome, Source
 from fleetwarden.domain.identifiers import rfc3339
 from fleetwarden.domain.incidents.faults import REPEATED_FAILURE
 from fleetwarden.domain.reconciliation.backoff import ESCALATE_AT, SPAN, escalation, streak_of
-from fleetwarden.domain.rollouts.versions import BACKUP_FAILED, BACKUP_LATER, IMAGE_MISSING
+from fleetwarden.domain.rollouts.versions import (
+    BACKUP_FAILED,
+    BACKUP_LATER,
+    IMAGE_MISSING,
+    INCOMPLETE,
+    JOB_UNAVAILABLE,
+    MEMBER_FAILED,
+)
 from fleetwarden.ports.stores import Tx
 
 __all__ = ["escalate"]
+
+_HOLD_UPDATES = (IMAGE_MISSING, BACKUP_FAILED, JOB_UNAVAILABLE, INCOMPLETE, MEMBER_FAILED)
 
 
 def escalate(tx: Tx, record: OutboxRecord, outcome: Outcome) -> bool:
     """Write the notice if this recorded failure reaches the threshold, and return whether it did."""
     request = record.request
-    untouched = request.source == Source.FOLLOW and outcome.code in (IMAGE_MISSING, BACKUP_FAILED)
+    untouched = request.source == Source.FOLLOW and outcome.code in _HOLD_UPDATES
     if untouched or outcome.code == BACKUP_LATER:
         return False
     row = streak_of(request, tx.executions.failing([request.target], tx.now() - SPAN))

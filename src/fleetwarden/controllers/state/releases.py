@@ -20,6 +20,7 @@ __all__ = [
     "is_release",
     "observed",
     "quarantine_cleared",
+    "reopened",
     "rollback_accepted",
     "rollback_decided",
     "rollback_lost",
@@ -71,6 +72,10 @@ def watch_ended(tx: Tx, watch: DeployWatch, verdict: WatchVerdict, *, rolls_back
         return None
     moved = (each for each in after.releases if each.runs and each != before.numbered(each.number))
     return after.of_watch(watch.seq) or next(moved, None)
+
+
+def reopened(tx: Tx, service: str, release: Release) -> None:
+    tx.releases.change(service, lambda history: progression.reopened(history, release))
 
 
 def rollback_decided(tx: Tx, service: str, decision: Rollback) -> None:

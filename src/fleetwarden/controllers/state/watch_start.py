@@ -24,6 +24,7 @@ from fleetwarden.domain.rollouts.versions import (
     CHECK_FAILED,
     FORBIDDEN,
     IMAGE_MISSING,
+    MEMBER_FAILED,
     ROLLOUTS,
     SHARED_OUTAGE,
     SUPERSEDED,
@@ -64,7 +65,12 @@ __all__ = [
 WORK_KIND = "deploy_watch"
 GRACE_S = 15.0
 CHAIN_MAX = 50  # replaced watches to search
-_CAUSES = {ABORTED: FailureCause.ABORTED, CHECK_FAILED: FailureCause.CHECK, FORBIDDEN: FailureCause.HALTED}
+_CAUSES = {
+    ABORTED: FailureCause.ABORTED,
+    CHECK_FAILED: FailureCause.CHECK,
+    FORBIDDEN: FailureCause.HALTED,
+    MEMBER_FAILED: FailureCause.TOGETHER,
+}
 WATCHED = frozenset({Kind.RESTART, Kind.START, Kind.DEPLOY, Kind.ROLLBACK})
 
 

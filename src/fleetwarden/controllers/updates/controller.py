@@ -23,10 +23,11 @@ from fleetwarden.controllers.updates.notices import as_announced, notify_of_repo
 from fleetwarden.controllers.updates.planner import UpdatePlanner
 from fleetwarden.controllers.updates.poller import RepositoryPoller
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, LeaseFence, Source
-from fleetwarden.domain.fleet import ObservedService, Service
+from fleetwarden.domain.fleet import Fleet, ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.lifecycles import ApprovalState
 from fleetwarden.domain.reconciliation.planner import PlannedAction
+from fleetwarden.domain.rollouts.applications import application_of, request_of_member
 from fleetwarden.domain.rollouts.releases import REPLACES
 from fleetwarden.domain.updates.candidates import Follower, follower_of
 from fleetwarden.domain.updates.model import Repository, Update, UpdateState
@@ -102,18 +103,14 @@ class UpdateController:
 
         updates, requests = self._plan(found, repositories, before, requested_at)
         if requests:  # only a fresh observation of each service is evidence for its proposal
-            chosen = {each.target: fleet.services[each.target] for each in requests}
+            chosen = {name: fleet.services[name] for each in requests for name in _parts(each, fleet)}
             found |= {name: follower_of(each, self._observations.look_at(each)) for name, each in chosen.items()}
-            requests = [
-                each for each in self._plan(found, repositories, before, requested_at)[1] if each.target in chosen
-            ]
+            planned = self._plan(found, repositories, before, requested_at)[1]
+            requests = [each for each in planned if _parts(each, fleet).keys() <= chosen.keys()]
             for request in requests:
-                if (refusal := self._refusal(request, chosen[request.target])) is None:
-                    self._refused.pop(request.target, None)
+                refused = [self._is_refused(each, chosen[name], now) for name, each in _parts(request, fleet).items()]
+                if not any(refused):
                     self._admit(request, fence)
-                else:
-                    count = self._refused[request.target].times + 1 if request.target in self._refused else 1
-                    self._refused[request.target] = _Refusal(now, refusal.split(": ", 1)[-1], count)
             updates = self._plan(found, repositories, before, requested_at)[0]
         unused = [
             name
@@ -122,6 +119,12 @@ class UpdateController:
         ]
         self._save(fence, updates, before, polled, unused)
         return len(requests)
+
+    def _is_refused(self, request: ActionRequest, service: Service, now: Micros) -> bool:
+        earlier = self._refused.pop(service.name, None)
+        if (refusal := self._refusal(request, service)) is not None:
+            self._refused[service.name] = _Refusal(now, refusal.split(": ", 1)[-1], earlier.times + 1 if earlier else 1)
+        return refusal is not None
 
     def _observed(
         self, services: Sequence[Service], now: Micros, requested_at: Micros
@@ -207,11 +210,20 @@ class UpdateController:
                 notify_of_update(tx, update, before.get(update.service))
             tx.updates.forget(gone, unused)
             for approval in tx.approvals.in_state(ApprovalState.PENDING):
-                if reason := _outdated(approval, states.get(approval.request.target)):
+                if reason := _outdated(approval, states):
                     withdraw(tx, approval, reason, None)
 
         if changed or polled or gone or unused:
             self._store.transact("updates", write)
+
+
+def _parts(request: ActionRequest, fleet: Fleet) -> dict[str, ActionRequest]:
+    """By service: the request, and if it is the first of an application, those that will follow."""
+    application = application_of(request)
+    others = application.members[1:] if application is not None and application.names[0] == request.target else ()
+    return {request.target: request} | {
+        each.name: request_of_member(request, each, fleet.services[each.name]) for each in others
+    }
 
 
 def _followers(found: Mapping[str, Follower | Update]) -> list[Follower]:
@@ -223,15 +235,19 @@ def _longest(services: Sequence[Service]) -> Micros:
     return int(2 * max(each.follow.interval_s for each in services if each.follow) * SECOND)
 
 
-def _outdated(approval: ActionApproval, update: Update | None) -> str:
+def _outdated(approval: ActionApproval, updates: Mapping[str, Update]) -> str:
     """Why an update that waits for approval is no longer the one to take, or "". A failing registry ends none."""
     request = approval.request
     if request.source != Source.FOLLOW:
         return ""
-    if update is None:
-        return f"{request.target} no longer follows a registry"
-    if update.state is UpdateState.FAILED:
-        return update.reason
-    if update.state is UpdateState.CURRENT or update.available not in ("", request.params.get("version")):
-        return "it is no longer the newest image" if update.available else f"{request.target} runs the newest image"
+    versions, application = {request.target: request.params.get("version")}, application_of(request)
+    if application is not None and application.names[0] == request.target:
+        versions = {each.name: each.version for each in application.members}
+    for name, version in versions.items():
+        if (update := updates.get(name)) is None:
+            return f"{name} no longer follows a registry"
+        if update.state is UpdateState.FAILED:
+            return update.reason
+        if update.state is UpdateState.CURRENT or update.available not in ("", version):
+            return "it is no longer the newest image" if update.available else f"{name} runs the newest image"
     return ""

@@ -5,13 +5,15 @@ from __future__ import annotations
 from collections.abc import Collection
 from enum import Enum, auto
 
+from fleetwarden.controllers.state.applications import parts_of
 from fleetwarden.domain.actions import ActionApproval, Kind, Source
+from fleetwarden.domain.fleet import ServiceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.images import digest_in, same_tag
 from fleetwarden.domain.lifecycles import ApprovalState, Phase
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts.releases import FailureCause, History, Release, running_revisions
-from fleetwarden.domain.rollouts.versions import BACKUP_FAILED, BACKUP_LATER, IMAGE_MISSING
+from fleetwarden.domain.rollouts.versions import BACKUP_FAILED, BACKUP_LATER, IMAGE_MISSING, INCOMPLETE, JOB_UNAVAILABLE
 from fleetwarden.domain.updates.candidates import Follower
 from fleetwarden.ports.stores import Tx
 
@@ -30,14 +32,16 @@ class Stage(Enum):
     UNDONE = auto()  # another tool has replaced it
     EXPIRED = auto()
     NOT_PULLED = auto()
-    NOT_BACKED_UP = auto()
-    POSTPONED = auto()  # by its backup
+    NOT_PREPARED = auto()
+    POSTPONED = auto()  # by its backup, or by another member of its application
 
 
 _RETRIED = {  # by the code of a deploy that has changed nothing
     IMAGE_MISSING: (Stage.NOT_PULLED, PULL_AGAIN),
-    BACKUP_FAILED: (Stage.NOT_BACKED_UP, ASK_AGAIN),
+    BACKUP_FAILED: (Stage.NOT_PREPARED, ASK_AGAIN),
     BACKUP_LATER: (Stage.POSTPONED, PULL_AGAIN),
+    JOB_UNAVAILABLE: (Stage.NOT_PREPARED, ASK_AGAIN),
+    INCOMPLETE: (Stage.POSTPONED, PULL_AGAIN),
 }
 
 
@@ -75,7 +79,7 @@ def attempt_of(tx: Tx, follower: Follower, digests: Collection[str], requested_a
             return Attempt(stage=Stage.IN_PROGRESS, reason="it is approved", approval=approval.id)
     history = tx.releases.of(name)
     if any(each in digests for each in follower.image.digests):
-        return _present(history, follower, digests)
+        return _with_others(tx, history) or _present(history, follower, digests)
     return _absent(history, follower, digests, requested_at) or _answered(tx, name, digests, requested_at) or Attempt()
 
 
@@ -89,6 +93,17 @@ def release_of_tag(history: History, follower: Follower) -> Release | None:
     if release is None or digest_in(release.revision.version) or not follower.service.capabilities.resolves_tags:
         return None
     return release if running_revisions(follower.observed) == [release.revision] else None
+
+
+def _with_others(tx: Tx, history: History) -> Attempt | None:
+    """An application has one verdict, so no member has passed before all have."""
+    release = history.latest
+    if release is None or release.is_rollback or not release.application:
+        return None
+    parts = parts_of(tx, release.application, release.members)
+    if name := next((name for name, each in parts.items() if each.phase in (Phase.ROLLING, Phase.WATCHING)), ""):
+        return Attempt(stage=Stage.IN_PROGRESS, reason=f"{name}, which it moves with, has no verdict yet")
+    return None
 
 
 def _present(history: History, follower: Follower, digests: Collection[str]) -> Attempt:
@@ -111,8 +126,11 @@ def _absent(history: History, follower: Follower, digests: Collection[str], requ
         return Attempt(stage=Stage.IN_PROGRESS, reason="it is rolling out")
     if history.rolling is not None and history.rolling.is_rollback:
         return Attempt(stage=Stage.IN_PROGRESS, reason="it is being rolled back")
-    if last.cleared:
+    if last.cleared or last.cause is FailureCause.TOGETHER:  # the member that has failed holds it
         return None
+    if last.cause is FailureCause.ALREADY_DOWN:
+        reason = "it did not end the outage, and is tried again once the service is up"
+        return None if follower.observed.status is ServiceStatus.UP else Attempt(stage=Stage.UNDONE, reason=reason)
     if last.failure is not None and last.cause is FailureCause.NOT_PULLED:
         reason, until = f"{history.service} could not pull it: {last.failure.text[:300]}", last.failure.at + PULL_AGAIN
         waits = requested_at < last.failure.at and follower.observed.observed_at < until

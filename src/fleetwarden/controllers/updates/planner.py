@@ -1,58 +1,87 @@
 """Decide in one transaction the state of each follower, and which new images to propose.
 
-The services that are offered one digest take it one first, and the rest after its watch has passed. That one is chosen
-among those that policy allows by itself, so that an approval is requested only if no other can try the image.
+The applications that are offered one digest take it one first, and the rest after its watch has passed. That one is
+chosen among those that policy allows by itself, so that an approval is requested only if no other can try the image.
+A service that moves with no other is an application of its own.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import cached_property
 
 from msgspec.structs import replace
 
 from fleetwarden.controllers.admission.context import PolicyContext
 from fleetwarden.controllers.admission.gate import precheck
 from fleetwarden.controllers.reconciler.backoff import ProposalFilter
+from fleetwarden.controllers.state import applications
 from fleetwarden.controllers.state.image_verdicts import quarantined_digests
 from fleetwarden.controllers.updates.history import Attempt, Stage, attempt_of, change_in_progress, release_of_tag
+from fleetwarden.domain import rollout_state
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, Source, Verdict
+from fleetwarden.domain.availability.allowance import keeps_crashing
 from fleetwarden.domain.availability.judgement import has_failed
 from fleetwarden.domain.availability.outages import OUTAGE_MIN
 from fleetwarden.domain.blocks import Block, Cause
 from fleetwarden.domain.fleet import DesiredState, Presence, ServiceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.images import digest_in
+from fleetwarden.domain.incidents.model import Fault
 from fleetwarden.domain.lifecycles import OPEN_RECORDS, ApprovalState
+from fleetwarden.domain.rollouts.applications import Application, Member, application_of, in_order, with_application
 from fleetwarden.domain.rollouts.releases import Origin
 from fleetwarden.domain.rollouts.watch import Quarantine
 from fleetwarden.domain.updates.candidates import Follower, compared, same_image
 from fleetwarden.domain.updates.model import Image, Repository, Update, UpdateState
+from fleetwarden.domain.updates.sets import lagging, target_of
 
 __all__ = ["UpdatePlanner"]
 
 CONCURRENT_MAX = 4  # updates that roll out at once, since many starts on one host would fail each other's checks
+GATHERING: Micros = 30 * SECOND  # for the members of an application to begin
+REPAIRS_FIRST: Micros = 300 * SECOND
+SET_PATIENCE: Micros = 86_400 * SECOND  # then people are notified
 _TIMED = (Cause.WINDOW, Cause.LIMIT, Cause.RATE, Cause.BACKOFF)  # waited out, since an update is not urgent
 _PASSING = (*_TIMED, Cause.BUSY, Cause.STALE, Cause.UNVERIFIED, Cause.DEPENDENCY, Cause.BREAKER)
 _RETRIED = {
     Stage.NOT_PULLED: UpdateState.ERROR,
-    Stage.NOT_BACKED_UP: UpdateState.HELD,
+    Stage.NOT_PREPARED: UpdateState.HELD,
     Stage.POSTPONED: UpdateState.WAITING,
 }
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, eq=False)
 class _Member:
     follower: Follower
     update: Update
+    repository: Repository | None
     attempt: Attempt = field(default_factory=Attempt)
     request: ActionRequest | None = None
     automatic: bool = False
+    chosen: bool = False
 
     @property
     def name(self) -> str:
         return self.follower.service.name
+
+    @property
+    def digest(self) -> str:
+        return digest_in(self.update.available)
+
+    @property
+    def project(self) -> object:
+        """Equal for the services of one project or stack that are offered one image."""
+        return self.follower.observed.application, self.digest
+
+    def moves_with(self, other: _Member) -> bool:
+        """Given that both have one image."""
+        own, its = self.follower, other.follower
+        if own.block.set and its.block.set:
+            return own.block.set == its.block.set
+        return bool(own.observed.application) and own.observed.application == its.observed.application
 
     def set(self, state: UpdateState, reason: str, *, until: Micros | None = None, command: str = "") -> None:
         self.update = replace(self.update, state=state, reason=reason, until=until, command=command)
@@ -91,33 +120,41 @@ class UpdatePlanner:
         self._open = self._tx.releases.open()
         self._free = CONCURRENT_MAX - len(self._rolling_out())
         self._chosen: dict[str, ActionRequest] = {}
+        self._members: dict[str, _Member] = {}
+        self._by_digest: dict[str, list[_Member]] = defaultdict(list)  # those that are offered it
+        self._running: dict[str, list[_Member]] = defaultdict(list)
+        self._gathering = ""  # a member that is about to join the release of its application
 
     def _rolling_out(self) -> set[str]:
-        """An orchestrator goes on after the action has ended."""
+        """An orchestrator goes on after the action has ended. An application counts once."""
         records = self._tx.outbox.in_state(*OPEN_RECORDS)
         requests = (each.request for each in records if not (each.rollout and each.rollout.unapproved))
+        own = ((each.target, application_of(each)) for each in requests if each.source == Source.FOLLOW)
         watched = ((name, each.watched) for name, each in self._open.items())
-        unready = (name for name, each in watched if each and each.origin is Origin.FOLLOW and each.ready_at is None)
-        return {*unready, *(each.target for each in requests if each.source == Source.FOLLOW)}
+        unready = (
+            each.application or name
+            for name, each in watched
+            if each and each.origin is Origin.FOLLOW and each.ready_at is None
+        )
+        return {*unready, *(name if application is None else application.id for name, application in own)}
 
     def plan(
         self, followers: Sequence[Follower], repositories: Mapping[str, Repository], before: Mapping[str, Update]
     ) -> tuple[list[Update], list[ActionRequest]]:
-        members, now = [], self._tx.now()
-        cohorts: dict[str, list[_Member]] = defaultdict(list)
-        running: dict[str, list[_Member]] = defaultdict(list)
+        now, offered = self._tx.now(), []
         for follower in followers:
             repository = repositories.get(follower.reference.repository)
             update, image = compared(follower, repository, now)
-            members.append(member := _Member(follower, update))
+            self._members[follower.service.name] = member = _Member(follower, update, repository)
             if repository is not None and image is not None:
                 if (failure := self._failure(image, follower, repository)) is None:
-                    cohorts[image.digest].append(member)
+                    offered.append(member)
+                    self._by_digest[image.digest].append(member)
                 else:
                     self._failed(member, failure)
                 continue
             for digest in follower.image.digests:
-                running[digest].append(member)
+                self._running[digest].append(member)
             known = before.get(member.name)
             same = known is not None and replace(known, verified=(), announced="") == update
             settled = same and not self._quarantined(follower)
@@ -125,9 +162,19 @@ class UpdatePlanner:
                 member.update = known
             elif not (settled and follower.reference.digest):
                 self._after_update(member)
-        for digest, cohort in cohorts.items():
-            self._cohort(digest, cohort, running.get(digest, ()))
-        return [each.update for each in members], list(self._chosen.values())
+        for digest, cohort in self._by_digest.items():
+            for member in (*cohort, *self._running.get(digest, ())):
+                member.attempt = attempt_of(self._tx, member.follower, {digest}, self._requested_at)
+        joining = self._join_running_releases()
+        ready = [
+            each
+            for each in self._applications([each for each in offered if each.name not in joining])
+            if self._may_go(each)
+        ]
+        for application in sorted(ready, key=self._rank):
+            if not self._waits_for_others(application):
+                self._choose(application)
+        return [each.update for each in self._members.values()], list(self._chosen.values())
 
     def _failure(self, image: Image, follower: Follower, repository: Repository) -> Quarantine | None:
         same = (row for digest, row in self._quarantines.items() if same_image(image, [digest], follower, repository))
@@ -154,33 +201,155 @@ class UpdatePlanner:
     def _quarantined(self, follower: Follower) -> Quarantine | None:
         return next(filter(None, map(self._quarantines.get, follower.image.digests)), None)
 
-    def _cohort(self, digest: str, cohort: Sequence[_Member], running: Collection[_Member]) -> None:
-        for member in (*cohort, *running):
-            member.attempt = attempt_of(self._tx, member.follower, {digest}, self._requested_at)
-        for member in cohort:
-            if member.attempt.stage is Stage.APPROVAL and self._is_allowed_now(member):
-                member.attempt = Attempt()  # the gate withdraws the approval
-        first = {member.attempt.stage: member for member in reversed((*cohort, *running))}
-        ready = [member for member in cohort if self._is_open(member)]
-        trial = None if Stage.PASSED in first else first.get(Stage.IN_PROGRESS) or first.get(Stage.APPROVAL)
-        objection = None if Stage.PASSED in first else first.get(Stage.DECLINED) or first.get(Stage.EXPIRED)
-        objection = objection or (None if Stage.PASSED in first else next(filter(None, map(first.get, _RETRIED)), None))
-        if trial is None and objection is not None:
-            for member in ready:
-                member.stop_at(objection.attempt)
-            return
-        if trial is None:
-            ready = [member for member in ready if self._is_permitted(member)]
-            ready.sort(key=self._rank)
-        for member in ready:
-            if trial is not None:
-                member.set(UpdateState.WAITING, f"{trial.name} takes it first")
-            elif self._choose(member) and Stage.PASSED not in first:
-                trial = member
+    def _join_running_releases(self) -> set[str]:
+        """Propose the members of applications whose first member has begun. Returns all that have yet to begin."""
+        parts = (each.rolling or each.watched for each in self._open.values())
+        running = {each.application: each for each in parts if each and each.application and not each.is_rollback}
+        joining = set()
+        for release in running.values():
+            record = applications.record_of(self._tx, release)
+            if record is None or (application := application_of(record.request)) is None:
+                continue
+            begun = applications.parts_of(self._tx, application.id, application.names)
+            for part in (each for each in application.members if each.name in self._members and each.name not in begun):
+                others = applications.others(self._tx, application, part.name)
+                if not (others.failed or others.cancelled):
+                    joining.add(part.name)
+                    self._join(
+                        application, part, "" if part.stepped else others.holds.get(rollout_state.Stage.REPLACE, "")
+                    )
+                    fresh = self._tx.now() < release.at + GATHERING
+                    self._gathering = self._gathering or part.name * (fresh and part.stepped)
+        return joining
 
-    def _is_allowed_now(self, member: _Member) -> bool:
-        """Whether the cause of its approval has gone, as after an edit of the policy."""
-        return precheck(self._context, self._request_of(member.follower, member.update))[1] is None
+    def _join(self, application: Application, part: Member, waiting: str) -> None:
+        member = self._members[part.name]
+        member.update = replace(member.update, available=part.version)
+        if member.attempt.stage in (Stage.IN_PROGRESS, Stage.APPROVAL):
+            self._is_open(member)
+        elif waiting:
+            member.set(UpdateState.WAITING, waiting)
+        elif self._is_permitted(member, application):
+            self._propose([member])
+
+    def _applications(self, offered: Sequence[_Member]) -> list[list[_Member]]:
+        """A service without a set moves with the others of its project or stack that are offered its image."""
+        sets = {each.project: each.follower.block.set for each in reversed(offered) if each.follower.block.set}
+        found: dict[object, list[_Member]] = defaultdict(list)
+        for member in offered:
+            own = member.project if member.follower.observed.application else member.name
+            found[("set", name) if (name := member.follower.block.set or sets.get(own)) else own].append(member)
+        separate = []
+        for members in (each for each in found.values() if len(each) > 1):
+            for member in list(filter(self._stays_behind, members)):
+                members.remove(member)
+                if member.follower.observed.job and members:
+                    member.set(UpdateState.WAITING, f"it is a job, which the update of {members[0].name} may run")
+                else:
+                    separate.append([member])
+        return [*filter(None, found.values()), *separate]
+
+    def _stays_behind(self, member: _Member) -> bool:
+        """Whether its user keeps it from this update, or has policy put it after the verdict on another service."""
+        follower, request = member.follower, self._request_of(member.follower, member.update)
+        if request.dry_run or follower.service.mode != "live" or follower.observed.job or self._is_pinned(follower):
+            return True
+        block = precheck(self._context, request)[1]
+        return not _is_running(follower) or (block is not None and block.cause is Cause.UNVERIFIED)
+
+    def _may_go(self, members: list[_Member]) -> bool:
+        """Whether nothing holds any of them. The first is then the one to propose, and has its request."""
+        application = self._application(members)
+        members.sort(key=lambda each: 0 if application is None else application.names.index(each.name))
+        first, fix = members[0], any(map(self._needs_fix, members))
+        if (
+            first.attempt.stage is Stage.APPROVAL
+            and precheck(self._context, self._request(first, application))[1] is None
+        ):
+            first.attempt = Attempt()  # its cause has gone, as after an edit of the policy, so the gate withdraws it
+        held = [each for each in members if not self._is_open(each, fix=fix)]
+        if not held and (self._waits_for_set(members) or self._waits_for_others(members)):
+            return False
+        held = held or [each for each in members if not self._is_permitted(each)]
+        if not held and application is not None and not self._is_permitted(first, application):
+            held = [first]
+        for member in (each for each in members if held and each not in held):
+            state = UpdateState.WAITING if held[0].update.state is UpdateState.UPDATING else held[0].update.state
+            reason, its = f"it moves with {held[0].name}: {held[0].update.reason}", held[0].update
+            member.set(state, reason, until=its.until, command=its.command)
+            member.update = replace(member.update, approval=its.approval)
+        return not held
+
+    def _application(self, members: Sequence[_Member]) -> Application | None:
+        if len(members) == 1:
+            return None
+        parts = [
+            Member(
+                name=each.name,
+                version=each.update.available,
+                stepped=each.follower.service.capabilities.stepped,
+                unconfirmed=each.follower.observed.unconfirmed,
+            )
+            for each in members
+        ]
+        checked = {each.name for each in members if any(one.start_period_s for one in each.follower.observed.instances)}
+        key = self._request_of(members[0].follower, members[0].update).key
+        return Application(id=key, members=in_order(parts, self._fleet.services, checked))
+
+    def _request(self, member: _Member, application: Application | None) -> ActionRequest:
+        request = self._request_of(member.follower, member.update)
+        return request if application is None else with_application(request, application)
+
+    def _waits_for_set(self, members: Sequence[_Member]) -> bool:
+        if not (name := next(filter(None, (each.follower.block.set for each in members)), "")):
+            return False
+        services, targets, reason = self._fleet.services, [], ""
+        for other in (
+            each for each in self._fleet.index.followers if (block := services[each].follow) and block.set == name
+        ):
+            if (member := self._members.get(other)) is None or member.update.state is UpdateState.ERROR:
+                reason = f"{other} cannot be checked"
+            elif member.update.state is UpdateState.FAILED:
+                reason = f"the new image of {other} has failed"
+            else:
+                ahead = self._is_ahead(other, members)
+                targets.append(target_of(member.follower, member.update, member.repository, ahead=ahead))
+        if reason := reason or lagging(targets):
+            for member in members:
+                overdue = self._tx.now() > (member.update.seen_at or 0) + SET_PATIENCE
+                state, command = (UpdateState.HELD, member.by_hand) if overdue else (UpdateState.WAITING, "")
+                member.set(state, f"it moves with its set {name}, and {reason}", command=command)
+        return bool(reason)
+
+    def _is_ahead(self, name: str, members: Sequence[_Member]) -> bool:
+        """Whether it has taken a release which was to bring these their new images too."""
+        release = self._tx.releases.of(name).latest
+        record = applications.record_of(self._tx, release) if release and release.application else None
+        application = None if record is None else application_of(record.request)
+        versions = {} if application is None else {each.name: each.version for each in application.members}
+        return any(versions.get(each.name) == each.update.available for each in members)
+
+    def _waits_for_others(self, members: Sequence[_Member]) -> bool:
+        """Whether another application takes an image of theirs first, or has objected to it."""
+        for member in members:
+            runs = self._running.get(member.digest, ())
+            if any(member.moves_with(each) for each in runs):  # it is behind its own application already
+                continue
+            others = [each for each in (*self._by_digest[member.digest], *runs) if each not in members]
+            first = {each.attempt.stage: each for each in reversed(others)}
+            if Stage.PASSED in first:
+                continue
+            chosen = next((each for each in others if each.chosen), None)
+            trial = chosen or first.get(Stage.IN_PROGRESS) or first.get(Stage.APPROVAL)
+            objection = next(filter(None, map(first.get, (Stage.DECLINED, Stage.EXPIRED, *_RETRIED))), None)
+            for each in members:
+                if trial is not None:
+                    each.set(UpdateState.WAITING, f"{trial.name} takes it first")
+                elif objection is not None:
+                    each.stop_at(objection.attempt)
+            if trial or objection:
+                return True
+        return False
 
     def _needs_fix(self, member: _Member) -> bool:
         """Whether it runs an image that has failed, or has not recovered from one."""
@@ -197,27 +366,42 @@ class UpdatePlanner:
         late = [observed.observed_at - since > max(OUTAGE_MIN, period_s * SECOND) for since, period_s in starts]
         return all(late) if late else has_failed(observed)
 
-    def _earlier_change(self, member: _Member) -> str:
+    def _earlier_change(self, member: _Member, *, fix: bool) -> str:
         """A fix does not wait for the verdict on a rollback that has not helped."""
         reason = change_in_progress(self._tx, member.name)[1]
-        if reason and self._is_unrecovered(member) and (watched := self._open[member.name].watched):
+        if reason and fix and member.name in self._open and (watched := self._open[member.name].watched):
             acting = self._tx.outbox.rollout_of(member.name) or self._tx.outbox.open_of(member.name)
             if watched.is_rollback and acting is None:
                 return ""
         return reason or "it is rolling out" * member.follower.observed.rolling_out
 
-    def _rank(self, member: _Member) -> tuple[object, ...]:
+    def _is_down_for_good(self, member: _Member) -> bool:
+        """Whether its repairs have had their time. A new image may be its fix, as it would be with `compose up`."""
+        observed, fault = member.follower.observed, self._faults.get(member.name)
+        starts = any(each.protected and not keeps_crashing(each, observed.observed_at) for each in observed.instances)
+        if fault is None or fault.waits_for or observed.ready or starts or not has_failed(observed):
+            return False
+        return observed.observed_at > fault.since + REPAIRS_FIRST
+
+    @cached_property
+    def _faults(self) -> Mapping[str, Fault]:
+        return self._tx.faults.all()
+
+    def _rank(self, members: Sequence[_Member]) -> tuple[object, ...]:
         """One with a backup goes first, since the others may share its data.
 
         The risk is otherwise least where no service depends on it, and other replicas serve while one is replaced.
         """
-        follower, dependants = member.follower, self._fleet.index.dependants.get(member.name, ())
-        priority = follower.service.rollout.before is None, not member.automatic, not self._needs_fix(member)
-        return *priority, len(dependants), follower.observed.total < 2, member.name
+        followers, fix = [each.follower for each in members], any(map(self._needs_fix, members))
+        backs_up = any(each.service.rollout.before for each in followers)
+        down = not fix and any(each.observed.status is not ServiceStatus.UP for each in followers)
+        dependants = sum(len(self._fleet.index.dependants.get(each.name, ())) for each in members)
+        single = any(each.observed.total < 2 for each in followers)
+        return not backs_up, not members[0].automatic, not fix, down, dependants, single, members[0].name
 
-    def _is_open(self, member: _Member) -> bool:
-        """Whether nothing in the service's own state holds the image. Otherwise its state says what does."""
-        attempt, service, observed = member.attempt, member.follower.service, member.follower.observed
+    def _is_open(self, member: _Member, *, fix: bool = False) -> bool:
+        """Whether nothing in its own state holds the image, or else its state says what. `fix`: one is needed."""
+        attempt, observed = member.attempt, member.follower.observed
         if attempt.stage is Stage.IN_PROGRESS:
             member.set(UpdateState.UPDATING, attempt.reason)
         elif attempt.stage is Stage.APPROVAL:
@@ -230,11 +414,11 @@ class UpdatePlanner:
         elif self._is_pinned(member.follower):
             reason = "its image is pinned to a digest: remove that, or set follow on the service itself"
             member.set(UpdateState.HELD, reason)
-        elif observed.presence is not Presence.STARTED or service.desired is DesiredState.STOPPED or not observed.total:
+        elif not _is_running(member.follower):
             member.set(UpdateState.HELD, "it is not running")
-        elif reason := self._earlier_change(member):
+        elif reason := self._earlier_change(member, fix=fix):
             member.set(UpdateState.WAITING, f"an earlier change is not finished: {reason}")
-        elif observed.status is not ServiceStatus.UP and not self._needs_fix(member):
+        elif observed.status is not ServiceStatus.UP and not (fix or self._is_down_for_good(member)):
             reason = "it is not healthy, so a new image could not be judged"
             member.set(UpdateState.HELD, reason, command=member.by_hand)
         elif other := [each for each in self._tx.approvals.open_of(member.name, Kind.DEPLOY) if not _outdated(each)]:
@@ -252,9 +436,9 @@ class UpdatePlanner:
             each.pinned == running or (each.is_deploy and each.revision.version == running) for each in releases
         )
 
-    def _is_permitted(self, member: _Member) -> bool:
+    def _is_permitted(self, member: _Member, application: Application | None = None) -> bool:
         """Whether policy would allow the update or ask for approval. Nothing is written for one that it would deny."""
-        service, request = member.follower.service, self._request_of(member.follower, member.update)
+        service, request = member.follower.service, self._request(member, application)
         if request.dry_run or service.mode != "live":
             reason = f"its mode is {service.mode}" if service.mode != "live" else "FLEET_ACTUATOR leaves it out"
             member.set(
@@ -286,20 +470,46 @@ class UpdatePlanner:
         else:
             member.set(UpdateState.HELD, block.reason, command=block.command)
 
-    def _choose(self, member: _Member) -> bool:
-        assert member.request is not None
-        service = member.follower.service
-        related = (*service.depends_on, *self._fleet.index.dependants.get(member.name, ()))
-        busy = next((name for name in related if name in self._chosen or change_in_progress(self._tx, name)[1]), None)
-        if busy is not None:  # either would fail the watch of the other
-            member.set(UpdateState.WAITING, f"{busy} is being changed, and one depends on the other")
-        elif member.automatic and self._free <= 0:
-            member.set(UpdateState.WAITING, f"{CONCURRENT_MAX} other updates are rolling out")
+    def _choose(self, members: Sequence[_Member]) -> None:
+        names, index = [each.name for each in members], self._fleet.index
+        related = (
+            name
+            for each in members
+            for name in (*each.follower.service.depends_on, *index.dependants.get(each.name, ()))
+        )
+        chosen = {each.name for each in self._members.values() if each.chosen}
+        busy = (name for name in related if name not in names and (name in chosen or self._is_changed(name, members)))
+        if (name := next(busy, None)) is not None:  # either would fail the watch of the other
+            reason = f"{name} is being changed, and one depends on the other"
+        elif members[0].automatic and self._free <= 0:
+            reason = f"{CONCURRENT_MAX} other updates are rolling out"
+        elif members[0].automatic and self._gathering:  # it must not use up the blast radius that was left for them
+            reason = f"the update of {self._gathering} is about to begin"
         else:
-            self._free -= member.automatic
-            self._chosen[member.name] = member.request
+            self._free -= members[0].automatic
+            self._gathering = self._gathering or "".join(names[1:2]) * members[0].automatic
+            self._propose(members)
+            return
+        for member in members:
+            member.set(UpdateState.WAITING, reason)
+
+    def _is_changed(self, name: str, members: Sequence[_Member]) -> bool:
+        """The watch of a service that is ahead of these members does not hold them."""
+        other = self._members.get(name)
+        ahead = other in self._running.get(members[0].digest, ()) and other is not None and members[0].moves_with(other)
+        return bool(change_in_progress(self._tx, name)[1]) and not (ahead and self._tx.outbox.rollout_of(name) is None)
+
+    def _propose(self, members: Sequence[_Member]) -> None:
+        assert members[0].request is not None
+        self._chosen[members[0].name] = members[0].request
+        for member in members:
+            member.chosen = True
             member.set(UpdateState.WAITING, "it is being proposed")
-        return member.name in self._chosen
+
+
+def _is_running(follower: Follower) -> bool:
+    started = follower.observed.presence is Presence.STARTED and follower.observed.total
+    return bool(started) and follower.service.desired is not DesiredState.STOPPED
 
 
 def _outdated(approval: ActionApproval) -> bool:

@@ -31,7 +31,7 @@ from fleetwarden.domain.incidents.wording import action_phrase, clipped
 from fleetwarden.domain.lifecycles import Phase
 from fleetwarden.domain.reconciliation.planner import still_needed
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.rollouts.releases import APPROVAL, Origin, Release, running_revisions
+from fleetwarden.domain.rollouts.releases import APPROVAL, FailureCause, Origin, Release, running_revisions
 from fleetwarden.domain.rollouts.rollback import NoRollback, Outlook, Target
 
 __all__ = [
@@ -415,7 +415,9 @@ def _title(
     if observed.presence is not Presence.STARTED:
         return f"{fault.service} is not started"
     if release is not None and release.halted:
-        state = "has a halted rollout"
+        state = (
+            "is to go back with its application" if release.cause is FailureCause.TOGETHER else "has a halted rollout"
+        )
     elif release is not None:
         state = (
             f"{abbreviated(release.revision.version)} failed" if release.revision.version else "has a failed release"

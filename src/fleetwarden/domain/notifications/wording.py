@@ -26,7 +26,9 @@ def headline(request: ActionRequest) -> str:
     if kind == Kind.SCALE and "replicas" in params:
         return f"{text} to {params['replicas']}"
     if kind in (Kind.DEPLOY, Kind.ROLLBACK) and params.get("version"):
-        return f"{text} {'of' if kind == Kind.DEPLOY else 'to'} {params['version']}"
+        text = f"{text} {'of' if kind == Kind.DEPLOY else 'to'} {params['version']}"
+        names = [each["name"] for each in request.application["members"]] if request.application else []
+        return f"{text} with {', '.join(names[1:])}" if kind == Kind.DEPLOY and names[:1] == [request.target] else text
     if kind == Kind.RESTART and params.get("replica") is not None:
         return f"{text} of replica {params['replica']}"
     return text

@@ -12,7 +12,7 @@ from collections.abc import Mapping
 
 import msgspec
 
-from fleetwarden.domain.actions import ActionRequest, Evidence, Kind, Revision, Source, stands_for_intent
+from fleetwarden.domain.actions import APPLICATION, ActionRequest, Evidence, Kind, Revision, Source, stands_for_intent
 from fleetwarden.domain.availability.allowance import EXCEEDED
 from fleetwarden.domain.availability.judgement import Availability, is_stopped_by_hand, judge
 from fleetwarden.domain.fleet import (
@@ -53,7 +53,7 @@ __all__ = [
 ]
 
 LISTED_MAX = 20
-_KEPT = ("scaling", impact.FACT, releases.APPROVAL, releases.REPLACES)  # by every observation
+_KEPT = ("scaling", impact.FACT, releases.APPROVAL, releases.REPLACES, APPLICATION)  # by every observation
 DETAIL_MAX = 300  # limit on observer detail in evidence
 
 

@@ -55,7 +55,9 @@ def _beyond_labels(rollout: Mapping[str, JsonValue], *, hooks: bool) -> str:
     remedy = "declare the service in fleet.yml"
     if isinstance(before := rollout.get("before"), dict) and "service" in before:
         return f"before.service; {remedy}"
-    guarded = "before" if "before" in rollout else "reversible: true" if rollout.get("reversible") is True else ""
+    guarded = next(
+        filter(rollout.__contains__, ("before", "jobs")), "reversible: true" * (rollout.get("reversible") is True)
+    )
     return "" if hooks or not guarded else f"{guarded}; {remedy}, or give its Docker selector hooks: true"
 
 

@@ -13,6 +13,7 @@ from fleetwarden.domain.images import parse_reference, same_tag
 from fleetwarden.domain.lifecycles import RELEASE, Phase
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts import revisions, versions
+from fleetwarden.domain.rollouts.applications import application_of
 from fleetwarden.domain.rollouts.releases import (
     Failure,
     FailureCause,
@@ -31,6 +32,7 @@ __all__ = [
     "action_ended",
     "observed",
     "quarantine_cleared",
+    "reopened",
     "rollback_accepted",
     "rollback_decided",
     "rollback_lost",
@@ -93,6 +95,12 @@ def action_began(history: History, record: OutboxRecord, now: Micros) -> History
     elif origin is Origin.ROLLBACK and history.is_candidate(revision):
         origin = Origin.DEPLOY
     release = replace(_next(history, revision, origin, Phase.ROLLING, now), action_seq=record.seq)
+    if (application := application_of(request)) is not None and (own := application.member(request.target)):
+        release = replace(
+            release, application=application.id, members=application.names, follows=own.after + own.behind
+        )
+    unexplained = not (facts.get("ready") or history.unrecovered or (current is not None and current.has_failed))
+    release = replace(release, in_outage=request.source == Source.FOLLOW and unexplained)
     return _added(history, replace(release, undoes=None if failed is None else failed.number))
 
 
@@ -111,6 +119,7 @@ def action_ended(
         release, revision=replace(release.revision, definition=definition), at=now, partial=not outcome.ok
     )
     release = replace(release, unrestored=str(outcome.evidence.get(versions.UNRESTORED, ""))[:TEXT_MAX])
+    release = replace(release, migrated=record.rollout is not None and bool(record.rollout.jobs))
     if not watched:
         release = _moved(release, Phase.UNVERIFIED, due=True)
     if record.request.kind == Kind.ROLLBACK:
@@ -215,6 +224,8 @@ def watch_ended(history: History, watch: DeployWatch, verdict: WatchVerdict, *, 
     if watch.status is WatchStatus.FAILED:
         failing = any(each.problem and not each.shared for each in watch.findings.checks.values())
         cause = verdict.cause or (FailureCause.CHECK if failing else FailureCause.UNHEALTHY)
+        if cause is FailureCause.UNHEALTHY and release.in_outage and not (release.ready_at or release.migrated):
+            cause = FailureCause.ALREADY_DOWN
         failure = Failure(cause=cause, at=now, text=watch.reason[:TEXT_MAX])
         rollback = Rollback(key=_key(watch, 0)) if rolls_back else None
         failed = _moved(release, Phase.FAILED, failure=failure, rollback=rollback)
@@ -267,6 +278,12 @@ def _after_success(history: History, release: Release) -> History:
         return _moved(other, Phase.SUPERSEDED, runs=False) if waits else other
 
     return _with(_each(history, superseded), release)
+
+
+def reopened(history: History, release: Release) -> History:
+    """It gets another verdict."""
+    phase = release.phase if release.phase is Phase.WATCHING else Phase.UNVERIFIED
+    return _with(history, _moved(release, phase, due=True, verified=False, failure=None, rollback=None))
 
 
 def rollback_decided(history: History, decision: Rollback) -> History:

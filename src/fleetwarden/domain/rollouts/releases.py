@@ -102,6 +102,11 @@ class Release(Record, omit_defaults=True):
     rejected: bool = False  # by a person: its rollback
     cleared: bool = False  # by a person: its quarantine
     recheck_at: Micros = 0  # no watch of its recovery begins earlier
+    application: str = ""  # the id of the release of several services that it is a part of, or takes back
+    members: tuple[str, ...] = ()  # of that one
+    follows: tuple[str, ...] = ()  # those of them that it has waited for
+    migrated: bool = False  # a job has run before it
+    in_outage: bool = False  # it is an update of a service that was down for another cause than a release
     verified: bool = False  # it has passed a whole watch with its checks
 
     @property
@@ -152,8 +157,8 @@ class Release(Record, omit_defaults=True):
 
     @property
     def may_be_kept(self) -> bool:
-        aborted = self.failure is not None and self.failure.cause is FailureCause.ABORTED
-        return self.phase is Phase.FAILED and (self.accepted or not aborted)
+        on_request = self.cause in (FailureCause.ABORTED, FailureCause.TOGETHER)
+        return self.phase is Phase.FAILED and (self.accepted or not on_request)
 
 
 class History(Record, omit_defaults=True):

@@ -126,7 +126,8 @@ def as_observed(history: History, service: Service, seen: ObservedService) -> Hi
     if history.rolling is not None or seen.observed_at <= history.at:
         return history
     running = progression.Running.of(seen)
-    return progression.observed(history, running, seen.observed_at, external=service.capabilities.adopts)
+    external = service.capabilities.adopts and not seen.released_with_other
+    return progression.observed(history, running, seen.observed_at, external=external)
 
 
 def obsolete(history: History, number: int, service: Service, seen: ObservedService | None) -> NoRollback | None:

@@ -20,8 +20,10 @@ from fleetwarden.domain.actions import ActionRequest, Kind, Outcome
 from fleetwarden.domain.availability.allowance import CRASHES_TOLERATED, allowance_s
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.rollout_state import Halt, Rollout, Step, Verb
+from fleetwarden.domain.rollout_state import Halt, JobProgress, Rollout, Stage, Step, Verb
 from fleetwarden.domain.rollouts.backup import Backup, next_of_backup
+from fleetwarden.domain.rollouts.jobs import Job, next_of_job, open_job
+from fleetwarden.domain.rollouts.members import Others
 from fleetwarden.domain.rollouts.revisions import releases_edit
 from fleetwarden.domain.rollouts.versions import DATA_STAYS, NOT_UP, ROLLOUTS, SHARED_OUTAGE, SUPERSEDED
 from fleetwarden.domain.specs.rollout import RolloutBlock
@@ -108,6 +110,7 @@ class View(Record):
     caveat: str = ""  # for the outcome
     risks: tuple[str, ...] = ()  # to the data, for a person to accept before the first replica
     backup: Backup | None = None  # until the first replica
+    jobs: tuple[Job, ...] = ()  # likewise
     has_volume: bool = False  # see `ObservedService`
     needs_volume: bool = False
 
@@ -124,6 +127,7 @@ class Situation(Record):
     outage: str = ""
     unapproved: str = ""
     rollback_forbidden: bool = False  # by a rule
+    others: Others = Others()  # of its application
 
 
 def is_rolling(request: ActionRequest) -> bool:
@@ -163,16 +167,26 @@ def next_step(kind: str, rollout: Rollout, view: View, situation: Situation) -> 
         if (replica := next((each for each in view.replicas if each.id == rollout.replica), None)) is not None:
             return _Replacement(kind, rollout, replica, view, situation).next_step()
         rollout = _released(halted(rollout, TARGET_CHANGED, f"{_named(rollout.replica)} was removed"))
+    if (job := open_job(rollout, view.jobs)) is not None:  # a halt waits for it too
+        return _with_job(rollout, job, situation)
     if rollout.halt is not None or (view.prepared and not pending):
         return rollout, None
     if waiting := _wait_between_replicas(kind, rollout, pending, view, situation):
         return waiting, None
     if not view.prepared:
         return rollout, Step(verb=Verb.PREPARE)
+    return _next_replica(kind, rollout, pending, view, situation)
+
+
+def _next_replica(
+    kind: str, rollout: Rollout, pending: list[Replica], view: View, situation: Situation
+) -> tuple[Rollout, Step | None]:
     if situation.unapproved:
         return replace(rollout, waiting=situation.unapproved, needs_person=True, unapproved=True), None
-    if not (rollout.replacing or rollout.replaced) and (first := _before_replicas(rollout, view, situation.now)):
-        return first
+    if not (rollout.replacing or rollout.replaced):
+        rollout, step = _before_replicas(rollout, view, situation)
+        if step is not None or rollout.waiting or rollout.halt is not None:
+            return rollout, step
     replica = min(pending, key=lambda each: (not each.leftover, not view.ordered and _is(each.old, Life.READY)))
     start_first = view.start_first and _is(replica.old, Life.READY, Life.STARTING)
     passed = rollout.updated if rollout.replaced else 0  # replicas that an earlier rollout left skip no pause
@@ -181,18 +195,33 @@ def next_step(kind: str, rollout: Rollout, view: View, situation: Situation) -> 
     return _Replacement(kind, rollout, replica, view, situation).next_step()
 
 
-def _before_replicas(rollout: Rollout, view: View, now: Micros) -> tuple[Rollout, Step | None] | None:
+def _before_replicas(rollout: Rollout, view: View, situation: Situation) -> tuple[Rollout, Step | None]:
+    """The first stage that has something left to do. Without a step, a wait or a halt, the replicas are next."""
+    others = situation.others
     if risks := tuple(each for each in view.risks if each not in rollout.confirmed):
         waiting = "; and ".join(risks)
         return replace(rollout, waiting=waiting, needs_person=True, unapproved=True, unconfirmed=risks), None
-    match None if view.backup is None else next_of_backup(rollout, view.backup, now):
-        case Step() as step:
-            return rollout, step
-        case Halt() as halt:
-            return halted(rollout, halt.code, halt.reason), None
-        case str() as waiting:
-            return replace(rollout, waiting=waiting), None
-    return None
+    rollout = replace(rollout, jobs={**dict.fromkeys(others.jobs, JobProgress.DONE), **rollout.jobs})
+    backed_up = view.backup is None or (rollout.stage > Stage.BACKUP and bool(rollout.jobs or others.changed))
+    backup = None if view.backup is None or backed_up else next_of_backup(rollout, view.backup, situation.now)
+    job = next((each for each in view.jobs if each.name not in rollout.jobs), None)
+    stage = Stage.BACKUP if backup is not None else Stage.JOBS if job is not None else Stage.REPLACE
+    rollout = replace(rollout, stage=stage)
+    if isinstance(backup, Halt):
+        return halted(rollout, backup.code, backup.reason), None
+    if waiting := backup if isinstance(backup, str) else others.holds.get(stage, ""):
+        return replace(rollout, waiting=waiting), None
+    if isinstance(backup, Step) or job is None:
+        return rollout, backup if isinstance(backup, Step) else None
+    return _with_job(rollout, job, situation)
+
+
+def _with_job(rollout: Rollout, job: Job, situation: Situation) -> tuple[Rollout, Step | None]:
+    after, step = next_of_job(rollout, job, situation.now, situation.block.start_allowance_s)
+    begins = step is not None and step.verb is not Verb.END_JOB
+    if begins and (waiting := situation.held or situation.outage):
+        return replace(rollout, waiting=waiting), None
+    return after, step
 
 
 def _is(copy: Copy | None, *lives: Life) -> bool:
@@ -346,7 +375,7 @@ class _Replacement:
         if stays and _is(new, Life.EXITED) and self._was_stopped_with_data() and not self._has_lasted(OTHER_TOOL_S):
             return self._wait("the tool that has stopped it")
         if old is not None and ((halts and not stays) or (held and not (halts and stays)) or self._rollout.reverting):
-            if halts and started and self._allowance_s and self._rollout.release:
+            if halts and (self._rollout.jobs or (started and self._allowance_s and self._rollout.release)):
                 self._rollout = replace(self._rollout, notes=tuple(dict.fromkeys((*self._rollout.notes, DATA_STAYS))))
             ending = (old, False) if leaving and not old.returned else None
             return self._first(None if new is None else (new, True), ending, then=Verb.RESTORE)
@@ -482,6 +511,8 @@ def settled(rollout: Rollout, outcome: Outcome | None, now: Micros) -> Rollout:
     if outcome.unknown_outcome and rollout.unanswered + 1 < UNANSWERED_MAX:
         return replace(rollout, unanswered=rollout.unanswered + 1)
     rollout = replace(rollout, unanswered=0, evidence=_merged(rollout.evidence, outcome.evidence))
+    if not outcome.ok and step.verb is Verb.END_JOB:  # what is left of it harms nobody
+        return replace(rollout, untidy=(*rollout.untidy, step.job))
     if not outcome.ok and rollout.halt is None and step.verb not in (Verb.COMMIT, Verb.RESTORE):
         return halted(rollout, outcome.code, outcome.detail)
     if outcome.detail and outcome.detail not in (*rollout.notes, rollout.halt and rollout.halt.reason):
@@ -492,6 +523,8 @@ def settled(rollout: Rollout, outcome: Outcome | None, now: Micros) -> Rollout:
         return _released(replace(rollout, replaced_at=now, approvers={}, skippers=()))
     if step.verb is Verb.RESTORE:
         return _released(rollout)
+    if step.job:
+        return rollout
     return replace(rollout, done_at={**rollout.done_at, step.name: now})
 
 

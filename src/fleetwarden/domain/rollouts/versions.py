@@ -19,6 +19,10 @@ __all__ = [
     "DATA_STAYS",
     "FORBIDDEN",
     "IMAGE_MISSING",
+    "INCOMPLETE",
+    "JOB_FAILED",
+    "JOB_UNAVAILABLE",
+    "MEMBER_FAILED",
     "NOT_UP",
     "ROLLOUTS",
     "SHARED_OUTAGE",
@@ -38,13 +42,16 @@ __all__ = [
 ]
 
 ROLLOUTS = frozenset({Kind.DEPLOY, Kind.ROLLBACK})
-# Among the codes in `evidence["failures"]` of a rollout's outcome. The first three count against its revision.
-NOT_UP, CHECK_FAILED, ABORTED = "not_up", "check_failed", "aborted"
+# Among the codes in `evidence["failures"]` of a rollout's outcome. The first four count against its revision.
+NOT_UP, CHECK_FAILED, ABORTED, JOB_FAILED = "not_up", "check_failed", "aborted", "job_failed"
+MEMBER_FAILED = "member_failed"  # another service of its application
 SUPERSEDED, SHARED_OUTAGE, FORBIDDEN = "superseded", "shared_outage", "forbidden"
 UNRESTORED = "unrestored"  # in a rollback's evidence: a part of the release that a person has to take back
 DATA_STAYS = "its data is not restored"
 IMAGE_MISSING = "image_missing"  # the code of a rollout that could not pull its image, and so changed nothing
 BACKUP_FAILED, BACKUP_LATER = "backup_failed", "backup_later"  # as that, after its backup
+JOB_UNAVAILABLE = "job_unavailable"  # as that, since a job could not be created
+INCOMPLETE = "incomplete"  # as that, since another service of its application did not begin
 
 
 def runnable(service: Service, version: str) -> bool:

@@ -35,6 +35,7 @@ class FollowBlock(Record):
     """`min_age_s` counts from when the plane first saw a digest. `of_selector`: it is set for a whole selector.
 
     `include` and `exclude` are globs for version tags, and `at_most` a moving tag whose version is the highest allowed.
+    The services of one `set` take a version together.
     """
 
     track: Track
@@ -44,6 +45,7 @@ class FollowBlock(Record):
     include: tuple[str, ...] = ()
     exclude: tuple[str, ...] = ()
     at_most: str = ""
+    set: str = ""
 
     def selected(self, tags: Iterable[str]) -> list[str]:
         include, exclude = ([Glob(each) for each in patterns] for patterns in (self.include, self.exclude))
@@ -54,7 +56,7 @@ class FollowBlock(Record):
 def read_follow(findings: Findings, node: Node) -> FollowBlock | None:
     """Parse the block or its short form, or record findings and return None."""
     before = len(findings.problems)
-    keys = findings.keys(node, ("track", *RANGES, *_FOR_VERSIONS)) if node.mapping else {"track": node}
+    keys = findings.keys(node, ("track", "set", *RANGES, *_FOR_VERSIONS)) if node.mapping else {"track": node}
     if "track" not in keys:
         findings.problem(node, f"follow: track is missing; expected one of {', '.join(Track)}")
         return None
@@ -64,12 +66,13 @@ def read_follow(findings: Findings, node: Node) -> FollowBlock | None:
     at_most = text(findings, "follow at_most", keys["at_most"], longest=128) if "at_most" in keys else ""
     if at_most and not TAG.fullmatch(at_most):
         findings.problem(keys["at_most"], f"follow at_most: {at_most!r} is invalid; expected a tag such as latest")
+    together = text(findings, "follow set", keys["set"], longest=128) if "set" in keys else ""
     for name in _FOR_VERSIONS:
         if name in keys and track == Track.DIGEST:
             findings.problem(keys[name], f"follow {name} selects versions: remove it, or track patch, minor or major")
     if track is None or len(findings.problems) > before:
         return None
-    block = FollowBlock(track=Track(track), include=include, exclude=exclude, at_most=at_most or "")
+    block = FollowBlock(track=Track(track), include=include, exclude=exclude, at_most=at_most or "", set=together or "")
     return replace(block, **{name: float(span or 0) for name, span in spans.items()})
 
 

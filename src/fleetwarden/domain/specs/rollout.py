@@ -18,6 +18,10 @@ ALLOWANCE_S, ALLOWANCE_S_MAX = 900.0, 86_400.0
 BEFORE_S, BEFORE_S_MAX = 600.0, 86_400.0
 _FLAGS = ("share_volumes", "roll_back_external", "reversible")
 _OF_STEPS = ("order", "steps", "pause_s", "drain_s")
+_OF_CONTAINERS = {  # with the reason
+    "before": "the plane can run no command in these replicas, so back up before you release",
+    "jobs": "this platform awaits no job, so migrate in an init container or at the start",
+}
 _PERCENT = re.compile(r"[1-9][0-9]?%|100%")
 
 
@@ -41,6 +45,7 @@ class RolloutBlock(Record):
     reversible: bool | None = None  # its releases can be interrupted and taken back; None: unless it may hold data
     start_allowance_s: float = ALLOWANCE_S
     before: Before | None = None
+    runs_jobs: bool = False  # without an approval
 
     @property
     def spare(self) -> int:
@@ -58,15 +63,15 @@ def read_rollout(findings: Findings, node: Node, *, stepped: bool, adopts: bool)
     if not node.mapping:
         findings.problem(node, f"rollout: {described(node)}, expected a block such as {{order: {START_FIRST}}}")
         return None
-    keys = findings.keys(node, (*_OF_STEPS, *_FLAGS, "start_allowance_s", "before"))
+    keys = findings.keys(node, (*_OF_STEPS, *_FLAGS, "start_allowance_s", *_OF_CONTAINERS))
     for name in filter(keys.__contains__, () if stepped else _OF_STEPS):
         reason = "this platform replaces its replicas itself; set its own update strategy instead"
         findings.problem(keys[name], f"rollout {name} is for processes and containers: {reason}")
     if "share_volumes" in keys and not (stepped and adopts):
         findings.problem(keys["share_volumes"], "rollout share_volumes is for containers: remove it")
-    if "before" in keys and not (stepped and adopts):
-        reason = "the plane can run no command in these replicas, so back up before you release"
-        findings.problem(keys["before"], f"rollout before is for containers and Compose services: {reason}")
+    for name in filter(keys.__contains__, () if stepped and adopts else _OF_CONTAINERS):
+        findings.problem(keys[name], f"rollout {name} is for containers and Compose services: {_OF_CONTAINERS[name]}")
+    jobs = word(findings, "rollout jobs", keys["jobs"], ("ask", "run")) if "jobs" in keys else "ask"
     backup = _before(findings, keys["before"]) if "before" in keys and stepped and adopts else None
     if "roll_back_external" in keys and not adopts:
         findings.problem(keys["roll_back_external"], "rollout roll_back_external: no other tool releases this service")
@@ -92,6 +97,7 @@ def read_rollout(findings: Findings, node: Node, *, stepped: bool, adopts: bool)
         drain_s=drain_s,
         start_allowance_s=allowance_s,
         before=backup,
+        runs_jobs=jobs == "run",
         **{name: bool(flag.value) for name, flag in flags.items()},
     )
 

@@ -11,13 +11,15 @@ import re
 import shutil
 import subprocess
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
+from graphlib import TopologicalSorter
 from itertools import islice
 from pathlib import Path, PurePosixPath
 from threading import Event, Thread
 from typing import Any
 
+from fleetwarden.adapters.substrates.docker.connection import Connection
 from fleetwarden.adapters.substrates.docker.container import Container
 from fleetwarden.adapters.substrates.docker.labels import COMPLETED, COMPOSE, CONFIG_HASH, NUMBER, config_hash
 from fleetwarden.domain.images import unpinned
@@ -49,6 +51,7 @@ class Hook(Record):
     privileged: bool = False
     working_dir: str = ""
     environment: tuple[str, ...] = ()
+    image: str = ""  # of a pre_start hook, unless it is the service's
 
 
 class Declared(Record):
@@ -69,7 +72,9 @@ class Declared(Record):
     skipped_hooks: str = ""  # which hooks do not run, and why
     start_first: bool = False
     has_pre_start: bool = False
-    jobs: Mapping[str, str] = {}  # the image of each service whose completion another one in the project awaits
+    pre_start: tuple[Hook, ...] = ()
+    image: str = ""
+    jobs: Mapping[str, str] = {}  # in their order, the image of each service whose completion another one awaits
     overlay: Mapping[str, Any] = {}  # what Compose replaces in the service before it computes the hash
 
 
@@ -121,6 +126,17 @@ class ComposeFiles:
             resolving.wait(max(0.0, self._known.get(key, (0.0,))[0] + WAIT_S - time.monotonic()))
         return self.known(container) or _PENDING
 
+    def create(self, beside: Container, service: str, connection: Connection, image: str) -> str:
+        """Have Compose create a service of this container's project, and not start it. Returns why it failed, or ""."""
+        words = ("up", "--no-start", "--no-deps", "--no-build", "--pull=never", "--", service)
+        try:
+            self._run(
+                beside, {service: {"image": image}} if image else None, RESOLVE_S, words, _cli_options(connection)
+            )
+        except _Unresolved as error:
+            return str(error)
+        return ""
+
     def recall(self, container: Container, declared: Declared) -> None:
         """Take over what an earlier plane has resolved for this container's hash."""
         self._remember(_key(container.labels), declared)
@@ -159,8 +175,6 @@ class ComposeFiles:
             overlay = _overlay(container, service)
             same = self._method(container, overlay, RESOLVE_S) is not None
             problem = "" if same else "its Compose files or their variables have changed since it was created"
-            if service.get("pre_start"):
-                problem = "it has a pre_start hook, which only Compose runs"
             return _declared(project, service, overlay, problem, _jobs(self._whole(container) or project))
         except _Unresolved as error:
             return Declared(problem=str(error))
@@ -199,6 +213,18 @@ class ComposeFiles:
             raise _Unresolved(_UNREADABLE) from error
 
     def _config(self, container: Container, overlay: Mapping[str, Any] | None, limit_s: float, *words: str) -> str:
+        command = ("config", *words[:-1], *(["--"] if "--hash" not in words else []), *filter(None, words[-1:]))
+        return self._run(container, {words[-1]: overlay} if overlay else None, limit_s, command)
+
+    def _run(
+        self,
+        container: Container,
+        overlay: Mapping[str, Any] | None,
+        limit_s: float,
+        words: Sequence[str],
+        engine: Sequence[str] = (),
+    ) -> str:
+        """`overlay` is by service."""
         labels, files = container.labels, files_of(container)
         if missing := next(
             (file for file in files or ["-"] if not Path(file).is_absolute() or not _exists(file)), None
@@ -219,16 +245,8 @@ class ComposeFiles:
         options += [f"--file={file}" for file in (*files, *(["-"] if overlay else []))]
         try:
             done = subprocess.run(  # noqa: S603 - no shell, and each label is the value of one option
-                [
-                    docker,
-                    "compose",
-                    *options,
-                    "config",
-                    *words[:-1],
-                    *(["--"] if "--hash" not in words else []),
-                    *filter(None, words[-1:]),
-                ],
-                input=json.dumps({"services": {words[-1]: overlay}}) if overlay else "",
+                [docker, *engine, "compose", *options, *words],
+                input=json.dumps({"services": overlay}) if overlay else "",
                 capture_output=True,
                 text=True,
                 env=self._environment | {"PWD": folder},
@@ -236,14 +254,24 @@ class ComposeFiles:
                 check=False,
             )
         except subprocess.TimeoutExpired as error:
-            raise _Unresolved(f"docker compose config took more than {limit_s:g} s (try again)") from error
+            raise _Unresolved(f"docker compose {words[0]} took more than {limit_s:g} s (try again)") from error
         except (OSError, ValueError) as error:
-            raise _Unresolved(f"docker compose config could not run ({type(error).__name__})") from error
+            raise _Unresolved(f"docker compose {words[0]} could not run ({type(error).__name__})") from error
         if done.returncode and re.search("unknown (command|flag)|not a docker command", done.stderr):
             raise _Unresolved(_NO_CLI)
         if done.returncode:  # its message may quote a secret
-            raise _Unresolved(f"docker compose config fails in {folder}")
+            raise _Unresolved(f"docker compose {words[0]} fails in {folder}")
         return done.stdout
+
+
+def _cli_options(connection: Connection) -> list[str]:
+    """Those that select this engine, whatever the CLI's own context is."""
+    if connection.context:
+        return [f"--context={connection.context}"]
+    certificate, key = connection.client_certificate or ("", "")
+    files = {"cacert": connection.ca, "cert": certificate, "key": key}
+    tls = ["--tlsverify" if connection.verify else "--tls", *(f"--tls{kind}={at}" for kind, at in files.items() if at)]
+    return [f"--host={connection.address}", *(tls if connection.tls else ())]
 
 
 def _hash_of(service: Mapping[str, Any], unhashed: tuple[str, ...]) -> str:
@@ -284,7 +312,8 @@ def _jobs(project: Mapping[str, Any]) -> dict[str, str]:
     services = project["services"]
     needs = (need for each in services.values() for need in (each.get("depends_on") or {}).items())
     awaited = {name for name, need in needs if need.get("condition") == COMPLETED and name in services}
-    return {name: services[name].get("image", "") for name in awaited}
+    order = TopologicalSorter({name: each.get("depends_on") or () for name, each in services.items()}).static_order()
+    return {name: services[name].get("image", "") for name in order if name in awaited}
 
 
 def _declared(
@@ -313,16 +342,21 @@ def _declared(
         skipped_hooks=skipped and f"its hooks are skipped ({skipped}), because {problem}",
         start_first=order == "start-first",
         has_pre_start=bool(service.get("pre_start")),
+        pre_start=()
+        if problem
+        else tuple(_hook(each, service.get("image", "")) for each in service.get("pre_start") or ()),
+        image=service.get("image", ""),
         jobs=jobs,
         overlay=overlay,
     )
 
 
-def _hook(hook: Mapping[str, Any]) -> Hook:
+def _hook(hook: Mapping[str, Any], own_image: str = "") -> Hook:
     """The CLI prints each literal `$` twice."""
     variables = (f"{name}={value}" for name, value in (hook.get("environment") or {}).items() if value is not None)
     return Hook(
-        command=tuple(word.replace("$$", "$") for word in hook["command"]),
+        command=tuple(word.replace("$$", "$") for word in hook.get("command") or ()),
+        image="" if hook.get("image", own_image) == own_image else hook["image"],
         user=hook.get("user", ""),
         privileged=hook.get("privileged", False),
         working_dir=hook.get("working_dir", ""),

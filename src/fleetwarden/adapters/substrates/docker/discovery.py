@@ -169,7 +169,8 @@ def _containers(listed: Sequence[Listed], *, stopped_too: bool) -> Iterator[_Can
         reasons = {
             "it is part of the plane": entry.id == own or found.get(labels.PROTECTED) == "true",
             "list it with discover swarm": labels.SWARM_SERVICE in found,
-            "it is a one-off container": found.get(f"{labels.COMPOSE}oneoff") == "True",
+            "it is a one-off container": found.get(f"{labels.COMPOSE}oneoff") == "True"
+            or labels.is_on_trial(entry.name, found),
             "it is docker-autoheal; stop it when you go live": entry.is_healer,
             "it is not running": not (stopped_too or spec in jobs)
             and entry.state not in ("running", "restarting", "paused"),

@@ -85,7 +85,7 @@ class Endpoint:
         self._forget(remembered.difference(entry.id for entry in listed))
         self.healers = [healer for entry in listed if entry.is_healer and (healer := self.inventory.details(entry))]
         groups: dict[str, list[Container]] = {selector: [] for selector in selectors}
-        for entry in listed:
+        for entry in (each for each in listed if not labels.is_on_trial(each.name, each.labels or {})):
             for spec in labels.specs_of(entry.name, entry.labels or {}):
                 if (group := groups.get(spec.selector)) is not None and (container := self.inventory.details(entry)):
                     group.append(container)
@@ -159,7 +159,7 @@ class Endpoint:
         elif lost and container.state == "running" and status is not InstanceStatus.UNKNOWN:
             status, detail, restart_due = InstanceStatus.DOWN, lost, lost
         elif container.state == "running" and status is not InstanceStatus.UNKNOWN and not (job or cannot_start):
-            needed = {spec: self._containers_of(spec) for spec in labels.restarts_after(container.labels)}
+            needed = {spec: self.containers_of(spec) for spec in labels.restarts_after(container.labels)}
             restart_due = followers.restarted_dependency(container, needed, self.state, self.clock.now())
         inactive = container.inactive(cause, job=job, declared=declared) if status is InstanceStatus.UNKNOWN else None
         if status is InstanceStatus.UNKNOWN and container.state == "running" and cause is ExitCause.STOPPED:
@@ -187,7 +187,7 @@ class Endpoint:
     def needs_volume(self, container: Container) -> bool:
         """Whether it names a database, or a Compose service that it depends on, also indirectly, may hold data."""
         needed = list(labels.dependencies(container.labels))
-        for each in (each for spec in needed for each in self._containers_of(spec)):  # grows while it is walked
+        for each in (each for spec in needed for each in self.containers_of(spec)):  # grows while it is walked
             if each.has_volume:
                 return True
             needed.extend(spec for spec in labels.dependencies(each.labels) if spec not in needed)
@@ -288,7 +288,7 @@ class Endpoint:
             return ""
         if container.health != "unhealthy" or container.restart_count or self.clock.now() - started > FUTILE_FOR:
             return ""
-        needed = (each for spec in labels.dependencies(container.labels) for each in self._containers_of(spec))
+        needed = (each for spec in labels.dependencies(container.labels) for each in self.containers_of(spec))
         if unchecked := [each.name for each in needed if each.state == "running" and not each.health]:
             cause = ", ".join(unchecked[:10]) + f" or one of {len(unchecked) - 10} more" * (len(unchecked) > 10)
             return f"a restart has not helped; the cause may be its dependency {cause}, which has no health check"
@@ -341,9 +341,9 @@ class Endpoint:
                 for spec, condition in labels.dependencies(entry.labels).items():
                     if condition == labels.COMPLETED:
                         waiters[spec] += filter(None, [self.inventory.details(entry)])
-        return {spec.service: (self._containers_of(spec), found) for spec, found in waiters.items()}
+        return {spec.service: (self.containers_of(spec), found) for spec, found in waiters.items()}
 
-    def _containers_of(self, spec: DockerSpec) -> list[Container]:
+    def containers_of(self, spec: DockerSpec) -> list[Container]:
         service = f"{labels.COMPOSE}service"
         named = (entry for entry in self.listed if (entry.labels or {}).get(service) == spec.service)
         entries = (entry for entry in named if spec in labels.specs_of(entry.name, entry.labels or {}))

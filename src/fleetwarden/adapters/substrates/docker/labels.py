@@ -11,6 +11,7 @@ COMPOSE = "com.docker.compose."
 NUMBER = f"{COMPOSE}container-number"
 CONFIG_HASH = f"{COMPOSE}config-hash"
 SWARM_SERVICE = "com.docker.swarm.service.name"
+STACK = "com.docker.stack.namespace"
 AUTOHEAL_TIMEOUT = "autoheal.stop.timeout"
 PRE_UPDATE = "com.centurylinklabs.watchtower.lifecycle.pre-update"
 
@@ -18,6 +19,7 @@ PROTECTED = "fleetwarden.protected"  # set by users
 JOB = "fleetwarden.job"  # set by users, and to false by a deploy that replaces a running container
 COMPLETED = "service_completed_successfully"  # the condition of a dependency that is a job
 ACTION = "fleetwarden.action"  # the key of the action that created a container or last wrote a Swarm service
+AWAITED_BY = "fleetwarden.awaited-by"  # the key of the deploy of another service that has created it as its job
 VERSIONS = "fleetwarden.versions"  # JSON: for an image id or digest, the reference that it was deployed as
 NETWORKS = "fleetwarden.networks"  # JSON: the networks to connect before a container's first start
 ALIASES = "fleetwarden.aliases"  # JSON: the networks to connect again, with their aliases, once it is healthy
@@ -33,6 +35,7 @@ RESERVED = frozenset(
         JOB,
         OUTPUT_LABEL,
         ACTION,
+        AWAITED_BY,
         VERSIONS,
         NETWORKS,
         ALIASES,
@@ -50,6 +53,11 @@ NEW, OLD = "_fleetwarden-new", "_fleetwarden-old"  # name suffixes during a repl
 def replica_name(name: str) -> str:
     """A container's name outside a replacement."""
     return name.removeprefix("/").removesuffix(NEW).removesuffix(OLD)
+
+
+def is_on_trial(name: str, labels: Mapping[str, str]) -> bool:
+    """Whether it runs the job of a deploy, and has not taken the place of the job's own container."""
+    return name.endswith(NEW) and AWAITED_BY in labels and labels[AWAITED_BY] == labels.get(ACTION)
 
 
 def config_hash(labels: Mapping[str, str]) -> str:

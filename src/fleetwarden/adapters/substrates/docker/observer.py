@@ -18,6 +18,7 @@ from fleetwarden.adapters.substrates.docker.evidence import Capture
 from fleetwarden.adapters.substrates.docker.followed_images import image_of_containers, image_of_swarm
 from fleetwarden.adapters.substrates.docker.followers import followers_by_workload
 from fleetwarden.adapters.substrates.docker.images import deployable, keep, pruned, record_defaults, record_source
+from fleetwarden.adapters.substrates.docker.labels import COMPOSE, STACK
 from fleetwarden.adapters.substrates.docker.order import starts_first
 from fleetwarden.adapters.substrates.docker.replicas import Replica, observe_containers, observe_vanished, record_stable
 from fleetwarden.adapters.substrates.docker.restore_points import HEALTHY_AGE_S, UNHEALTHY_AGE_S, RestorePoints
@@ -179,7 +180,9 @@ class DockerFleetObserver:
             if starts_first(service, replicas[0].container, declared):
                 observed = replace(observed, ready_in_rollout=observed.ready)
             if service.follow is not None:
+                project = replicas[0].container.labels.get(f"{COMPOSE}project", "")
                 observed = replace(observed, image=image_of_containers(endpoint, replicas))
+                observed = replace(observed, application=_application(spec, project))
             containers, age_s = [each.container for each in replicas], _age_s(observed, services)
             points = self._restore_points[endpoint].of_containers(spec, containers, age_s)
             observed = replace(observed, restore_points=points)
@@ -211,7 +214,10 @@ class DockerFleetObserver:
             self._failing_since[service.name] = observed.since
             points = self._restore_points[endpoint].of_swarm(spec, swarm, _age_s(observed, services))
             observed = replace(_with_start_periods(endpoint, observed, swarm), restore_points=points)
-            yield observed if service.follow is None else replace(observed, image=image_of_swarm(endpoint, swarm))
+            if service.follow is not None:
+                stack = _application(spec, (swarm.spec.get("Labels") or {}).get(STACK, ""))
+                observed = replace(observed, image=image_of_swarm(endpoint, swarm), application=stack)
+            yield observed
 
     def _keep_template(self, endpoint: Endpoint, service: Service, swarm: SwarmService) -> None:
         selector, state, revision = spec_of(service).selector, endpoint.state, swarm.revision
@@ -242,6 +248,10 @@ class DockerFleetObserver:
         return ObservedService(
             name=service.name, observed_at=at, source=self.name, status=ServiceStatus.UNKNOWN, detail=detail
         )
+
+
+def _application(spec: DockerSpec, name: str) -> str:
+    return name and f"{'stack' if spec.swarm else 'project'} {name} at {spec.endpoint} {spec.host}"
 
 
 def _age_s(observed: ObservedService, batch: Sequence[Service]) -> float:

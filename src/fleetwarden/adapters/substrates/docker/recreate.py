@@ -85,7 +85,7 @@ def add_replica(operation: Operation, template: Container, number: int, policy_o
 
 
 def create_replacement(
-    operation: Operation, old: Container, version: str, image_id: str, *, hold_aliases: bool
+    operation: Operation, old: Container, version: str, image_id: str, *, hold_aliases: bool, job: bool = False
 ) -> tuple[Container, list[str]]:
     """Returns the new container, and the settings that follow the new image although they might have been declared.
 
@@ -113,6 +113,7 @@ def create_replacement(
         )
     if operation.call.request.kind == Kind.DEPLOY and old.serving and not (old.restarts or old.health):
         body["Labels"].setdefault(labels.JOB, "false")  # or an early crash would make it look like one
+    body["Labels"] |= {labels.AWAITED_BY: operation.call.key} if job else {}
     platform = (platform_in(source) if earlier else pinned_platform(operation, old)) or platform_of(new_image)
     body["Labels"] |= compose_label(operation.engine, old, image_id, platform)
     new_id = _create(operation, labels.replica_name(old.name) + labels.NEW, body, version, image_id, platform)

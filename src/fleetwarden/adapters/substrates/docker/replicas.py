@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from fleetwarden.adapters.substrates.docker.container import Container, ExitCause
-from fleetwarden.adapters.substrates.docker.labels import REPLACES, replica_name
+from fleetwarden.adapters.substrates.docker.labels import AWAITED_BY, REPLACES, replica_name
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec, spec_of
 from fleetwarden.adapters.substrates.docker.state import STEADY, EndpointState, Vanished
 from fleetwarden.adapters.substrates.status import roll_up
@@ -203,6 +203,8 @@ def observe_containers(
         revisions=stored,
         deployable=tuple(deployable),
         side_effects=side_effects,
+        job=found[0].job,
+        released_with_other=AWAITED_BY in found[0].container.labels,
         has_volume=any(replica.container.has_volume for replica in found),
         needs_volume=found[0].container.names_database,
         ephemeral=found[0].container.auto_remove,

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 
+from fleetwarden.adapters.substrates.docker.awaited_jobs import awaited_jobs
 from fleetwarden.adapters.substrates.docker.backup import before_of, skipped_backup
 from fleetwarden.adapters.substrates.docker.compose_files import Declared, files_of
 from fleetwarden.adapters.substrates.docker.container import Container
@@ -14,7 +15,6 @@ from fleetwarden.adapters.substrates.docker.replicas import Replica
 from fleetwarden.adapters.substrates.docker.spec import spec_of
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.fleet import Service
-from fleetwarden.domain.images import same_repository, same_tag
 from fleetwarden.domain.rollouts.versions import DATA_STAYS
 from fleetwarden.domain.specs.follow import Track
 
@@ -37,6 +37,8 @@ def side_effects(
 ) -> Mapping[str, tuple[str, ...]]:
     spec, first = spec_of(service), replicas[0].container
     deploy = [_LOST, *["a backup runs first"] * (before_of(service, first) is not None)]
+    if declared is not None and (declared.jobs or declared.pre_start) and (jobs := _jobs(first, declared, endpoint)[0]):
+        deploy.append(f"it runs {jobs} before it replaces a replica")
     if service.follow is not None and service.follow.track is Track.DIGEST and not spec.override_file:
         deploy += ["docker compose up would undo it until every replica is ready"] * (NUMBER in first.labels)
     elif not spec.override_file and NUMBER in first.labels:
@@ -64,35 +66,24 @@ def side_effects(
 
 
 def unconfirmed(service: Service, replicas: Sequence[Replica], declared: Declared | None, endpoint: Endpoint) -> str:
-    """What a deploy might miss that `docker run` or `docker compose up` would do, or ""."""
+    """Why a deploy needs approval, or "": it runs a job, or might miss what `docker compose up` would do."""
     first, kept = replicas[0].container, _KEPT if _keeps_old_defaults(replicas, declared, endpoint) else ""
-    skipped = (_skipped_jobs(first, declared, endpoint), skipped_backup(service, first))
+    jobs, other_job = _jobs(first, declared, endpoint)
+    unasked = (
+        "" if service.rollout.runs_jobs else jobs and f"it runs {jobs} (to do that unasked, set rollout.jobs: run)"
+    )
+    skipped = (unasked, other_job, skipped_backup(service, first))
     return "; and ".join(filter(None, (*skipped, _lost_in_clone(service, replicas, declared), kept)))
 
 
-def _skipped_jobs(container: Container, declared: Declared | None, endpoint: Endpoint) -> str:
-    """Compose would run the awaited jobs of its image again first. One that was pruned is known only from the files."""
-    in_files, same, unknown = {} if declared is None else declared.jobs, [], []
-    for name, (jobs, waiters) in (dict.fromkeys(in_files, ((), ())) | endpoint.awaited_jobs(container)).items():
-        if jobs:
-            same += [each.name for each in jobs if each.id != container.id and _has_image_of(container, each)]
-        elif name in in_files:
-            same += [name] * same_repository(container.version, in_files[name])
-        elif any(_has_image_of(container, each) for each in waiters):
-            unknown.append(name)
-    if declared is not None and declared.has_pre_start:
-        return "only docker compose up would run its pre_start hook"
-    if not (same or unknown):
-        return ""
-    jobs_have = f"{', '.join(sorted(same or unknown)[:3])} {'has' if same else 'was removed, and may have'}"
-    remedy = "docker compose pull, and docker compose up with the job's service"
-    return f"its job {jobs_have} the same image, and the plane runs no job (first run {remedy})"
-
-
-def _has_image_of(container: Container, other: Container) -> bool:
-    """Another tag counts too, unless it was run since the container was created, as for the next release."""
-    same = container.image_id == other.image_id or same_tag(container.version, other.version)
-    return same or (other.created_at < container.created_at and same_repository(container.version, other.version))
+def _jobs(container: Container, declared: Declared | None, endpoint: Endpoint) -> tuple[str, str]:
+    """Those that a deploy would run, in words, and why it would skip another."""
+    found = awaited_jobs(container, declared, endpoint)
+    names = [
+        *(f"its job {name}" for name in found.runnable[:3]),
+        *["its pre_start hook"] * bool(declared and declared.pre_start),
+    ]
+    return " and ".join(names), found.skipped
 
 
 def _keeps_old_defaults(replicas: Sequence[Replica], declared: Declared | None, endpoint: Endpoint) -> bool:

@@ -22,6 +22,7 @@ from fleetwarden.adapters.substrates.docker.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.engine import EngineError
 from fleetwarden.adapters.substrates.docker.evidence import Capture
 from fleetwarden.adapters.substrates.docker.image_defaults import config_of
+from fleetwarden.adapters.substrates.docker.jobs import Jobs
 from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver
 from fleetwarden.adapters.substrates.docker.operation import NoResponse, Operation
 from fleetwarden.adapters.substrates.docker.override_file import record_image
@@ -113,11 +114,13 @@ class _Steps:
         skipped_hooks = endpoint.compose.declared(first).skipped_hooks
         ahead = self._kind == Kind.DEPLOY and bool(image_id) and not (rollout.replacing or rollout.replaced)
         backups = Backups(self.operation, self._background, rollout, first)
+        jobs = Jobs(self.operation, self._background, rollout, first)
         moved = self._moved_data(first, image_id) if ahead and not self._call.request.is_manual else ""
         return View(
             replicas=replicas,
             risks=tuple(filter(None, (moved, backups.risk(found) if ahead else ""))),
             backup=backups.view() if ahead else None,
+            jobs=jobs.view() if ahead or (rollout.is_at_work and not rollout.replica) else (),
             failure=failure or self._failure(targets),
             prepared=bool(image_id) or self._kind == Kind.RESTART,
             preparing=f"pulling {self.operation.version}" if self._background.running(self._key, PULL) else "",
@@ -314,6 +317,9 @@ class _Steps:
             Backups(self.operation, self._background, self._rollout, own).step()
             return
         replicas = self._endpoint.replicas_of(self._spec)
+        if step.job and replicas:
+            Jobs(self.operation, self._background, self._rollout, replicas[0].container).step(self._image)
+            return
         if (replica := next((each for each in replicas if each.name == self._rollout.replica), None)) is None:
             raise Refused(f"{self._rollout.replica} was removed", code="target_changed")
         old, new = self._copies(replica)

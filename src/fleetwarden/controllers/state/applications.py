@@ -1,0 +1,99 @@
+"""Read the release of an application from its members' histories, and take it back as a whole."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from fleetwarden.controllers.state import releases
+from fleetwarden.controllers.state.watch_finish import end_watch
+from fleetwarden.controllers.state.watch_start import open_watch, step_of
+from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, OutboxRecord, Source
+from fleetwarden.domain.errors import NotFound
+from fleetwarden.domain.lifecycles import Phase
+from fleetwarden.domain.rollouts.applications import Application, application_of
+from fleetwarden.domain.rollouts.members import Others, Progress, others_of
+from fleetwarden.domain.rollouts.releases import FailureCause, Release
+from fleetwarden.domain.rollouts.watch import OnFail, WatchStatus, WatchVerdict
+from fleetwarden.ports.stores import Tx
+from fleetwarden.ports.watches import WatchDraft
+
+__all__ = ["covering_approval", "others", "parts_of", "record_of", "take_back_others"]
+
+
+def parts_of(tx: Tx, application: str, names: Sequence[str], *, rollback: bool = False) -> dict[str, Release]:
+    """By member, its latest release that belongs to this one of the application, or to its rollback."""
+    return {
+        name: release
+        for name, history in tx.releases.these(list(names)).items()
+        for release in reversed(history.releases)
+        if release.application == application and release.is_rollback == rollback
+    }
+
+
+def record_of(tx: Tx, release: Release | None) -> OutboxRecord | None:
+    """None if retention has removed it."""
+    try:
+        return None if release is None or release.action_seq is None else tx.outbox.get(release.action_seq)
+    except NotFound:
+        return None
+
+
+def others(tx: Tx, application: Application, name: str) -> Others:
+    parts = parts_of(tx, application.id, application.names)
+    records = {each: record_of(tx, parts.get(each)) for each in application.names}
+    progress = {
+        each: Progress(release=parts.get(each), rollout=None if record is None else record.rollout)
+        for each, record in records.items()
+    }
+    return others_of(application, name, progress)
+
+
+def covering_approval(tx: Tx, request: ActionRequest) -> ActionApproval | None:
+    """The approval of another member's action, if that has begun and has named this request as a part of it."""
+    if (application := application_of(request)) is None:
+        return None
+    names = [name for name in application.names if name != request.target]
+    for release in parts_of(tx, application.id, names, rollback=request.kind == Kind.ROLLBACK).values():
+        if (record := record_of(tx, release)) is not None and record.approval_seq is not None:
+            approval = tx.approvals.get(record.approval_seq)
+            named = (approved := application_of(approval.request)) and approved.member(request.target)
+            if named and named.version in ("", request.params.get("version")):
+                return approval
+    return None
+
+
+def take_back_others(tx: Tx, name: str, release: Release | None) -> None:
+    """This release of a service is being taken back. Unless that is long after its verdict, its members follow."""
+    if release is None or release.is_rollback or release.cause is FailureCause.TOGETHER:
+        return
+    if release.phase is not Phase.WATCHING and (release.failure is None or release.phase is Phase.KEPT):
+        return
+    reason = f"{name}, which was released with it, is taken back"
+    for member, part in _running(tx, name, release):
+        watch = tx.watches.running(member)
+        if watch is None or watch.seq != part.watch_seq:
+            releases.reopened(tx, member, part)
+            draft = WatchDraft(
+                service=member,
+                action_seq=None,
+                kind=Kind.DEPLOY,
+                source=Source.FOLLOW,
+                version=part.revision.version,
+                definition=part.revision.definition,
+                changes_version=True,
+                on_fail=OnFail.ROLLBACK,
+                grace_until=tx.now(),
+                deadline=tx.now(),
+            )
+            watch = open_watch(tx, draft, watch)
+        verdict = WatchVerdict(status=WatchStatus.FAILED, reason=reason, cause=FailureCause.TOGETHER)
+        tx.work.enqueue(step_of(end_watch(tx, watch, verdict), tx.now()))
+
+
+def _running(tx: Tx, name: str, release: Release) -> Iterator[tuple[str, Release]]:
+    """The other members that run it and have not failed. One that is rolling it out halts by itself."""
+    for member, history in tx.releases.these([each for each in release.members if each != name]).items():
+        part = history.current
+        same = part is not None and part.application == release.application and not part.is_rollback
+        if part is not None and same and part.phase not in (Phase.ROLLING, Phase.FAILED):
+            yield member, part

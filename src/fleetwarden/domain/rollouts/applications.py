@@ -1,0 +1,92 @@
+"""An application: the services that take one release together. Pure.
+
+Each member has its own action, rollout and watch, whose requests all carry the same `Application`. The first member is
+proposed alone, under the rules of all, and its approval covers the others.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from graphlib import TopologicalSorter
+
+import msgspec
+from msgspec.structs import replace
+
+from fleetwarden.domain.actions import APPLICATION, ActionRequest, Evidence
+from fleetwarden.domain.fleet import Service
+from fleetwarden.domain.records import Record
+
+__all__ = ["Application", "Member", "application_of", "in_order", "request_of_member", "with_application"]
+
+
+class Member(Record, omit_defaults=True):
+    """`version` is "" in a rollback. `after` are the members that it depends on, also indirectly."""
+
+    name: str
+    version: str = ""
+    stepped: bool = False
+    after: tuple[str, ...] = ()
+    behind: tuple[str, ...] = ()  # those that may migrate the data in their start, so they go first unless a job has
+    unconfirmed: str = ""  # see `ObservedService`
+
+
+class Application(Record):
+    """`id` is unique to the release."""
+
+    id: str
+    members: tuple[Member, ...]
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        return tuple(each.name for each in self.members)
+
+    def member(self, name: str) -> Member | None:
+        return next((each for each in self.members if each.name == name), None)
+
+
+def application_of(request: ActionRequest) -> Application | None:
+    return msgspec.convert(request.application, Application) if request.application else None
+
+
+def with_application(request: ActionRequest, application: Application) -> ActionRequest:
+    facts = {**request.evidence.facts, APPLICATION: msgspec.json.decode(msgspec.json.encode(application))}
+    return replace(request, evidence=replace(request.evidence, facts=facts))
+
+
+def request_of_member(first: ActionRequest, member: Member, service: Service) -> ActionRequest:
+    """As far as the request of the first member predicts it."""
+    return replace(
+        first,
+        target=member.name,
+        params={"version": member.version},
+        group=service.group,
+        substrate=service.substrate,
+        identity={},
+        evidence=Evidence(facts={"unconfirmed": member.unconfirmed}),
+        revision=None,
+    )
+
+
+def in_order(members: Sequence[Member], services: Mapping[str, Service], checked: set[str]) -> tuple[Member, ...]:
+    """Sort by dependencies, and name them. `checked` have a health check.
+
+    Nothing shows whether a member without one can work, so it waits for the others, unless they need it.
+    """
+    by_name = {each.name: each for each in members}
+    after = {name: [each for each in _needs(name, services) if each in by_name] for name in by_name}
+    needed = {name for names in after.values() for name in names}
+    behind = {name: [] if name in checked | needed else sorted(checked - {*after[name]}) for name in by_name}
+    sorter = TopologicalSorter({name: after[name] + behind[name] for name in by_name})
+    sorter.prepare()
+    names: list[str] = []
+    while ready := sorter.get_ready():
+        names += sorted(ready, key=lambda name: (not by_name[name].stepped, name))
+        sorter.done(*ready)
+    return tuple(replace(by_name[name], after=tuple(after[name]), behind=tuple(behind[name])) for name in names)
+
+
+def _needs(name: str, services: Mapping[str, Service]) -> list[str]:
+    found = list(services[name].depends_on)
+    for each in filter(services.__contains__, found):  # grows while it is walked
+        found += [other for other in services[each].depends_on if other not in found]
+    return found

@@ -1,0 +1,91 @@
+"""How far the other members of an application are, and what one member may therefore do. Pure.
+
+All members pull, then each backs up in turn, then each runs its jobs, and only then are replicas replaced, in the order
+of the dependencies.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from fleetwarden.domain.lifecycles import Phase
+from fleetwarden.domain.records import Record
+from fleetwarden.domain.rollout_state import JobProgress, Rollout, Stage
+from fleetwarden.domain.rollouts.applications import Application, Member
+from fleetwarden.domain.rollouts.releases import Release
+
+__all__ = ["Others", "Progress", "others_of"]
+
+_TASKS = {Stage.PULL: "pull its image", Stage.BACKUP: "back up", Stage.JOBS: "run its jobs"}
+
+
+class Progress(Record):
+    """One member's part of a release. `release` is None until it has begun."""
+
+    release: Release | None = None
+    rollout: Rollout | None = None
+
+    @property
+    def stage(self) -> Stage:
+        return Stage.PULL if self.release is None else Stage.REPLACE if self.rollout is None else self.rollout.stage
+
+    @property
+    def is_rolling(self) -> bool:
+        return self.release is not None and self.release.phase is Phase.ROLLING
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether its action has ended with every replica on the new version, or on its way there."""
+        if self.release is None or self.is_rolling:
+            return False
+        return self.release.phase is not Phase.CANCELLED if self.rollout is None else self.rollout.halt is None
+
+    @property
+    def has_failed(self) -> bool:
+        return self.release is not None and self.release.failure is not None and self.release.phase is not Phase.KEPT
+
+
+class Others(Record):
+    """The other members, as one sees them. `holds` says why it may not begin a stage yet."""
+
+    holds: Mapping[Stage, str] = {}
+    jobs: tuple[str, ...] = ()  # that they have run
+    changed: bool = False  # one has begun a job or a replica
+    failed: str = ""  # the name of one
+    cancelled: str = ""
+    absent: str = ""  # one that should have begun
+
+
+def others_of(application: Application, name: str, progress: Mapping[str, Progress]) -> Others:
+    own = application.member(name)
+    assert own is not None
+    others = {each: progress[each.name] for each in application.members if each is not own}
+    rollouts = [each.rollout for each in others.values() if each.rollout is not None]
+    jobs = tuple(job for each in rollouts for job, state in each.jobs.items() if state is JobProgress.DONE)
+    migrated = bool(jobs or ((mine := progress[name].rollout) is not None and mine.jobs))
+    earlier = application.members[: application.members.index(own)]
+
+    def hold(stage: Stage) -> str:
+        for member, its in others.items():
+            in_turn = its.stage == stage and stage is not Stage.REPLACE and member in earlier
+            if member.stepped and not its.is_complete and (its.stage < stage or in_turn):
+                return f"waiting for {member.name} to {_TASKS[its.stage]}"
+        first = {*own.after, *(() if migrated else own.behind)} if stage is Stage.REPLACE else set()
+        waiting = (each.name for each, its in others.items() if each.name in first and not _is_ready(each, its))
+        return next((f"waiting for {each} to be updated first" for each in waiting), "")
+
+    ended = (each.name for each, its in others.items() if its.release and not (its.is_rolling or its.is_complete))
+    return Others(
+        holds={stage: reason for stage in Stage if stage is not Stage.PULL and (reason := hold(stage))},
+        jobs=jobs,
+        changed=any(each.jobs or each.replacing for each in rollouts),
+        failed=next((each.name for each, its in others.items() if its.has_failed), ""),
+        cancelled=next(ended, ""),
+        absent=next((each.name for each, its in others.items() if each.stepped and its.release is None), ""),
+    )
+
+
+def _is_ready(member: Member, progress: Progress) -> bool:
+    """A rollout awaits each replica. An orchestrator has only accepted the version when its action ends."""
+    release = progress.release
+    return progress.is_complete and release is not None and (member.stepped or release.ready_at is not None)
