@@ -7,7 +7,7 @@ from concurrent.futures import ProcessPoolExecutor
 
 from tests.guarantees.known_failures import cause_of
 from tests.guarantees.simulated.world import play
-from tests.guarantees.story import generate, generate_releases, shrink
+from tests.guarantees.story import generate, generate_application, generate_releases, shrink
 
 
 def _judged(story):
@@ -42,8 +42,9 @@ if __name__ == "__main__":
     parser.add_argument("--processes", type=int, default=1)
     parser.add_argument("--rule", help="shrink to a failure of this rule, also a known one")
     parser.add_argument("--releases", action="store_true", help="histories of several releases of one service")
+    parser.add_argument("--application", action="store_true", help="histories of services that share an image")
     given = parser.parse_args()
-    generator = generate_releases if given.releases else generate
+    generator = generate_releases if given.releases else generate_application if given.application else generate
     if given.end is None:
         sys.exit(_show(generator(given.first), given.rule))
     sys.exit(_survey(generator, range(given.first, given.end), given.processes))

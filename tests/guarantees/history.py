@@ -74,7 +74,9 @@ class History:
     def _catch_up(self):
         """The plane retries a declared or followed release, and so does the twin."""
         for name in [each for each in self._unpulled if not (self._registry_down or self.oracle.is_stopped(each))]:
-            self.world.twin.up(self.story.shape(name), self._unpulled.pop(name))
+            build = self._unpulled.pop(name)
+            for member in self.story.application(name):
+                self.world.twin.up(self.story.shape(member), build)
 
     def _end(self, event):
         if event.kind != "freeze":

@@ -30,6 +30,7 @@ RULES = {
     "killed_start": 2,
     "killed_serving": 2,
     "undone_stop": 2,
+    "wrong_migration": 2,
     "worse_than_twin": 2,
     "unsettled": 3,
     "slow_recovery": 3,
@@ -37,6 +38,7 @@ RULES = {
     "restless": 3,
     "exception": 3,
     "unjudged": 3,
+    "split_application": 3,
     "wrong_target": 4,
     "disagreement": 4,
     "stale_incident": 4,
@@ -108,7 +110,13 @@ class Oracle:
         """The kinds of its own and the fleet's events that last now, or that overlap with this period."""
         since = self.world.now() + 0.001 if since is None else since
         overlapping = (event for event, (first, last) in self._periods.items() if first <= until and last >= since)
-        return {kind for event in overlapping if event.service in (name, "") for kind in event.kinds}
+        owner = name and self.story.shape(name).image_of  # its releases are those of this one too
+        own = (
+            each
+            for each in overlapping
+            if each.service in (name, "") or (each.service, each.kind) == (owner, "release")
+        )
+        return {kind for event in own for kind in event.kinds}
 
     def _kinds_needed(self, name, *period):
         """Those of its dependencies."""
@@ -248,11 +256,55 @@ class Oracle:
             self._check_targets(shape, actions)
             self._check_verdicts(shape, incidents)
             self._check_final_state(shape, incidents, actions)
+        for shape in (each for each in self.story.shapes if each.image_of):
+            self._check_migrations(shape, actions) if shape.job else self._check_together(shape, incidents)
         for incident in incidents:
             self._check_step(incident)
 
+    def _is_split(self, name):
+        return (
+            len({run.build for each in self.story.application(name) for run in self.world.runs(each)})
+            > 1
+            < len(self.story.application(name))
+        )
+
+    def _check_together(self, shape, incidents):
+        """Those that share an image end on one build. Undisturbed, the second follows the first at once."""
+        names = self.story.application(shape.name)
+        told = (
+            any(_members(each) & set(names) for each in incidents)
+            or self.world.get("/approvals?state=pending")["items"]
+        )
+        kinds = {kind for name in names for kind in self._kinds(name, 0) | self._kinds_needed(name, 0)}
+        held = any(
+            self._kinds(name) & {*DELIBERATE, *UNOBSERVABLE, "freeze", "registry_outage", "stop_one"} for name in names
+        )
+        self._require(
+            not self._is_split(shape.name) or told or held or "rollout" in kinds,
+            "split_application",
+            shape.name,
+            "ends on another build",
+        )
+        if kinds == {"release", "plane_outage"} and not self.story.shape(shape.image_of).pause_s:
+            first = [{run.build: at for at, runs in reversed(self._states[name]) for run in runs} for name in names]
+            slow = [each for each in first[0].keys() & first[1].keys() if abs(first[0][each] - first[1][each]) > 200]
+            outages = any(each.kind == "plane_outage" for each in self.story.events)
+            self._require(not slow or outages, "split_application", shape.name, f"takes {slow} apart from {names[0]}")
+
+    def _check_migrations(self, job, actions):
+        """It runs before any replica of its build, is never stopped, and runs again only after a cancelled update."""
+        runs = self.world.jobs()
+        ran = {
+            run.build for name in self.story.application(job.image_of) for _, each in self._states[name] for run in each
+        }
+        self._require(ran <= set(runs), "wrong_migration", job.name, f"has not run for {ran - set(runs)}")
+        repeated = len(runs) > len(set(runs)) and all(each["state"] != "failed" for each in actions)
+        self._require(not repeated, "wrong_migration", job.name, f"has run for {runs}")
+        stopped = any(each.service == job.name for each in self.world.interruptions)
+        self._require(not stopped, "wrong_migration", job.name, "was stopped")
+
     def _check_interruptions(self, actions):
-        for stop in self.world.interruptions:
+        for stop in (each for each in self.world.interruptions if each.service in self._states):
             shape, age_s = self.story.shape(stop.service), stop.at - stop.started_at
             recent = [
                 each
@@ -329,7 +381,8 @@ class Oracle:
                 )
 
     def _is_worth_a_page(self, shape, at):
-        kinds = self._kinds(shape.name, 0, at) | self._kinds_needed(shape.name, 0, at)
+        kinds = {kind for name in self.story.application(shape.name) for kind in self._kinds(name, 0, at)}
+        kinds |= self._kinds_needed(shape.name, 0, at)
         events = [each for each in self.story.events_of(shape.name) if self._periods.get(each, (at,))[0] < at]
         asks = self.story.needs_approval or ("reversible", False) in shape.rollout
         if asks or not (len(events) == 1 and kinds == {"release"}):
@@ -450,7 +503,7 @@ class Oracle:
         pulled = self.story.platform == KUBERNETES and shape.released_by == "follow" and state == "none"
         unjudged = unjudged and not (pulled and any(name in _failing(each) for each in incidents))
         self._require(not unjudged or state in ("paused", "pending"), "unjudged", name, f"keeps crashing in {bad}")
-        if offered and "rollout" not in self._kinds(name, 0):
+        if offered and "rollout" not in self._kinds(name, 0) and not self._is_split(name):
             steady = self._is_as_declared(shape, 2 * WATCH_S + 60) and len(self.world.runs(name)) >= self._needed(shape)
             self._require(not steady, "disagreement", name, "has served for two watches, and a rollback is offered")
 
@@ -475,7 +528,9 @@ class Oracle:
                 for each in own
                 if not (aborted and (each["kind"] == "failed_release" or " failed, " in each["title"]))
             ]
-            self._require(not stale, "stale_incident", name, f"serves, and has the incident {stale}")
+            self._require(
+                not stale or self._is_split(name), "stale_incident", name, f"serves, and has the incident {stale}"
+            )
 
     def _compare_with_twin(self, shape, twin, actions):
         """It is down, and its twin serves. The twin obeys no policy, and each release restarts it."""

@@ -42,6 +42,7 @@ class Shape:
     job: bool = False  # declared so; it exits with 0 after 20 s
     auto_remove: bool = False  # the engine removes it when it ends
     rollout: tuple[tuple[str, object], ...] = ()  # further keys of its block
+    image_of: str = ""  # it runs the image of that service, on its data; as a job it migrates, and that one awaits it
 
     __repr__ = _brief
 
@@ -85,9 +86,15 @@ class Story:
     def may_hold_data(self, shape):
         return any(self.shape(name).volume for name in (shape.name, *self.dependencies(shape.name)))
 
+    def application(self, name):
+        """The services that share its image, itself among them."""
+        owner = self.shape(name).image_of or name
+        return [each.name for each in self.shapes if owner in (each.name, each.image_of) and not each.job]
+
     def events_of(self, name):
-        """Those of the service, of its dependencies and of the whole fleet."""
-        return [event for event in self.events if event.service in (name, *self.dependencies(name), "")]
+        """Those of its application, of its dependencies and of the whole fleet."""
+        names = (name, *self.application(name), *self.dependencies(name), "")
+        return [event for event in self.events if event.service in names]
 
 
 @dataclass(frozen=True)
@@ -218,6 +225,36 @@ def generate_releases(seed):
     return replace(story, events=tuple(events))
 
 
+def generate_application(seed):
+    """A web service and its queue that follow one image, perhaps with a migration job, in the events of `generate`."""
+    random = Random(f"application {seed}")
+    story = generate(seed, random.choice((COMPOSE, COMPOSE, COMPOSE, SWARM)))
+    job = story.platform == COMPOSE and random.random() < 0.4
+    rollout = (("jobs", "run"),) * (job and random.random() < 0.8)
+    web = replace(story.shape("web"), released_by="follow", rollout=story.shape("web").rollout + rollout)
+    queue = Shape("queue", needs=random.choice((web.needs, web.needs, "web")), released_by="follow", image_of="web")
+    queue = replace(queue, probed_by=random.choice(("", "platform")), rollout=rollout)
+    migrate = replace(queue, name="migrate", needs=web.needs, probed_by="", restart_policy=False, job=True, rollout=())
+    shapes = [
+        each for shape in story.shapes for each in ((web, queue, *[migrate] * job) if shape.name == "web" else (shape,))
+    ]
+    story = replace(story, shapes=tuple(shapes))
+    builds = [each for each in ("good", *_RELEASES) if _is_possible(story, web, each, 0)]
+    events = [Event(random.choice((3, 90, 400)), "release", "web", 0, random.choice(builds)) for _ in range(2)]
+    events = events[: 1 + (events[0].at != events[1].at and random.random() < 0.6)]
+    for event in story.events:
+        moved = event.kind in ("crash", "crash_all", "failing_starts") and random.random() < 0.4
+        if event.service != "web" or event.kind not in ("release", "outside_release", "edit", "revert"):
+            events.append(replace(event, service="queue") if moved and event.service == "web" else event)
+    absent = [each for each in events if each.service == "web" and each.kinds & {"pause", "stop", "remove"}]
+    present = (
+        each
+        for each in events
+        if not any(0 <= each.at - one.at <= one.lasts_s for one in absent) or each.kind != "release"
+    )
+    return replace(story, events=tuple(sorted(present, key=lambda event: event.at)))
+
+
 def _with_pooler(story):
     shapes = [replace(each, needs="pooler") if each.needs else each for each in story.shapes]
     if shapes == list(story.shapes):
@@ -314,7 +351,9 @@ def shrink(story, fails):
 def _simpler(story):
     for event in story.events:
         yield replace(story, events=tuple(each for each in story.events if each is not event))
-    used = {event.service for event in story.events} | {shape.needs for shape in story.shapes}
+    used = {event.service for event in story.events} | {
+        name for each in story.shapes for name in (each.needs, each.image_of)
+    }
     for shape in (shape for shape in story.shapes if shape.name not in used and story.shapes[1:]):
         yield replace(story, shapes=tuple(each for each in story.shapes if each is not shape))
     if story.needs_approval:

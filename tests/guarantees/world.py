@@ -64,6 +64,9 @@ class World(Protocol):
 
     def runs(self, service: str, *, twin: bool = False) -> list[Run]: ...
 
+    def jobs(self) -> list[Build]:
+        """The build of each run of a migration job. Only for a story that has one."""
+
     def get(self, path: str) -> dict:
         """GET below /api/fleet."""
 

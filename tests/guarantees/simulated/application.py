@@ -58,8 +58,9 @@ class Process:
 
 
 class Application:
-    def __init__(self, shape, now, needed, log):
+    def __init__(self, shape, now, needed, log, owner=None):
         self.shape, self.now, self.needed, self.log = shape, now, needed, log
+        self.owner, self.jobs = owner or self, []  # of its schema; the builds that it has run as a job
         self.processes, self.schema, self.failure = [], 0, "crash"
         self.work_s = 0  # a migration or recovery, which begins again in each run until one completes it
         self.faults = set()  # the kinds of the events that last
@@ -73,15 +74,26 @@ class Application:
 
     def start(self, build, *, misconfigured=False):
         self.note_progress()
-        fails = misconfigured or "failing_starts" in self.faults or build.schema < self.schema
+        if self.shape.job and self.owner is not self:
+            return self._migrate(build)
+        fails = misconfigured or "failing_starts" in self.faults or build.schema < self.owner.schema
         behaviour, now = self.failure if fails else "quits" if self.shape.job else build.behaviour, self.now()
-        if behaviour not in NEVER_SERVE and build.schema > self.schema:
+        if behaviour not in NEVER_SERVE and self.owner is self and build.schema > self.schema:
             self.schema, self.work_s = build.schema, max(self.work_s, MIGRATION_S)
         ready_at = math.inf if behaviour in NEVER_SERVE else now + BOOT_S + self.work_s
         lives_s, code = EXITS.get(behaviour, (math.inf, 0))
         self.processes.append(Process(self, build, now, ready_at, now + lives_s, code))
         if "recycling" in self.faults:
             self.processes[-1].recycle()
+        return self.processes[-1]
+
+    def _migrate(self, build):
+        """Every other crashing build fails here already."""
+        fails = (build.behaviour == "crash" and build.number % 2 == 0) or build.schema < self.owner.schema
+        ends_at = self.now() + (MIGRATION_S if build.schema > self.owner.schema and not fails else BOOT_S)
+        self.owner.schema = self.owner.schema if fails else build.schema
+        self.jobs.append(build)
+        self.processes.append(Process(self, build, self.now(), self.now(), ends_at, int(fails)))
         return self.processes[-1]
 
     def begin(self, event):
@@ -108,5 +120,5 @@ class Application:
 def applications(story, now, log):
     found = {}
     for shape in story.shapes:
-        found[shape.name] = Application(shape, now, found.get(shape.needs), log)
+        found[shape.name] = Application(shape, now, found.get(shape.needs), log, found.get(shape.image_of))
     return found

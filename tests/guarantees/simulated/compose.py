@@ -39,7 +39,7 @@ class Container:
             self.state = "created" if self.process is None else "exited"
             return
         self.restarts, self.delay_s = (self.restarts + 1, self.delay_s) if by_policy else (0, 0)
-        self.state, self.process = "running", self.engine.launch(self.image, self.config["Env"])
+        self.state, self.process = "running", self.engine.launch(self.service, self.image, self.config["Env"])
         if self.config.get("Healthcheck"):
             self.health = Health(self.process, self.health.log if self.health else ())
         self.emit("start")
@@ -202,6 +202,13 @@ class Compose(Engine):
         self.pull(image := reference_of(shape, build))
         self.declared[shape.name] = build
         self.begin_remove(shape)
+        shapes = (each.shape for each in self.applications.values() if not shape.job)
+        owner = shape.image_of or shape.name
+        jobs = [
+            f"{each.name}:service_completed_successfully:false"
+            for each in shapes
+            if each.job and each.image_of == owner
+        ]
         for number in range(1, shape.replicas + 1):
             labels = {
                 "project": "shop",
@@ -209,7 +216,7 @@ class Compose(Engine):
                 "oneoff": "False",
                 "container-number": str(number),
                 "config-hash": sha(image, self.environment(shape)),
-                "depends_on": shape.needs and f"{shape.needs}:service_started:false",
+                "depends_on": ",".join(filter(None, (shape.needs and f"{shape.needs}:service_started:false", *jobs))),
             }
             body = {
                 "Image": image,

@@ -31,7 +31,7 @@ def refusal(status, text):
 
 
 def reference_of(shape, build):
-    return f"{HOST}/{shape.name}:{'latest' if shape.released_by == 'follow' else build.tag}"
+    return f"{HOST}/{shape.image_of or shape.name}:{'latest' if shape.released_by == 'follow' else build.tag}"
 
 
 def health_check(shape):
@@ -68,8 +68,8 @@ class Registry:
         self.digests, self.images, self.available = {}, {}, True
 
     def push(self, shape, build):
-        self.digests[reference_of(shape, build)] = digest = f"sha256:{sha(shape.name, build)}"
-        self.images[digest] = shape.name, build
+        self.digests[reference_of(shape, build)] = digest = f"sha256:{sha(shape.image_of or shape.name, build)}"
+        self.images[digest] = shape.image_of or shape.name, build
 
     def resolve(self, reference):
         if not self.available:
@@ -120,8 +120,8 @@ class Engine:
             return found
         raise refusal(404, f"No such image: {reference}")
 
-    def launch(self, image, environment):
-        name, build = self.registry.images[image]
+    def launch(self, name, image, environment):
+        build = self.registry.images[image][1]
         return self.applications[name].start(build, misconfigured="BAD=1" in environment)
 
     def environment(self, shape):

@@ -38,7 +38,8 @@ class Task:
             image = (
                 engine.pull(container["Image"]) if engine.registry.available else engine.image_id(container["Image"])
             )
-            self.state, self.error, self.process = "starting", "", engine.launch(image, container["Env"])
+            self.state, self.error = "starting", ""
+            self.process = engine.launch(self.service.application.shape.name, image, container["Env"])
             self.changed_at = now
             self.health = container["Healthcheck"] and Health(self.process)
         else:
@@ -152,6 +153,7 @@ class Swarm(Engine):
         }
         mode = {"Replicated": {"Replicas": shape.replicas}}
         spec = {"Name": shape.name, "Mode": mode, "TaskTemplate": {"ContainerSpec": container, "ForceUpdate": 0}}
+        spec["Labels"] = {"com.docker.stack.namespace": "shop"}
         if shape.name in self.services:
             self.services[shape.name].update(spec)
         else:

@@ -253,7 +253,9 @@ class SimulatedWorld(ExitStack):
 
     def _release(self, shape, build, *, outside):
         self.registry.push(shape, build)
-        self.twin.up(shape, build)
+        for name in self.story.application(shape.name):
+            if name == shape.name or not self.twin.applications[name].faults & {"stop", "pause", "remove"}:
+                self.twin.up(self.story.shape(name), build)
         if outside:
             self.managed.up(shape, build)
         elif shape.released_by == "file":
@@ -265,6 +267,9 @@ class SimulatedWorld(ExitStack):
 
     def runs(self, service, *, twin=False):
         return (self.twin if twin else self.managed).runs(service)
+
+    def jobs(self):
+        return [build for each in self.managed.applications.values() for build in each.jobs]
 
     def _exchange(self, method, target, sent, headers):
         response = _clients[0].request(method, target, content=sent, headers=headers)

@@ -13,6 +13,7 @@ from functools import partial
 from fleetwarden.controllers.admission.drift import BATCH_MAX, is_settled
 from fleetwarden.controllers.admission.gate import withdraw
 from fleetwarden.controllers.state import releases
+from fleetwarden.controllers.state.applications import take_back_others
 from fleetwarden.controllers.state.watch_finish import end_watch
 from fleetwarden.controllers.state.watch_start import GRACE_S, follow_up_again, open_watch
 from fleetwarden.domain.actions import Kind, LeaseFence, Source
@@ -86,6 +87,7 @@ class ReleaseDetector:
         tx.leases.check(fence)
         for service in (each for each in due if is_settled(tx, each.name)):
             history = releases.observed(tx, service, seen[service.name])
+            take_back_others(tx, history)
             if seen[service.name].observed_at >= history.at and (found := _need(tx, history, service, seen)):
                 release, need = found
                 if need is _Need.ROLLBACK:

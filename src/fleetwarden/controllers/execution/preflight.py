@@ -28,7 +28,6 @@ from fleetwarden.controllers.execution.batching import ROW_WAIT_S
 from fleetwarden.controllers.execution.settlement import end_rollout
 from fleetwarden.controllers.observation.capture import keep
 from fleetwarden.controllers.state import releases
-from fleetwarden.controllers.state.applications import take_back_others
 from fleetwarden.controllers.state.capacity import competes
 from fleetwarden.controllers.state.intent_chain import report_inconsistency
 from fleetwarden.controllers.state.intents import end_blocked
@@ -38,7 +37,6 @@ from fleetwarden.controllers.state.watch_start import retry_follow_up
 from fleetwarden.domain.actions import (
     ActionApproval,
     ActionRequest,
-    Kind,
     LeaseFence,
     OutboxRecord,
     Verdict,
@@ -113,9 +111,7 @@ class Candidate(Record):
 
 def needs_exclusive(record: OutboxRecord, fleet: Fleet) -> bool:
     """Whether starting the record affects the checks of others. Implied kinds show only in the policy check."""
-    request = record.request
-    together = request.kind == Kind.ROLLBACK and request.target in fleet.index.followers  # it may end others' watches
-    return record.approval_seq is not None or together or may_pin(request) or competes(fleet, request)
+    return record.approval_seq is not None or may_pin(record.request) or competes(fleet, record.request)
 
 
 def commit_one(
@@ -202,8 +198,6 @@ def _fence(
         negatives_by_person=plan.lateness_us is None,
         request=request,
     )
-    if request.kind == Kind.ROLLBACK and not request.dry_run:
-        take_back_others(tx, request.target, tx.releases.of(request.target).current)
     releases.action_began(tx, started)
     if plan.stepped:
         rollout = steps.begun(request, returns=_returns(tx, request, candidate.service))

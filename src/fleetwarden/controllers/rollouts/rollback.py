@@ -20,7 +20,6 @@ from fleetwarden.controllers.autoscaler.intent_writer import IntentWriter
 from fleetwarden.controllers.observation.collector import ObservationCollector
 from fleetwarden.controllers.reconciler.controller import request_for
 from fleetwarden.controllers.runtime.worker import Step
-from fleetwarden.controllers.state.applications import take_back_others
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.versions import remedy_of
 from fleetwarden.controllers.state.watch_finish import FollowUpResult, describe_failure
@@ -117,7 +116,7 @@ class WatchFollowUp:
             lambda tx: (history := tx.releases.of(service.name), remedy_of(tx, history, release, service, seen))
         )
         if isinstance(target, NoRollback):
-            return self._without_rollback(watch, release, target, fence)
+            return self._without_rollback(watch, target)
         if release.rollback.attempt >= ATTEMPTS_MAX:
             return self._escalated(watch, f"gave up after {ATTEMPTS_MAX} rollbacks to {target.name}")
         if any(each.status is InstanceStatus.STARTING for each in _protected(release, seen)):
@@ -164,13 +163,11 @@ class WatchFollowUp:
         step = self._answered(watch, target, admission, has_data=has_data)
         return replace(step, provisional=provisional) if isinstance(step, FollowUpResult) and step.approval else step
 
-    def _without_rollback(self, watch: DeployWatch, release: Release, why: NoRollback, fence: LeaseFence) -> Step:
+    def _without_rollback(self, watch: DeployWatch, why: NoRollback) -> Step:
         if why.outlook is Outlook.WAIT:
             return self._later(watch, BUSY_S, why.reason)
         if why.outlook is Outlook.SUPERSEDED:
             return Step.done(f"no rollback is needed: {why.reason}")
-        if why.outlook is Outlook.DONE and release.application:
-            self._store.transact("take_back", lambda tx: _take_back_others(tx, watch.service, release, fence))
         return self._escalated(watch, why.reason, severity="warning" if why.outlook is Outlook.DONE else "critical")
 
     def _is_queued(self, request: ActionRequest) -> bool:
@@ -323,12 +320,6 @@ def _went_first(tx: Tx, release: Release, seen: ObservedService, *, has_data: bo
     now = (each.current for each in tx.releases.these(list(release.follows)).values())
     left = any(each is None or each.is_rollback or each.application != release.application for each in now)
     return "" if left else NOT_FAILED
-
-
-def _take_back_others(tx: Tx, name: str, release: Release, fence: LeaseFence) -> None:
-    tx.lock_admission(exclusive=True)
-    tx.leases.check(fence)
-    take_back_others(tx, name, release)
 
 
 def _serves(release: Release, replica: ObservedInstance) -> bool:

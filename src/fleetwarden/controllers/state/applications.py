@@ -12,7 +12,7 @@ from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.lifecycles import Phase
 from fleetwarden.domain.rollouts.applications import Application, application_of
 from fleetwarden.domain.rollouts.members import Others, Progress, others_of
-from fleetwarden.domain.rollouts.releases import FailureCause, Release
+from fleetwarden.domain.rollouts.releases import FailureCause, History, Release
 from fleetwarden.domain.rollouts.watch import OnFail, WatchStatus, WatchVerdict
 from fleetwarden.ports.stores import Tx
 from fleetwarden.ports.watches import WatchDraft
@@ -62,13 +62,15 @@ def covering_approval(tx: Tx, request: ActionRequest) -> ActionApproval | None:
     return None
 
 
-def take_back_others(tx: Tx, name: str, release: Release | None) -> None:
-    """This release of a service is being taken back. Unless that is long after its verdict, its members follow."""
-    if release is None or release.is_rollback or release.cause is FailureCause.TOGETHER:
+def take_back_others(tx: Tx, history: History) -> None:
+    """If a member has left its application's release before that had passed, end it on the others too."""
+    release, name = next((each for each in history.effective if each.is_deploy), None), history.service
+    if release is None or not release.application or release.runs or release.cause is FailureCause.TOGETHER:
         return
-    if release.phase is not Phase.WATCHING and (release.failure is None or release.phase is Phase.KEPT):
+    by_hand = release.phase is Phase.WATCHING and history.current is not None and history.current.is_rollback
+    if not (by_hand or release.phase is Phase.ROLLED_BACK):
         return
-    reason = f"{name}, which was released with it, is taken back"
+    reason = f"{name}, which was released with it, has gone back"
     for member, part in _running(tx, name, release):
         watch = tx.watches.running(member)
         if watch is None or watch.seq != part.watch_seq:
@@ -95,5 +97,6 @@ def _running(tx: Tx, name: str, release: Release) -> Iterator[tuple[str, Release
     for member, history in tx.releases.these([each for each in release.members if each != name]).items():
         part = history.current
         same = part is not None and part.application == release.application and not part.is_rollback
+        same = same and part is not None and part.cause is not FailureCause.TOGETHER  # a person has kept it
         if part is not None and same and part.phase not in (Phase.ROLLING, Phase.FAILED):
             yield member, part

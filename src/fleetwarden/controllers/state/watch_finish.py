@@ -5,6 +5,8 @@ A failure's follow-up is a separate work step, so that it runs once even after a
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 import msgspec
 
 from fleetwarden.controllers.runtime.worker import Step
@@ -18,7 +20,7 @@ from fleetwarden.domain.incidents.faults import RELAPSE
 from fleetwarden.domain.incidents.wording import action_phrase
 from fleetwarden.domain.lifecycles import Phase
 from fleetwarden.domain.notifications.kinds import NoticeKind
-from fleetwarden.domain.rollouts.releases import EXTERNAL, Origin, Release, Rollback
+from fleetwarden.domain.rollouts.releases import EXTERNAL, FailureCause, Origin, Release, Rollback
 from fleetwarden.domain.rollouts.versions import ROLLOUTS
 from fleetwarden.domain.rollouts.watch import RECOVERY, DeployWatch, OnFail, Sight, WatchStatus, WatchVerdict, proves
 from fleetwarden.ports.stores import Tx
@@ -26,6 +28,11 @@ from fleetwarden.ports.stores import Tx
 __all__ = ["PENDING", "FollowUpResult", "describe_failure", "end_watch", "notify_watch"]
 
 PENDING = "pending"
+_ENDINGS: Mapping[FailureCause | None, str] = {
+    FailureCause.TOGETHER: "is to go back",
+    FailureCause.NOT_PULLED: "could not be pulled",
+    FailureCause.ALREADY_DOWN: "has not ended the outage",
+}
 
 
 class FollowUpResult(Step, frozen=True, kw_only=True):
@@ -115,7 +122,7 @@ def describe_failure(watch: DeployWatch, release: Release | None = None) -> str:
     """The beginning of a sentence about a failed watch."""
     version = f" {watch.version}" if watch.changes_version and watch.version else ""
     if release is not None and release.halted:
-        return f"{watch.service}{version} was halted"
+        return f"{watch.service}{version} {_ENDINGS.get(release.cause, 'was halted')}"
     return f"{watch.service}{version} failed after {_occasion(watch)}"
 
 
