@@ -384,7 +384,8 @@ class Oracle:
         kinds = {kind for name in self.story.application(shape.name) for kind in self._kinds(name, 0, at)}
         kinds |= self._kinds_needed(shape.name, 0, at)
         events = [each for each in self.story.events_of(shape.name) if self._periods.get(each, (at,))[0] < at]
-        asks = self.story.needs_approval or ("reversible", False) in shape.rollout
+        migrates = any(each.job and each.image_of in self.story.application(shape.name) for each in self.story.shapes)
+        asks = self.story.needs_approval or ("reversible", False) in shape.rollout or migrates
         if asks or not (len(events) == 1 and kinds == {"release"}):
             drift = shape.autoscaled and "pause" in kinds  # the plane owns its count
             return drift or bool(kinds - HARMLESS) or "pause" in self._kinds_needed(shape.name, 0, at)
@@ -488,6 +489,10 @@ class Oracle:
     def _check_verdicts(self, shape, incidents):
         name, kinds = shape.name, self._kinds(shape.name)
         if kinds & {*DELIBERATE, *UNOBSERVABLE} or self._kinds_needed(name, self.world.now() - 2 * WATCH_S):
+            return
+        if not all(
+            all(self._ready_between(each, self.world.now() - WATCH_S)) for each in self.story.dependencies(name)
+        ):
             return
         failed = self.world.get(f"/watches?state=failed&target={name}&limit=500")["items"]
         bad = {run.build.tag for run in self.world.runs(name) if run.build.behaviour == "late"}

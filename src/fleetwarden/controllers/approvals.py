@@ -55,6 +55,7 @@ from fleetwarden.domain.policy.approvers import progress_of
 from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.policy.external import executed_externally
 from fleetwarden.domain.reconciliation.planner import with_evidence
+from fleetwarden.domain.rollouts.applications import application_of
 from fleetwarden.domain.rollouts.versions import unclear
 from fleetwarden.domain.sharding import covered_by
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
@@ -204,7 +205,9 @@ class ApprovalService:
             self._note(tx, current, by, "rejected", reason)
             _drop_prepared(tx, current, f"{current.id} was rejected by {by}")
             if current.request.kind == Kind.ROLLBACK:
-                releases.rollback_rejected(tx, current.request.target)
+                application = application_of(current.request)
+                for name in (current.request.target,) if application is None else application.names:
+                    releases.rollback_rejected(tx, name)
             note = f"rejected by {by}" + (f": {reason}" if reason else "")
             approval_ended(tx, current, f"{current.id} was {note}")
             return tx.approvals.move(seq, came_from=current.status, to=ApprovalState.REJECTED, note=note)

@@ -57,7 +57,7 @@ def check(world):
     return ran.out
 
 
-def compose(rig, folder, image, names=("web",), follow="digest"):
+def compose(rig, folder, image, names=("web",), follow="digest", project="shop"):
     service = {
         "image": image,
         "network_mode": "none",
@@ -65,7 +65,7 @@ def compose(rig, folder, image, names=("web",), follow="digest"):
         "labels": {"fleetwarden.follow": follow},
     }
     (folder / "compose.yml").write_text(json.dumps({"services": dict.fromkeys(names, service)}))
-    rig.docker("compose", "-p", "shop", "-f", str(folder / "compose.yml"), "up", "-d")
+    rig.docker("compose", "-p", project, "-f", str(folder / "compose.yml"), "up", "-d")
 
 
 def update(world, registry, version, tag="latest", command=SERVES):
@@ -138,9 +138,10 @@ def test_old_updates_are_removed_except_the_rollback_target(world, rig, registry
     assert rig.version("shop-web-1") == "1.2.0"
 
 
-def test_a_broken_image_reaches_one_of_twenty(world, rig, registry, tmp_path):
+def test_a_broken_image_reaches_one_of_twenty_applications(world, rig, registry, tmp_path):
     registry.push("shop", "latest", "1")
-    compose(rig, tmp_path, registry.shop, [f"s{number}" for number in range(20)])
+    for number in range(20):
+        compose(rig, tmp_path, registry.shop, project=f"shop{number}")
     manage(world)
     before = dict(zip(rig.names(), rig.started(*rig.names()), strict=True))
     update(world, registry, "2", command=f"sleep 4; {CRASHES}")
@@ -229,7 +230,7 @@ def test_the_how_to_honours_watchtowers_labels_and_a_migration(world, rig, regis
     eventually(lambda: finished(world, "deploy_service"))
     running = {name: rig.version(f"shop-{name}-1") for name in images.keys() - {"migrate"}}
     assert running == {"told": "a1", "left": "a1", "taken": "b2", "web": "c1", "worker": "c1"}
-    assert "shop-migrate-1 has the same image" in str(approval)
+    assert "it runs its job migrate" in str(approval)
 
 
 def test_a_slow_compose_delays_an_update_and_asks_nobody(world, rig, registry, tmp_path):

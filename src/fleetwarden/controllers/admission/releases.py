@@ -14,6 +14,7 @@ from fleetwarden.controllers.admission.drift import BATCH_MAX, is_settled
 from fleetwarden.controllers.admission.gate import withdraw
 from fleetwarden.controllers.state import releases
 from fleetwarden.controllers.state.applications import take_back_others
+from fleetwarden.controllers.state.escalations import escalate_service
 from fleetwarden.controllers.state.watch_finish import end_watch
 from fleetwarden.controllers.state.watch_start import GRACE_S, follow_up_again, open_watch
 from fleetwarden.domain.actions import Kind, LeaseFence, Source
@@ -34,6 +35,7 @@ from fleetwarden.ports.watches import WatchDraft
 
 __all__ = ["ReleaseDetector"]
 
+REPORTED_WITHIN: Micros = 60 * SECOND
 NEXT_DEPLOY_WITHIN: Micros = 30 * SECOND  # of a cancelled rollout, whose replicas are judged if none follows
 
 
@@ -41,6 +43,7 @@ class _Need(Enum):
     VERDICT = auto()
     RECOVERY = auto()
     ONE_REVISION = auto()  # nothing will complete its rollout
+    INCIDENT = auto()  # its failure has left a mixture, and a stop has ended the incident of that
     ROLLBACK = auto()  # it has failed again, so that needs no approval any more
 
 
@@ -92,6 +95,8 @@ class ReleaseDetector:
                 release, need = found
                 if need is _Need.ROLLBACK:
                     _propose_again(tx, release)
+                elif need is _Need.INCIDENT and release.failure is not None:
+                    escalate_service(tx, service.name, "failed_watch", release.failure.text)
                 else:
                     self._watch(tx, history, release, need, seen[service.name])
 
@@ -140,6 +145,9 @@ def _need(
         again = any(each.restarts > 1 for each in observed.instances) or tx.watches.running(service.name) is None
         if (release.relapsed or (again and has_failed(observed))) and not outage_among(service, seen):
             return release, _Need.ROLLBACK
+    if release.failure is not None and release.phase is Phase.FAILED and mixed and running.healthy:
+        unreported = tx.now() > release.failure.at + REPORTED_WITHIN and not tx.faults.assigned([service.name])
+        return (release, _Need.INCIDENT) if unreported else None
     if release.may_be_kept:
         ready = running.complete and is_healthy(observed) and tx.now() >= release.recheck_at
         return (release, _Need.RECOVERY) if ready and tx.watches.running(service.name) is None else None

@@ -20,6 +20,7 @@ from fleetwarden.controllers.autoscaler.intent_writer import IntentWriter
 from fleetwarden.controllers.observation.collector import ObservationCollector
 from fleetwarden.controllers.reconciler.controller import request_for
 from fleetwarden.controllers.runtime.worker import Step
+from fleetwarden.controllers.state.applications import parts_of
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.versions import remedy_of
 from fleetwarden.controllers.state.watch_finish import FollowUpResult, describe_failure
@@ -31,6 +32,7 @@ from fleetwarden.domain.contract.lifecycle import IntentOperation, SignalSummary
 from fleetwarden.domain.contract.records import RollbackPolicy
 from fleetwarden.domain.fleet import InstanceStatus, Mode, ObservedInstance, ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, Micros, digest, seconds
+from fleetwarden.domain.lifecycles import OPEN_APPROVALS
 from fleetwarden.domain.reconciliation.planner import PlannedAction
 from fleetwarden.domain.rollouts.applications import Application, Member, with_application
 from fleetwarden.domain.rollouts.progression import ATTEMPTS_MAX
@@ -150,6 +152,37 @@ class WatchFollowUp:
             request = replace(
                 request, evidence=replace(request.evidence, facts={**request.evidence.facts, APPROVAL: why})
             )
+        if release.application and (shared := self._with_others(watch, release, request, provisional=provisional)):
+            return shared
+        return self._propose(watch, request, service, target, fence, has_data=has_data, provisional=provisional)
+
+    def _with_others(
+        self, watch: DeployWatch, release: Release, request: ActionRequest, *, provisional: bool
+    ) -> Step | None:
+        """One approval decides for all members of an application."""
+        if release.rejected:
+            return Step.done("the rollback of its application was rejected")
+
+        def open_approvals(tx: Tx) -> list[str]:
+            rollbacks = (each.rollback for each in parts_of(tx, release.application, release.members).values())
+            asked = (each.approval_seq for each in rollbacks if each and (provisional or not each.provisional))
+            return [each.id for each in map(tx.approvals.get, filter(None, asked)) if each.status in OPEN_APPROVALS]
+
+        if (others := self._store.read(open_approvals)) and self._is_queued(request):
+            return self._later(watch, AGAIN_S, f"its rollback is a part of approval {others[0]}", held=True)
+        return None
+
+    def _propose(
+        self,
+        watch: DeployWatch,
+        request: ActionRequest,
+        service: Service,
+        target: Target,
+        fence: LeaseFence,
+        *,
+        has_data: bool,
+        provisional: bool,
+    ) -> Step:
         if (refusal := self._refusal(request, service)) is not None:
             return self._escalated(watch, refusal)
         if (blocker := self._postponed(request)) is not None:

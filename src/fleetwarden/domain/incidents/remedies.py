@@ -52,6 +52,8 @@ def for_block(block: Block, replica: str) -> NextStep:
     action = action_phrase(kind, {})
     remedy, template = _BY_CAUSE.get(block.cause, (Remedy.INSPECT, ""))
     label = template.format(action=action, verb=_VERBS.get(kind, f"{action} it"), ref=block.ref)
+    if kind == Kind.DEPLOY and remedy in (Remedy.PROPOSE, Remedy.BREAK_GLASS):  # the block does not know its version
+        return inspect(block.service, f"Its deploy is blocked until {block.condition}")
     one = replica if kind == Kind.RESTART and remedy in (Remedy.PROPOSE, Remedy.BREAK_GLASS) else ""
     return NextStep(
         action=remedy,

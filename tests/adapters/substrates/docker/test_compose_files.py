@@ -166,16 +166,16 @@ def test_no_request_to_the_service_name_fails_in_a_start_first_deploy(bench, rig
 
 
 @pytest.mark.deep
-def test_a_deploy_that_would_skip_a_migration_requires_approval_until_that_has_run(bench, rig, tmp_path):
+def test_a_deploy_that_runs_a_migration_requires_approval_unless_that_has_run(bench, rig, tmp_path):
     web = {"depends_on": {"migrate": {"condition": "service_completed_successfully"}}}
     job = {"image": IMAGE, "network_mode": "none", "command": ["true"]}
     file = up(rig, tmp_path, web, services={"migrate": job})
-    assert "its job web-migrate-1 has the same image" in bench.see(bench.service()).unconfirmed
+    assert "it runs its job migrate" in bench.see(bench.service()).unconfirmed
     file.write_text(file.read_text().replace(json.dumps(job), json.dumps(job | {"image": NEXT_IMAGE})))
     rig.docker("compose", "-p", "web", "-f", str(file), "up", "migrate")
     assert bench.see(bench.service()).unconfirmed == ""
     succeeds(bench.act(Kind.DEPLOY, bench.service(), version=NEXT_IMAGE))
-    assert "its job web-migrate-1" in bench.see(bench.service()).unconfirmed
+    assert "it runs its job migrate" in bench.see(bench.service()).unconfirmed
 
 
 @pytest.mark.deep
@@ -185,7 +185,7 @@ def test_a_migration_that_was_pruned_is_found_in_the_files_or_else_in_the_labels
     app["depends_on"] = {"migrate": {"condition": "service_completed_successfully"}}
     file = up(rig, tmp_path, {}, services={"migrate": job, "app": app})
     rig.docker("container", "prune", "--force")
-    eventually(lambda: "its job migrate has the same image" in bench.see(bench.service()).unconfirmed)
+    eventually(lambda: "it runs its job migrate" in bench.see(bench.service()).unconfirmed)
     file.unlink()
     awaiting = bench.service(docker={"compose": {"project": "web", "service": "app"}, "trust_clone": True})
     assert "its job migrate was removed, and may have the same image" in bench.see(awaiting).unconfirmed

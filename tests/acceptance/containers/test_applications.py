@@ -1,0 +1,158 @@
+"""The shipped program updates the services of an application together, after their jobs."""
+
+import json
+import signal
+
+import pytest
+
+from tests.acceptance.cli.world import eventually
+from tests.acceptance.containers.test_revisions import finished
+from tests.acceptance.containers.test_updates import (
+    await_states,
+    check,
+    manage,
+    registry,  # noqa: F401 (a fixture)
+)
+from tests.docker_rig import IMAGE
+from tests.registries import SERVES
+from tests.trial.waiting import wait_for
+
+pytestmark = [pytest.mark.needs("docker"), pytest.mark.needs("registry")]
+SERVICE = {"network_mode": "none", "stop_grace_period": "1s", "volumes": ["data:/data"]}
+AWAITS = {"depends_on": {"migrate": {"condition": "service_completed_successfully"}}}
+RUN = {"jobs": "run"}
+MIGRATES = (
+    "echo migrate $$VERSION >>/data/log; while test -e /data/hold; do sleep 0.2; done; "
+    "test $$VERSION != broken || { echo no such column; exit 3; }"
+)
+
+
+class Shop:
+    """Every start and job appends a line to a shared log."""
+
+    def __init__(self, world, rig, images, file):
+        self.world, self.rig, self.images, self.file = world, rig, images, file
+
+    def up(self, *, job=True, **web):
+        self.images.push("shop", "latest", "1")
+        follows = SERVICE | {"image": self.images.shop, "labels": {"fleetwarden.follow": "digest"}}
+
+        def server(name):
+            script = f"echo {name} $VERSION >>/data/log; {SERVES}".replace("$", "$$")
+            return follows | {"command": ["sh", "-c", script]} | (AWAITS if job else {})
+
+        services = {"web": server("web") | web, "worker": server("worker"), "db": SERVICE | {"image": IMAGE}}
+        services["worker"]["depends_on"] = {"web": {"condition": "service_started"}} | (
+            AWAITS["depends_on"] if job else {}
+        )
+        services |= {"migrate": follows | {"command": ["sh", "-c", MIGRATES]}} if job else {}
+        self.file.write_text(json.dumps({"services": services, "volumes": {"data": {}}}))
+        self.compose("up", "-d")
+        eventually(lambda: "worker 1" in self.log())
+        self.in_db("rm /data/log")
+
+    def compose(self, *words):
+        return self.rig.docker("compose", "-p", "shop", "-f", str(self.file), *words)
+
+    def in_db(self, script):
+        return self.rig.docker("exec", "shop-db-1", "sh", "-c", script)
+
+    def log(self):
+        return self.in_db("cat /data/log; true").splitlines()
+
+    def push(self, version):
+        self.images.push("shop", "latest", version)
+        check(self.world)
+
+    def ended(self, count):
+        wait_for(lambda: len(finished(self.world, "deploy_service")) >= count, lambda: self.world.run("updates").out)
+        return finished(self.world, "deploy_service")
+
+    def approval(self):
+        [found] = wait_for(lambda: self.world.ask("/approvals")["items"], lambda: self.world.run("updates").out)
+        return found
+
+
+@pytest.fixture
+def shop(world, rig, registry, tmp_path):  # noqa: F811
+    return Shop(world, rig, registry, tmp_path / "compose.yml")
+
+
+def test_one_approval_runs_a_pruned_job_once_and_then_updates_every_member_in_order(world, rig, shop):
+    shop.up()
+    rig.docker("container", "prune", "--force")
+    manage(world)
+    shop.push("2")
+    approval = shop.approval()
+    assert "it runs its job migrate" in str(approval)
+    assert world.run("approvals", "grant", approval["id"]).code == 0
+    assert shop.ended(2) == ["succeeded"] * 2
+    assert shop.log() == ["migrate 2", "web 2", "worker 2"]
+    assert [each["id"] for each in world.ask("/approvals")["items"]] == [approval["id"]]
+    assert sorted(rig.names()) == [f"shop-{name}-1" for name in ("db", "migrate", "web", "worker")]
+
+
+@pytest.mark.deep
+def test_a_failed_job_leaves_the_old_version_serving_and_the_next_image_arrives(world, rig, shop):
+    shop.up()
+    manage(world, hooks=True, rollout=RUN)
+    started = rig.started("shop-web-1", "shop-worker-1", "shop-migrate-1")
+    shop.push("broken")
+    shop.ended(2)
+    await_states(world, "failed")
+    assert "its job migrate exited with code 3; last output: no such column" in str(world.ask("/actions"))
+    assert (rig.started("shop-web-1", "shop-worker-1", "shop-migrate-1"), len(rig.names())) == (started, 4)
+    shop.push("3")
+    shop.ended(4)
+    await_states(world, "current")
+    assert shop.log() == ["migrate broken", "migrate 3", "web 3", "worker 3"]
+    assert "released outside" not in str(world.ask("/journal"))
+    shop.compose("stop", "web", "worker")
+    shop.compose("start")
+    assert "migrate 1" not in shop.log()
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize("pruned", [False, True])
+def test_a_job_runs_once_although_the_plane_is_killed(world, rig, shop, pruned):
+    shop.up()
+    manage(world, rollout=RUN)
+    shop.in_db("touch /data/hold")
+    shop.push("2")
+    eventually(shop.log)
+    world.planes[-1].ends(signal.SIGKILL)
+    shop.in_db("rm /data/hold")
+    if pruned:
+        rig.docker("wait", "shop-migrate-1_fleetwarden-new")
+        rig.docker("container", "prune", "--force")
+    world.up()
+    assert shop.ended(2) == ["failed" if pruned else "succeeded"] * 2
+    assert shop.log() == ["migrate 2", *["web 2", "worker 2"] * (not pruned)]
+    assert ("its result is unknown" in str(world.ask("/actions"))) == pruned
+
+
+@pytest.mark.deep
+def test_a_pre_start_hook_runs_from_the_new_image_with_the_services_volumes_and_variables(world, rig, shop):
+    hook = {"command": ["sh", "-c", "echo $$WHAT $$VERSION >>/data/log"]}
+    shop.up(job=False, pre_start=[hook], environment={"WHAT": "hook"})
+    manage(world, rollout=RUN)
+    shop.push("2")
+    assert shop.ended(2) == ["succeeded"] * 2
+    assert (shop.log(), len(rig.names())) == (["hook 2", "web 2", "worker 2"], 3)
+
+
+@pytest.mark.deep
+def test_a_set_waits_until_each_of_its_images_has_the_version(world, rig, registry, tmp_path):  # noqa: F811
+    labels = {"fleetwarden.follow": json.dumps({"track": "minor", "set": "shop"})}
+    services = {name: SERVICE | {"image": f"{registry.host}/{name}:1.0.0", "labels": labels} for name in ("api", "ui")}
+    (tmp_path / "compose.yml").write_text(json.dumps({"services": services, "volumes": {"data": {}}}))
+    for name in services:
+        registry.push(name, "1.0.0", "1.0.0")
+    rig.docker("compose", "-p", "shop", "-f", str(tmp_path / "compose.yml"), "up", "-d")
+    manage(world)
+    registry.push("api", "1.1.0", "1.1.0")
+    assert "shop-ui has no version 1.1.0 yet" in " ".join(check(world).split())
+    registry.push("ui", "1.1.0", "1.1.0")
+    check(world)
+    eventually(lambda: finished(world, "deploy_service") == ["succeeded"] * 2)
+    assert [rig.version(f"shop-{name}-1") for name in services] == ["1.1.0"] * 2
