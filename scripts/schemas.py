@@ -65,6 +65,12 @@ def fleet() -> Schema:
             start_allowance_s=SECONDS,
             before=block("command", command=COMMAND, service=TEXT, timeout_s=SECONDS),
             jobs=choice(("ask", "run")),
+            snapshot={
+                "anyOf": [
+                    listed(TEXT),
+                    block("paths", paths=listed(TEXT), max_mb=COUNT, keep=COUNT, timeout_s=SECONDS, image=TEXT),
+                ]
+            },
         ),
         follow={
             "anyOf": [

@@ -417,6 +417,7 @@ class Plane:
             reconciler_lease=self._reconciler_lease,
             image_changes=self._substrates.image_changes,
             expired_images=self._substrates.expired_images,
+            snapshot_keeper=self._substrates.snapshot_keeper,
         )
 
     def _reconciler_lease(self) -> LeaseFence | None:

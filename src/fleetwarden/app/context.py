@@ -22,7 +22,7 @@ from fleetwarden.domain.health import FleetHealthEvidence
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.signals import ScalingSignalProvider
 from fleetwarden.ports.stores import Store
-from fleetwarden.ports.substrates import ImageChange
+from fleetwarden.ports.substrates import ImageChange, SnapshotKeeper
 from fleetwarden.ports.system import Clock, IdSource, Notifier
 
 __all__ = ["Component", "ComponentContext"]
@@ -56,6 +56,7 @@ class ComponentContext:
     refusal: Callable[[ActionRequest, Service], str | None]  # why no actuator here can execute a request
     image_changes: Callable[[Service], Iterator[ImageChange]]  # see `ImagePlanner`
     expired_images: Callable[[Service], Iterator[ImageChange]]
+    snapshot_keeper: Callable[[Service], SnapshotKeeper | None]
 
 
 class Component:

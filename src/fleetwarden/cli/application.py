@@ -35,6 +35,7 @@ from fleetwarden.cli.commands.recover import recover
 from fleetwarden.cli.commands.rollout import rollout
 from fleetwarden.cli.commands.shadow import shadow
 from fleetwarden.cli.commands.signals import signals
+from fleetwarden.cli.commands.snapshots import snapshots
 from fleetwarden.cli.commands.storm import storm
 from fleetwarden.cli.commands.token import tokens
 from fleetwarden.cli.commands.tune import tune
@@ -48,7 +49,7 @@ SUMMARY_MAX = 300  # characters
 SECTIONS = {
     "Get started": "demo init discover import validate up down docs",
     "Inspect": "status incidents explain logs history versions updates plan doctor",
-    "Change a service": "restart start stop scale deploy rollback rollout override adopt reassert action",
+    "Change a service": "restart start stop scale deploy rollback rollout snapshots override adopt reassert action",
     "Policy and safety": "approvals policy freeze storm quarantine recover",
     "Autoscaling": "signals intents shadow handover backtest tune lab campaign",
     "Alerts and notifications": "events playbooks notify messages",
@@ -139,6 +140,7 @@ for _group in (
     approvals,
     override,
     rollout,
+    snapshots,
     action,
     freeze,
     storm,

@@ -8,7 +8,7 @@ from enum import IntEnum, StrEnum, auto
 from fleetwarden.domain.identifiers import JsonValue, Micros
 from fleetwarden.domain.records import Record
 
-__all__ = ["CheckState", "Halt", "JobProgress", "Rollout", "Stage", "Step", "Verb"]
+__all__ = ["SNAPSHOT_VERBS", "CheckState", "Halt", "JobProgress", "Rollout", "Stage", "Step", "Task", "Verb"]
 
 
 class Verb(StrEnum):
@@ -16,6 +16,10 @@ class Verb(StrEnum):
 
     PREPARE = auto()  # begin to fetch what the revision needs, such as its image
     BACK_UP = auto()  # create the backup's run, or start it
+    STOP_ALL = auto()  # every replica that it has not replaced
+    RUN_TASK = auto()
+    TIDY = auto()  # after a task
+    START_ALL = auto()  # those replicas again
     CREATE_JOB = auto()
     START_JOB = auto()
     END_JOB = auto()  # clean up after it
@@ -29,13 +33,29 @@ class Verb(StrEnum):
     RESTORE = auto()  # the old copy takes its place again
 
 
+SNAPSHOT_VERBS = frozenset({Verb.STOP_ALL, Verb.RUN_TASK, Verb.TIDY, Verb.START_ALL})
+
+
+class Task(StrEnum):
+    """On the data of a snapshot."""
+
+    CHECK = auto()  # of its size and the free space
+    COPY = auto()
+    RESTORE = auto()
+
+
 class Stage(IntEnum):
-    """The parts of a deploy, in their order."""
+    """The parts of a deploy, in their order. The last two take back one that has stopped every replica."""
 
     PULL = 0
     BACKUP = 10
+    CHECK = 15
+    STOP = 20
+    COPY = 30  # or restore, in a rollback
     JOBS = 40
     REPLACE = 50
+    UNDO = 60
+    RESUME = 70
 
 
 class JobProgress(StrEnum):
@@ -45,11 +65,11 @@ class JobProgress(StrEnum):
 
 
 class Step(Record):
-    """One change to one replica or `job`. `new` selects the copy that a DRAIN, STOP, SWEEP or KILL is for."""
+    """One change to one replica, job or task. `new` selects the copy that a DRAIN, STOP, SWEEP or KILL is for."""
 
     verb: Verb
     new: bool = False
-    job: str = ""
+    job: str = ""  # or task
 
     @property
     def name(self) -> str:
@@ -90,7 +110,14 @@ class Rollout(Record):
     confirmed: tuple[str, ...] = ()
     stage: Stage = Stage.PULL  # that it works on, or waits to begin
     jobs: Mapping[str, JobProgress] = {}  # by name, with those that other members of its application have run
-    untidy: tuple[str, ...] = ()  # the jobs that could not be cleaned up
+    untidy: tuple[str, ...] = ()  # the jobs that could not be cleaned up, and "" for its tasks
+    tasks: tuple[Task, ...] = ()  # that it has completed
+    paths: tuple[str, ...] = ()  # of their data
+    stopped: tuple[str, ...] = ()  # the replicas that it has stopped for a snapshot, and has to leave running
+    stopped_at: Micros = 0
+    quiet_until: Micros = 0  # that stop is no outage until then
+    refused: str = ""  # why its last task or stop could not begin
+    restoring: bool = False  # its data may be half restored
     replacing: bool = False  # it has begun its first replica
     replica: str = ""  # the one that is being replaced
     start_first: bool = False  # of that replica
@@ -124,5 +151,5 @@ class Rollout(Record):
 
     @property
     def is_at_work(self) -> bool:
-        """Whether it is in the middle of a replica or a job."""
-        return bool(self.replica) or JobProgress.STARTED in self.jobs.values()
+        """Whether it is in the middle of a replica, a job or a snapshot."""
+        return bool(self.replica or self.stopped) or JobProgress.STARTED in self.jobs.values()

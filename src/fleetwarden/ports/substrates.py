@@ -15,6 +15,7 @@ from fleetwarden.domain.actions import OutboxRecord
 from fleetwarden.domain.fleet import Fleet, ObservedService, Service
 from fleetwarden.domain.reconciliation.recovery import Judgement
 from fleetwarden.domain.registry.substrates import SubstrateParser
+from fleetwarden.domain.rollouts.snapshots import Snapshot
 from fleetwarden.ports.actuation import FleetActuator
 from fleetwarden.ports.drain import DrainProvider
 from fleetwarden.ports.evidence import EvidenceSource
@@ -31,6 +32,7 @@ __all__ = [
     "ImagePlanner",
     "ReplicaUsage",
     "ReplicaUsageSource",
+    "SnapshotKeeper",
     "Substrate",
     "SubstrateContext",
     "SubstrateProvider",
@@ -154,6 +156,18 @@ class ImagePlanner(Protocol):
 
         It is called often, so it must be quick when there is none. Raises FleetError.
         """
+
+
+@runtime_checkable
+class SnapshotKeeper(Protocol):
+    """Optional part of a `Substrate` whose rollouts can copy data. Its calls may raise Retryable."""
+
+    def keeps_snapshots(self, service: Service, /) -> bool: ...
+
+    def snapshots(self, service: Service, /) -> Sequence[Snapshot]:
+        """The latest first."""
+
+    def remove_snapshot(self, service: Service, snapshot: Snapshot, /) -> None: ...
 
 
 @runtime_checkable

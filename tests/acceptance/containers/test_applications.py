@@ -20,7 +20,6 @@ from tests.trial.waiting import wait_for
 pytestmark = [pytest.mark.needs("docker"), pytest.mark.needs("registry")]
 SERVICE = {"network_mode": "none", "stop_grace_period": "1s", "volumes": ["data:/data"]}
 AWAITS = {"depends_on": {"migrate": {"condition": "service_completed_successfully"}}}
-RUN = {"jobs": "run"}
 MIGRATES = (
     "echo migrate $$VERSION >>/data/log; while test -e /data/hold; do sleep 0.2; done; "
     "test $$VERSION != broken || { echo no such column; exit 3; }"
@@ -33,9 +32,10 @@ class Shop:
     def __init__(self, world, rig, images, file):
         self.world, self.rig, self.images, self.file = world, rig, images, file
 
-    def up(self, *, job=True, **web):
+    def up(self, *, job=True, jobs="run", **web):
         self.images.push("shop", "latest", "1")
         follows = SERVICE | {"image": self.images.shop, "labels": {"fleetwarden.follow": "digest"}}
+        follows["labels"] |= {"fleetwarden.rollout.jobs": jobs}
 
         def server(name):
             script = f"echo {name} $VERSION >>/data/log; {SERVES}".replace("$", "$$")
@@ -79,9 +79,9 @@ def shop(world, rig, registry, tmp_path):  # noqa: F811
 
 
 def test_one_approval_runs_a_pruned_job_once_and_then_updates_every_member_in_order(world, rig, shop):
-    shop.up()
+    shop.up(jobs="ask")
     rig.docker("container", "prune", "--force")
-    manage(world)
+    manage(world, hooks=True)
     shop.push("2")
     approval = shop.approval()
     assert "it runs its job migrate" in str(approval)
@@ -95,7 +95,7 @@ def test_one_approval_runs_a_pruned_job_once_and_then_updates_every_member_in_or
 @pytest.mark.deep
 def test_a_failed_job_leaves_the_old_version_serving_and_the_next_image_arrives(world, rig, shop):
     shop.up()
-    manage(world, hooks=True, rollout=RUN)
+    manage(world, hooks=True)
     started = rig.started("shop-web-1", "shop-worker-1", "shop-migrate-1")
     shop.push("broken")
     shop.ended(2)
@@ -116,7 +116,7 @@ def test_a_failed_job_leaves_the_old_version_serving_and_the_next_image_arrives(
 @pytest.mark.parametrize("pruned", [False, True])
 def test_a_job_runs_once_although_the_plane_is_killed(world, rig, shop, pruned):
     shop.up()
-    manage(world, rollout=RUN)
+    manage(world, hooks=True)
     shop.in_db("touch /data/hold")
     shop.push("2")
     eventually(shop.log)
@@ -135,7 +135,7 @@ def test_a_job_runs_once_although_the_plane_is_killed(world, rig, shop, pruned):
 def test_a_pre_start_hook_runs_from_the_new_image_with_the_services_volumes_and_variables(world, rig, shop):
     hook = {"command": ["sh", "-c", "echo $$WHAT $$VERSION >>/data/log"]}
     shop.up(job=False, pre_start=[hook], environment={"WHAT": "hook"})
-    manage(world, rollout=RUN)
+    manage(world, hooks=True)
     shop.push("2")
     assert shop.ended(2) == ["succeeded"] * 2
     assert (shop.log(), len(rig.names())) == (["hook 2", "web 2", "worker 2"], 3)

@@ -20,6 +20,7 @@ from fleetwarden.app.rollouts.control import RolloutControl
 from fleetwarden.app.rollouts.operations import QuarantineOperations
 from fleetwarden.app.rollouts.progress import RolloutProgress
 from fleetwarden.app.rollouts.setup import Rollouts
+from fleetwarden.app.rollouts.snapshots import SnapshotOperations
 from fleetwarden.app.updates.setup import Updates
 from fleetwarden.domain.fleet import Fleet
 
@@ -37,6 +38,7 @@ class Components:
         rules = CommandGate(parts.store, parts.configuration)
         self.storms = CircuitBreakerOperations(parts.store, fleet, rules)
         self.quarantining = QuarantineOperations(parts.store, fleet, parts.wakes, rules)
+        self.snapshots = SnapshotOperations(fleet, parts.snapshot_keeper, rules)
         self.rollout_control = RolloutControl(parts.store, fleet, parts.wakes, rules, parts.configuration)
         self.rollout_progress = RolloutProgress(
             parts.store, parts.configuration, parts.sightings, parts.reconciler.standing

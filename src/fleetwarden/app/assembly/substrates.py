@@ -24,6 +24,7 @@ from fleetwarden.ports.substrates import (
     ImageChange,
     ImageKeeper,
     ImagePlanner,
+    SnapshotKeeper,
     Substrate,
     SubstrateContext,
     UsageSource,
@@ -87,6 +88,10 @@ class Substrates:
             yield from substrate.image_changes(verified)
         elif isinstance(substrate, ImageKeeper):
             yield ImageChange("move its tag and remove its old images", partial(_tidy, substrate, verified))
+
+    def snapshot_keeper(self, service: Service) -> SnapshotKeeper | None:
+        substrate: object = self._open[service.substrate] if service.substrate in self.actuators else None
+        return substrate if isinstance(substrate, SnapshotKeeper) and substrate.keeps_snapshots(service) else None
 
     def expired_images(self, service: Service) -> Iterator[ImageChange]:
         substrate: object = self._open[service.substrate] if service.substrate in self.actuators else None

@@ -46,7 +46,7 @@ from fleetwarden.domain.lifecycles import OutboxState
 from fleetwarden.domain.reconciliation.dependencies import dependencies_of
 from fleetwarden.domain.reconciliation.priority import is_urgent
 from fleetwarden.domain.rollouts.steps import is_rolling
-from fleetwarden.domain.rollouts.versions import ROLLOUTS
+from fleetwarden.domain.rollouts.versions import ROLLOUTS, SNAPSHOT
 from fleetwarden.ports.actuation import ActuationCall, FleetActuator
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
@@ -147,6 +147,8 @@ class Executor:
         actuator = self._actuators.get(service.substrate)
         if isinstance(request.params.get("replica"), str) and not service.capabilities.replica_restart:
             return f"bad_params: replicas of {service.name} are addressed by index, such as replica=0"
+        if SNAPSHOT in request.params and not (service.capabilities.stepped and service.capabilities.adopts):
+            return "bad_params: snapshots are for containers and Compose services"
         if request.dry_run or actuator is None:
             return None
         if request.kind not in actuator.kinds:

@@ -28,6 +28,7 @@ from fleetwarden.controllers.execution.batching import ROW_WAIT_S
 from fleetwarden.controllers.execution.settlement import end_rollout
 from fleetwarden.controllers.observation.capture import keep
 from fleetwarden.controllers.state import releases
+from fleetwarden.controllers.state.applications import call_others_back
 from fleetwarden.controllers.state.capacity import competes
 from fleetwarden.controllers.state.intent_chain import report_inconsistency
 from fleetwarden.controllers.state.intents import end_blocked
@@ -199,6 +200,7 @@ def _fence(
         request=request,
     )
     releases.action_began(tx, started)
+    call_others_back(tx, request)
     if plan.stepped:
         rollout = steps.begun(request, returns=_returns(tx, request, candidate.service))
         started = tx.outbox.roll(msgspec.structs.replace(started, rollout=rollout, idle=True))

@@ -44,7 +44,9 @@ def under_policy(
         return rollout, "the registry cannot be read", ""
     if halt := _with_others(context.tx, record, rollout, others):
         return steps.halted(rollout, halt.code, halt.reason), "", ""
-    owed = (rollout.jobs or others.changed) and not rollout.replaced  # its old replicas may no longer work
+    owed = (
+        rollout.jobs or rollout.stopped or others.changed or others.stopped
+    ) and not rollout.replaced  # its old replicas may no longer work
     if reason := _withdrawn(record, rollout, service) or (not owed and _no_longer_offered(context.tx, record, rollout)):
         return steps.halted(rollout, SUPERSEDED, reason), "", ""
     if service.mode is not Mode.LIVE:
@@ -68,13 +70,15 @@ def forbids_rollback(context: PolicyContext, record: OutboxRecord) -> bool:
 
 def _with_others(tx: Tx, record: OutboxRecord, rollout: Rollout, others: Others) -> Halt | None:
     """Why its application does not go on, if it does not."""
+    if (rollout.stopped or others.stopped) and (rollout.replaced or others.served):  # only a rollback undoes that
+        return None
     if others.failed:
         reason = f"the update of {others.failed}, which it moves with, has failed"
         return Halt(code=MEMBER_FAILED if rollout.replacing else SUPERSEDED, reason=reason)
     if others.cancelled and not rollout.replacing:
         return Halt(code=SUPERSEDED, reason=f"the update of {others.cancelled}, which it moves with, has ended")
     late = others.absent and tx.now() > (record.started_at or 0) + JOIN_WITHIN
-    if late and not tx.approvals.open_of(others.absent, Kind.DEPLOY):
+    if late and not tx.approvals.open_of(others.absent, record.request.kind):
         return Halt(code=INCOMPLETE, reason=f"the update of {others.absent}, which it moves with, has not begun")
     return None
 

@@ -34,8 +34,6 @@ from fleetwarden.domain.reconciliation.priority import is_urgent
 from fleetwarden.domain.reconciliation.recovery import after_horizon, may_still_land
 from fleetwarden.domain.rollout_state import Rollout
 from fleetwarden.domain.rollouts import steps
-from fleetwarden.domain.rollouts.applications import application_of
-from fleetwarden.domain.rollouts.members import Others
 from fleetwarden.domain.rollouts.versions import SUPERSEDED
 from fleetwarden.ports.actuation import STEP_S, ActuationCall, Stepper
 from fleetwarden.ports.configuration import ConfigurationSource
@@ -228,8 +226,7 @@ class RolloutController:
         ):
             rollout = replace(rollout, excused_at=max(rollout.excused_at, called.finished_at or 0))
         judged = turn.judge(rollout)
-        application = application_of(record.request) if rollout.release else None
-        others = Others() if application is None else applications.others(tx, application, name)
+        others = applications.others(tx, record.request)
         rollout, held, unapproved = under_policy(context, record, judged, others)
         situation = steps.Situation(
             now=tx.now(),

@@ -10,14 +10,14 @@ from fleetwarden.controllers.state.watch_start import open_watch, step_of
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, OutboxRecord, Source
 from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.lifecycles import Phase
-from fleetwarden.domain.rollouts.applications import Application, application_of
+from fleetwarden.domain.rollouts.applications import application_of
 from fleetwarden.domain.rollouts.members import Others, Progress, others_of
 from fleetwarden.domain.rollouts.releases import FailureCause, History, Release
 from fleetwarden.domain.rollouts.watch import OnFail, WatchStatus, WatchVerdict
 from fleetwarden.ports.stores import Tx
 from fleetwarden.ports.watches import WatchDraft
 
-__all__ = ["covering_approval", "others", "parts_of", "record_of", "take_back_others"]
+__all__ = ["call_others_back", "covering_approval", "others", "parts_of", "record_of", "take_back_others"]
 
 
 def parts_of(tx: Tx, application: str, names: Sequence[str], *, rollback: bool = False) -> dict[str, Release]:
@@ -38,14 +38,18 @@ def record_of(tx: Tx, release: Release | None) -> OutboxRecord | None:
         return None
 
 
-def others(tx: Tx, application: Application, name: str) -> Others:
-    parts = parts_of(tx, application.id, application.names)
+def others(tx: Tx, request: ActionRequest) -> Others:
+    """The members of a rollback wait for each other only if it restores a snapshot."""
+    application, rollback = application_of(request), request.kind == Kind.ROLLBACK
+    if application is None or (rollback and not application.stops_for_s):
+        return Others()
+    parts = parts_of(tx, application.id, application.names, rollback=rollback)
     records = {each: record_of(tx, parts.get(each)) for each in application.names}
     progress = {
         each: Progress(release=parts.get(each), rollout=None if record is None else record.rollout)
         for each, record in records.items()
     }
-    return others_of(application, name, progress)
+    return others_of(application, request.target, progress)
 
 
 def covering_approval(tx: Tx, request: ActionRequest) -> ActionApproval | None:
@@ -68,9 +72,19 @@ def take_back_others(tx: Tx, history: History) -> None:
     if release is None or not release.application or release.runs or release.cause is FailureCause.TOGETHER:
         return
     by_hand = release.phase is Phase.WATCHING and history.current is not None and history.current.is_rollback
-    if not (by_hand or release.phase is Phase.ROLLED_BACK):
-        return
-    reason = f"{name}, which was released with it, has gone back"
+    if by_hand or release.phase is Phase.ROLLED_BACK:
+        _end_on_others(tx, name, release, "has gone back")
+
+
+def call_others_back(tx: Tx, rollback: ActionRequest) -> None:
+    """Part of commit 1. No member restores a snapshot before all have stopped, each in a rollback of its own."""
+    if rollback.kind == Kind.ROLLBACK and (application := application_of(rollback)) and application.stops_for_s:
+        for release in parts_of(tx, application.id, [rollback.target]).values():
+            _end_on_others(tx, rollback.target, release, "goes back to a snapshot")
+
+
+def _end_on_others(tx: Tx, name: str, release: Release, how: str) -> None:
+    reason = f"{name}, which was released with it, {how}"
     for member, part in _running(tx, name, release):
         watch = tx.watches.running(member)
         if watch is None or watch.seq != part.watch_seq:

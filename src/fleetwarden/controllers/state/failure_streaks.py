@@ -18,12 +18,13 @@ from fleetwarden.domain.rollouts.versions import (
     INCOMPLETE,
     JOB_UNAVAILABLE,
     MEMBER_FAILED,
+    SNAPSHOT_FAILED,
 )
 from fleetwarden.ports.stores import Tx
 
 __all__ = ["escalate"]
 
-_HOLD_UPDATES = (IMAGE_MISSING, BACKUP_FAILED, JOB_UNAVAILABLE, INCOMPLETE, MEMBER_FAILED)
+_HOLD_UPDATES = (IMAGE_MISSING, BACKUP_FAILED, JOB_UNAVAILABLE, SNAPSHOT_FAILED, INCOMPLETE, MEMBER_FAILED)
 
 
 def escalate(tx: Tx, record: OutboxRecord, outcome: Outcome) -> bool:

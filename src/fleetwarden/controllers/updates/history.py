@@ -6,14 +6,21 @@ from collections.abc import Collection
 from enum import Enum, auto
 
 from fleetwarden.controllers.state.applications import parts_of
-from fleetwarden.domain.actions import ActionApproval, Kind, Source
+from fleetwarden.domain.actions import ActionApproval, Kind, Outcome, Source
 from fleetwarden.domain.fleet import ServiceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.images import digest_in, same_tag
 from fleetwarden.domain.lifecycles import ApprovalState, Phase
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts.releases import FailureCause, History, Release, running_revisions
-from fleetwarden.domain.rollouts.versions import BACKUP_FAILED, BACKUP_LATER, IMAGE_MISSING, INCOMPLETE, JOB_UNAVAILABLE
+from fleetwarden.domain.rollouts.versions import (
+    BACKUP_FAILED,
+    BACKUP_LATER,
+    IMAGE_MISSING,
+    INCOMPLETE,
+    JOB_UNAVAILABLE,
+    SNAPSHOT_FAILED,
+)
 from fleetwarden.domain.updates.candidates import Follower
 from fleetwarden.ports.stores import Tx
 
@@ -41,6 +48,7 @@ _RETRIED = {  # by the code of a deploy that has changed nothing
     BACKUP_FAILED: (Stage.NOT_PREPARED, ASK_AGAIN),
     BACKUP_LATER: (Stage.POSTPONED, PULL_AGAIN),
     JOB_UNAVAILABLE: (Stage.NOT_PREPARED, ASK_AGAIN),
+    SNAPSHOT_FAILED: (Stage.NOT_PREPARED, ASK_AGAIN),
     INCOMPLETE: (Stage.POSTPONED, PULL_AGAIN),
 }
 
@@ -154,6 +162,11 @@ def _absent(history: History, follower: Follower, digests: Collection[str], requ
     return Attempt(stage=Stage.UNDONE, reason=reason)
 
 
+def _cause(outcome: Outcome) -> str:
+    """A backup's output is not for every reader of the list."""
+    return (outcome.detail if outcome.code == SNAPSHOT_FAILED else outcome.detail.partition("; ")[0])[:300]
+
+
 def _answered(tx: Tx, name: str, digests: Collection[str], requested_at: Micros) -> Attempt | None:
     decision = tx.decisions.latest(Kind.DEPLOY, name, Source.FOLLOW)
     record = tx.outbox.last_called(name)
@@ -161,9 +174,7 @@ def _answered(tx: Tx, name: str, digests: Collection[str], requested_at: Micros)
         ended_at, version = record.finished_at or 0, str(record.request.params.get("version"))
         stage, delay = _RETRIED[outcome.code]
         if digest_in(version) in digests and requested_at < ended_at > tx.now() - delay:
-            reason = (
-                f"on {name}, {outcome.detail.partition('; ')[0][:300]}: see fleetwarden executions show {record.id}"
-            )
+            reason = f"on {name}, {_cause(outcome)}: see fleetwarden executions show {record.id}"
             if stage is Stage.NOT_PULLED:
                 reason = f"{name} could not pull it: {outcome.detail.rpartition(' (')[2].rstrip(')')[:300]}"
             return Attempt(stage=stage, reason=reason, until=ended_at + delay)

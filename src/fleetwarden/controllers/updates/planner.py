@@ -31,6 +31,7 @@ from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.images import digest_in
 from fleetwarden.domain.incidents.model import Fault
 from fleetwarden.domain.lifecycles import OPEN_RECORDS, ApprovalState
+from fleetwarden.domain.reconciliation.planner import identity
 from fleetwarden.domain.rollouts.applications import Application, Member, application_of, in_order, with_application
 from fleetwarden.domain.rollouts.releases import Origin
 from fleetwarden.domain.rollouts.watch import Quarantine
@@ -212,7 +213,7 @@ class UpdatePlanner:
                 continue
             begun = applications.parts_of(self._tx, application.id, application.names)
             for part in (each for each in application.members if each.name in self._members and each.name not in begun):
-                others = applications.others(self._tx, application, part.name)
+                others = applications.others(self._tx, replace(record.request, target=part.name))
                 if not (others.failed or others.cancelled):
                     joining.add(part.name)
                     self._join(
@@ -287,6 +288,7 @@ class UpdatePlanner:
             Member(
                 name=each.name,
                 version=each.update.available,
+                workload=str(identity(each.follower.service).get("selector", "")),
                 stepped=each.follower.service.capabilities.stepped,
                 unconfirmed=each.follower.observed.unconfirmed,
             )
@@ -294,7 +296,9 @@ class UpdatePlanner:
         ]
         checked = {each.name for each in members if any(one.start_period_s for one in each.follower.observed.instances)}
         key = self._request_of(members[0].follower, members[0].update).key
-        return Application(id=key, members=in_order(parts, self._fleet.services, checked))
+        stops_for_s = sum(block.timeout_s for each in members if (block := each.follower.service.rollout.snapshot))
+        ordered = in_order(parts, self._fleet.services, checked, one_first=bool(stops_for_s))
+        return Application(id=key, members=ordered, stops_for_s=stops_for_s)
 
     def _request(self, member: _Member, application: Application | None) -> ActionRequest:
         request = self._request_of(member.follower, member.update)

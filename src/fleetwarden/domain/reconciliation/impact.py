@@ -14,6 +14,7 @@ from fleetwarden.domain.actions import ACTUATED_KINDS, ActionRequest, Kind, Revi
 from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService, Service
 from fleetwarden.domain.rollouts.restoring import rollback_effect
 from fleetwarden.domain.rollouts.revisions import DEFINITION, applies_edits
+from fleetwarden.domain.rollouts.versions import DATA_STAYS, SNAPSHOT
 
 __all__ = ["FACT", "summary_of", "with_impact"]
 
@@ -36,6 +37,11 @@ def with_impact(request: ActionRequest, service: Service, observed: ObservedServ
     touched: list[str] = []
     stops_ready = False
     notes = list(observed.side_effects.get(kind, ()))
+    if SNAPSHOT in params:
+        restores = (
+            f"every replica stops, and its data is replaced by the snapshot {params[SNAPSHOT]} and kept as another"
+        )
+        notes = [*(each for each in notes if each != DATA_STAYS), restores]
     if kind in (Kind.START, Kind.SCALE):
         count = given if type(given := params.get("replicas")) is int else service.replicas
         change, fewest = _resize(count, kind, observed)
@@ -59,7 +65,8 @@ def with_impact(request: ActionRequest, service: Service, observed: ObservedServ
         elif kind == Kind.ROLLBACK and len(chosen) < len(observed.instances) and not stops_ready:
             fewest = observed.ready
         else:
-            fewest = 0 if kind == Kind.STOP or not observed.ready else observed.ready_in_rollout
+            copies = SNAPSHOT in params or (kind == Kind.DEPLOY and service.rollout.snapshot is not None)
+            fewest = 0 if kind == Kind.STOP or copies or not observed.ready else observed.ready_in_rollout
         if not (observed.total or chosen):
             change, notes = "it has no replicas, so none is touched", []
         notes[:0] = filter(None, [_definition_change(request, service, observed, chosen)])

@@ -55,8 +55,11 @@ def _beyond_labels(rollout: Mapping[str, JsonValue], *, hooks: bool) -> str:
     remedy = "declare the service in fleet.yml"
     if isinstance(before := rollout.get("before"), dict) and "service" in before:
         return f"before.service; {remedy}"
+    if isinstance(snapshot := rollout.get("snapshot"), dict) and "image" in snapshot:
+        return f"snapshot.image; {remedy}"
     guarded = next(
-        filter(rollout.__contains__, ("before", "jobs")), "reversible: true" * (rollout.get("reversible") is True)
+        filter(rollout.__contains__, ("before", "jobs", "snapshot")),
+        "reversible: true" * (rollout.get("reversible") is True),
     )
     return "" if hooks or not guarded else f"{guarded}; {remedy}, or give its Docker selector hooks: true"
 

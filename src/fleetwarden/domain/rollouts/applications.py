@@ -25,16 +25,18 @@ class Member(Record, omit_defaults=True):
     name: str
     version: str = ""
     stepped: bool = False
+    workload: str = ""  # as its substrate names it
     after: tuple[str, ...] = ()
     behind: tuple[str, ...] = ()  # those that may migrate the data in their start, so they go first unless a job has
     unconfirmed: str = ""  # see `ObservedService`
 
 
 class Application(Record):
-    """`id` is unique to the release."""
+    """`id` is unique to the release. With `stops_for_s`, all stop for a snapshot, which may take so long."""
 
     id: str
     members: tuple[Member, ...]
+    stops_for_s: float = 0.0
 
     @property
     def names(self) -> tuple[str, ...]:
@@ -67,10 +69,13 @@ def request_of_member(first: ActionRequest, member: Member, service: Service) ->
     )
 
 
-def in_order(members: Sequence[Member], services: Mapping[str, Service], checked: set[str]) -> tuple[Member, ...]:
+def in_order(
+    members: Sequence[Member], services: Mapping[str, Service], checked: set[str], *, one_first: bool
+) -> tuple[Member, ...]:
     """Sort by dependencies, and name them. `checked` have a health check.
 
-    Nothing shows whether a member without one can work, so it waits for the others, unless they need it.
+    Nothing shows whether a member without one can work, so it waits for the others, unless they need it. With
+    `one_first` all wait for the first, so that only that one runs until the release has been ready.
     """
     by_name = {each.name: each for each in members}
     after = {name: [each for each in _needs(name, services) if each in by_name] for name in by_name}
@@ -80,8 +85,10 @@ def in_order(members: Sequence[Member], services: Mapping[str, Service], checked
     sorter.prepare()
     names: list[str] = []
     while ready := sorter.get_ready():
-        names += sorted(ready, key=lambda name: (not by_name[name].stepped, name))
+        names += sorted(ready, key=lambda name: (not by_name[name].stepped, name not in checked, name))
         sorter.done(*ready)
+    for name in names[1:] if one_first else ():
+        behind[name] = sorted({*behind[name], names[0]})
     return tuple(replace(by_name[name], after=tuple(after[name]), behind=tuple(behind[name])) for name in names)
 
 

@@ -6,6 +6,8 @@ from msgspec.structs import replace
 
 from fleetwarden.domain.actions import ActionRequest, Kind, OutboxRecord
 from fleetwarden.domain.fleet import Inactive, InstanceStatus, ObservedInstance, ObservedService, ServiceStatus
+from fleetwarden.domain.identifiers import SECOND
+from fleetwarden.domain.rollout_state import Rollout
 
 __all__ = ["in_rollout", "may_proceed", "supersedes"]
 
@@ -21,6 +23,8 @@ def may_proceed(request: ActionRequest, running: OutboxRecord) -> bool:
     """Whether the request may go ahead between two steps of the rollout."""
     rollout = running.rollout
     assert rollout is not None
+    if rollout.stopped and str(request.params.get("replica")) not in rollout.replaced:  # its data may be incomplete
+        return False
     if request.kind == Kind.RESTART:
         replica = request.params.get("replica")
         touched = rollout.replica if replica is None else str(replica) == rollout.replica
@@ -43,6 +47,8 @@ def in_rollout(observed: ObservedService, running: OutboxRecord) -> ObservedServ
     """The observation without the failures that are only the intermediate states of a replacement."""
     assert running.rollout is not None
     name, observed = running.rollout.replica, replace(observed, stepping=running.rollout.release)
+    if running.rollout.stopped:
+        observed = _in_snapshot(observed, running.rollout, running.id)
     if not any(each.id == name and each.inactive is not Inactive.STOPPING for each in observed.instances):
         return observed
 
@@ -57,3 +63,20 @@ def in_rollout(observed: ObservedService, running: OutboxRecord) -> ObservedServ
         status=ServiceStatus.DEGRADED if observed.status is ServiceStatus.DOWN else observed.status,
         detail=f"{running.id} is replacing {'#' * name.isdecimal()}{name}",
     )
+
+
+def _in_snapshot(observed: ObservedService, rollout: Rollout, action: str) -> ObservedService:
+    """Its replicas count as starting, with the time of the copy as their declared period."""
+    period_s, detail = (rollout.quiet_until - rollout.stopped_at) / SECOND, f"stopped for the snapshot of {action}"
+
+    def stopped(replica: ObservedInstance) -> ObservedInstance:
+        if replica.status is InstanceStatus.UP or replica.id in rollout.replaced:
+            return replica
+        if replica.id != rollout.replica:
+            replica = replace(replica, status=InstanceStatus.STARTING, detail=detail, inactive=None, restart_due="")
+        since = replica.starting_since or rollout.stopped_at
+        return replace(replica, starting_since=since, start_period_s=max(replica.start_period_s, period_s))
+
+    status = ServiceStatus.UP if observed.status is ServiceStatus.UP else ServiceStatus.DEGRADED
+    detail = "; ".join(filter(None, (detail, rollout.waiting)))
+    return replace(observed, instances=tuple(map(stopped, observed.instances)), status=status, detail=detail)

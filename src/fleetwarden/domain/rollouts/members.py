@@ -17,6 +17,14 @@ from fleetwarden.domain.rollouts.releases import Release
 __all__ = ["Others", "Progress", "others_of"]
 
 _TASKS = {Stage.PULL: "pull its image", Stage.BACKUP: "back up", Stage.JOBS: "run its jobs"}
+_TASKS |= {
+    Stage.CHECK: "check its data",
+    Stage.STOP: "stop",
+    Stage.COPY: "copy its data",
+    Stage.UNDO: "restore its data",
+}
+_TASKS |= {Stage.REPLACE: "stop its new replica"}
+_IN_TURN = (Stage.BACKUP, Stage.CHECK, Stage.COPY, Stage.JOBS, Stage.UNDO)
 
 
 class Progress(Record):
@@ -51,6 +59,8 @@ class Others(Record):
     holds: Mapping[Stage, str] = {}
     jobs: tuple[str, ...] = ()  # that they have run
     changed: bool = False  # one has begun a job or a replica
+    stopped: bool = False  # one has stopped for a snapshot
+    served: bool = False  # one has replaced a replica
     failed: str = ""  # the name of one
     cancelled: str = ""
     absent: str = ""  # one that should have begun
@@ -63,24 +73,38 @@ def others_of(application: Application, name: str, progress: Mapping[str, Progre
     rollouts = [each.rollout for each in others.values() if each.rollout is not None]
     jobs = tuple(job for each in rollouts for job, state in each.jobs.items() if state is JobProgress.DONE)
     migrated = bool(jobs or ((mine := progress[name].rollout) is not None and mine.jobs))
+    stopped, served = any(each.stopped_at for each in rollouts), any(each.replaced for each in rollouts)
     earlier = application.members[: application.members.index(own)]
 
     def hold(stage: Stage) -> str:
         for member, its in others.items():
-            in_turn = its.stage == stage and stage is not Stage.REPLACE and member in earlier
-            if member.stepped and not its.is_complete and (its.stage < stage or in_turn):
+            if stage is Stage.RESUME and served and not (its.rollout and its.rollout.restoring):
+                continue
+            in_turn = its.stage == stage and stage in _IN_TURN and member in earlier
+            awaited = its.is_rolling or (its.release is None and stage < Stage.UNDO)
+            idle = stage > Stage.REPLACE and its.rollout is not None and not its.rollout.stopped
+            if member.stepped and awaited and not idle and (its.stage < stage or in_turn):
                 return f"waiting for {member.name} to {_TASKS[its.stage]}"
-        first = {*own.after, *(() if migrated else own.behind)} if stage is Stage.REPLACE else set()
-        waiting = (each.name for each, its in others.items() if each.name in first and not _is_ready(each, its))
+        behind = own.behind if application.stops_for_s or not migrated else ()
+        first = {*own.after, *behind} if stage is Stage.REPLACE else set()
+        left = {
+            each: its for each, its in others.items() if not (stopped and served and its.release and not its.is_rolling)
+        }
+        waiting = (each.name for each, its in left.items() if each.name in first and not _is_ready(each, its))
         return next((f"waiting for {each} to be updated first" for each in waiting), "")
 
     ended = (each.name for each, its in others.items() if its.release and not (its.is_rolling or its.is_complete))
+    halting = (
+        each.name for each, its in others.items() if its.rollout and its.rollout.halt and application.stops_for_s
+    )
     return Others(
         holds={stage: reason for stage in Stage if stage is not Stage.PULL and (reason := hold(stage))},
         jobs=jobs,
         changed=any(each.jobs or each.replacing for each in rollouts),
         failed=next((each.name for each, its in others.items() if its.has_failed), ""),
-        cancelled=next(ended, ""),
+        cancelled=next(ended, "") or next(halting, ""),
+        stopped=stopped,
+        served=served,
         absent=next((each.name for each, its in others.items() if each.stepped and its.release is None), ""),
     )
 

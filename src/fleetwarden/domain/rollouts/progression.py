@@ -119,7 +119,9 @@ def action_ended(
         release, revision=replace(release.revision, definition=definition), at=now, partial=not outcome.ok
     )
     release = replace(release, unrestored=str(outcome.evidence.get(versions.UNRESTORED, ""))[:TEXT_MAX])
-    release = replace(release, migrated=record.rollout is not None and bool(record.rollout.jobs))
+    if (rollout := record.rollout) is not None:
+        snapshot = str(rollout.evidence.get(versions.SNAPSHOT, ""))
+        release = replace(release, migrated=bool(rollout.jobs), stopped_at=rollout.stopped_at, snapshot=snapshot)
     if not watched:
         release = _moved(release, Phase.UNVERIFIED, due=True)
     if record.request.kind == Kind.ROLLBACK:

@@ -106,6 +106,8 @@ class Release(Record, omit_defaults=True):
     members: tuple[str, ...] = ()  # of that one
     follows: tuple[str, ...] = ()  # those of them that it has waited for
     migrated: bool = False  # a job has run before it
+    stopped_at: Micros = 0  # for a snapshot of its application
+    snapshot: str = ""  # the id of that, if it has the data
     in_outage: bool = False  # it is an update of a service that was down for another cause than a release
     verified: bool = False  # it has passed a whole watch with its checks
 

@@ -18,13 +18,15 @@ from msgspec.structs import replace
 
 from fleetwarden.domain.actions import ActionRequest, Kind, Outcome
 from fleetwarden.domain.availability.allowance import CRASHES_TOLERATED, allowance_s
+from fleetwarden.domain.availability.outages import OUTAGE_MIN
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.rollout_state import Halt, JobProgress, Rollout, Stage, Step, Verb
+from fleetwarden.domain.rollout_state import SNAPSHOT_VERBS, Halt, JobProgress, Rollout, Stage, Step, Verb
 from fleetwarden.domain.rollouts.backup import Backup, next_of_backup
 from fleetwarden.domain.rollouts.jobs import Job, next_of_job, open_job
 from fleetwarden.domain.rollouts.members import Others
 from fleetwarden.domain.rollouts.revisions import releases_edit
+from fleetwarden.domain.rollouts.snapshots import Data, after_halt, before_jobs
 from fleetwarden.domain.rollouts.versions import DATA_STAYS, NOT_UP, ROLLOUTS, SHARED_OUTAGE, SUPERSEDED
 from fleetwarden.domain.specs.rollout import RolloutBlock
 
@@ -111,6 +113,7 @@ class View(Record):
     risks: tuple[str, ...] = ()  # to the data, for a person to accept before the first replica
     backup: Backup | None = None  # until the first replica
     jobs: tuple[Job, ...] = ()  # likewise
+    data: Data | None = None  # if it stops every replica for a snapshot
     has_volume: bool = False  # see `ObservedService`
     needs_volume: bool = False
 
@@ -146,7 +149,7 @@ def halted(rollout: Rollout, code: str, reason: str) -> Rollout:
 
 def leaves_gap(rollout: Rollout) -> bool:
     """Whether a replica serves nothing until the rollout goes on."""
-    return _old_is_leaving(rollout) and Verb.START not in rollout.done_at
+    return bool(rollout.stopped) or (_old_is_leaving(rollout) and Verb.START not in rollout.done_at)
 
 
 def next_step(kind: str, rollout: Rollout, view: View, situation: Situation) -> tuple[Rollout, Step | None]:
@@ -154,9 +157,13 @@ def next_step(kind: str, rollout: Rollout, view: View, situation: Situation) -> 
     rollout = replace(rollout, waiting="", until=None, needs_person=False, protected=False)
     rollout = replace(rollout, unapproved=False, unconfirmed=())
     if not rollout.total:
-        restarts = tuple(each.id for each in view.replicas if kind == Kind.RESTART)
+        restarts = tuple(
+            each.id for each in view.replicas if kind == Kind.RESTART or (view.data and kind == Kind.ROLLBACK)
+        )
         ready = tuple(each.id for each in view.replicas if _is(each.old, Life.READY))
         rollout = replace(rollout, restarts=restarts, ready_before=ready)
+    if rollout.stopped or situation.others.stopped:  # nothing may keep it from serving again
+        situation = replace(situation, held="", unapproved="", outage="")
     pending = [each for each in view.replicas if _is_pending(rollout, each)]
     rollout = replace(rollout, total=len(view.replicas), updated=len(view.replicas) - len(pending))
     if view.failure is not None:
@@ -169,6 +176,8 @@ def next_step(kind: str, rollout: Rollout, view: View, situation: Situation) -> 
         rollout = _released(halted(rollout, TARGET_CHANGED, f"{_named(rollout.replica)} was removed"))
     if (job := open_job(rollout, view.jobs)) is not None:  # a halt waits for it too
         return _with_job(rollout, job, situation)
+    if view.data is not None and rollout.halt is not None:
+        return after_halt(rollout, view.data, situation.others, situation.now)
     if rollout.halt is not None or (view.prepared and not pending):
         return rollout, None
     if waiting := _wait_between_replicas(kind, rollout, pending, view, situation):
@@ -198,12 +207,19 @@ def _next_replica(
 def _before_replicas(rollout: Rollout, view: View, situation: Situation) -> tuple[Rollout, Step | None]:
     """The first stage that has something left to do. Without a step, a wait or a halt, the replicas are next."""
     others = situation.others
-    if risks := tuple(each for each in view.risks if each not in rollout.confirmed):
+    if risks := tuple(each for each in view.risks if each not in rollout.confirmed and not rollout.stopped):
         waiting = "; and ".join(risks)
         return replace(rollout, waiting=waiting, needs_person=True, unapproved=True, unconfirmed=risks), None
     rollout = replace(rollout, jobs={**dict.fromkeys(others.jobs, JobProgress.DONE), **rollout.jobs})
-    backed_up = view.backup is None or (rollout.stage > Stage.BACKUP and bool(rollout.jobs or others.changed))
+    backed_up = view.backup is None or (
+        rollout.stage > Stage.BACKUP and bool(rollout.jobs or rollout.stopped or others.changed or others.stopped)
+    )
     backup = None if view.backup is None or backed_up else next_of_backup(rollout, view.backup, situation.now)
+    if backup is None and view.data is not None:
+        if found := before_jobs(rollout, view.data, others, situation.now):
+            return _with_stop(*found, view, situation.now)
+        if not others.holds.get(Stage.JOBS):  # the usual time for a start begins
+            rollout = replace(rollout, quiet_until=min(rollout.quiet_until, situation.now + OUTAGE_MIN))
     job = next((each for each in view.jobs if each.name not in rollout.jobs), None)
     stage = Stage.BACKUP if backup is not None else Stage.JOBS if job is not None else Stage.REPLACE
     rollout = replace(rollout, stage=stage)
@@ -214,6 +230,14 @@ def _before_replicas(rollout: Rollout, view: View, situation: Situation) -> tupl
     if isinstance(backup, Step) or job is None:
         return rollout, backup if isinstance(backup, Step) else None
     return _with_job(rollout, job, situation)
+
+
+def _with_stop(rollout: Rollout, step: Step | None, view: View, now: Micros) -> tuple[Rollout, Step | None]:
+    assert view.data is not None
+    if step is not None and step.verb is Verb.STOP_ALL and not rollout.stopped:
+        stopped, quiet_until = tuple(each.id for each in view.replicas), now + int(view.data.timeout_s * SECOND)
+        rollout = replace(rollout, stopped=stopped, stopped_at=now, quiet_until=quiet_until, paths=view.data.paths)
+    return rollout, step
 
 
 def _with_job(rollout: Rollout, job: Job, situation: Situation) -> tuple[Rollout, Step | None]:
@@ -240,6 +264,8 @@ def _shared_outage(rollout: Rollout, view: View, situation: Situation) -> str:
 
     Replicas are probed at different moments, so a stable one counts from its first failed probe.
     """
+    if rollout.stopped:
+        return ""
     stable = rollout.ready_before or [each.id for each in view.replicas if rollout.release and not each.current]
     untouched = set(stable) - {rollout.replica, *rollout.replaced}
     others = [each.old for each in view.replicas if each.id in untouched]
@@ -277,7 +303,7 @@ def _after_failures(rollout: Rollout, view: View, situation: Situation) -> Rollo
 def _wait_between_replicas(
     kind: str, rollout: Rollout, pending: list[Replica], view: View, situation: Situation
 ) -> Rollout | None:
-    if situation.held or rollout.paused_by:
+    if situation.held or (rollout.paused_by and not (rollout.stopped or situation.others.stopped)):
         return replace(rollout, waiting=situation.held or f"paused by {rollout.paused_by}")
     if not view.prepared:
         return replace(rollout, waiting=view.preparing) if view.preparing else None
@@ -287,7 +313,7 @@ def _wait_between_replicas(
     serves = any(_is(each.new or each.old, Life.READY) for each in view.replicas if each.id in rollout.replaced)
     repaired = rollout.release and serves and any(each.id in rollout.ready_before for each in pending)
     protects = protects or repaired  # on the stable revision
-    returns = kind == Kind.ROLLBACK or rollout.returns
+    returns = kind == Kind.ROLLBACK or rollout.returns or rollout.stopped
     if rollout.waiting or not protects or returns or any(each.leftover for each in pending):
         return rollout if rollout.waiting else None
     if problem := next((state.problem for state in rollout.checks.values() if state.problem and not state.shared), ""):
@@ -338,7 +364,9 @@ class _Replacement:
         self._replica, self._view, self._situation = replace(replica, new=new), view, situation
         # The old copy of such a release runs again only by an approved rollback.
         gated = situation.block.reversible is False or (situation.rollback_forbidden and bool(self._allowance_s))
-        self._irreversible = gated and rollout.release and not rollout.start_first
+        # So does one whose data a replica has served from, or a rollback has restored.
+        served = rollout.stopped and (rollout.replaced or situation.others.served or not rollout.release)
+        self._irreversible = bool(served) or (gated and rollout.release and not rollout.start_first)
         others = (each for each in view.replicas if each is not replica and _is_pending(rollout, each))
         # A restart is done once its last replica is started. The watch judges that one.
         self._awaits = kind != Kind.RESTART or rollout.start_first or any(_is(each.old, Life.READY) for each in others)
@@ -375,7 +403,8 @@ class _Replacement:
         if stays and _is(new, Life.EXITED) and self._was_stopped_with_data() and not self._has_lasted(OTHER_TOOL_S):
             return self._wait("the tool that has stopped it")
         if old is not None and ((halts and not stays) or (held and not (halts and stays)) or self._rollout.reverting):
-            if halts and (self._rollout.jobs or (started and self._allowance_s and self._rollout.release)):
+            changed = self._rollout.jobs or (started and self._allowance_s and self._rollout.release)
+            if halts and changed and not self._rollout.stopped:
                 self._rollout = replace(self._rollout, notes=tuple(dict.fromkeys((*self._rollout.notes, DATA_STAYS))))
             ending = (old, False) if leaving and not old.returned else None
             return self._first(None if new is None else (new, True), ending, then=Verb.RESTORE)
@@ -511,8 +540,8 @@ def settled(rollout: Rollout, outcome: Outcome | None, now: Micros) -> Rollout:
     if outcome.unknown_outcome and rollout.unanswered + 1 < UNANSWERED_MAX:
         return replace(rollout, unanswered=rollout.unanswered + 1)
     rollout = replace(rollout, unanswered=0, evidence=_merged(rollout.evidence, outcome.evidence))
-    if not outcome.ok and step.verb is Verb.END_JOB:  # what is left of it harms nobody
-        return replace(rollout, untidy=(*rollout.untidy, step.job))
+    if step.job or step.verb in SNAPSHOT_VERBS:
+        return _settled_aside(rollout, step, outcome)
     if not outcome.ok and rollout.halt is None and step.verb not in (Verb.COMMIT, Verb.RESTORE):
         return halted(rollout, outcome.code, outcome.detail)
     if outcome.detail and outcome.detail not in (*rollout.notes, rollout.halt and rollout.halt.reason):
@@ -523,9 +552,20 @@ def settled(rollout: Rollout, outcome: Outcome | None, now: Micros) -> Rollout:
         return _released(replace(rollout, replaced_at=now, approvers={}, skippers=()))
     if step.verb is Verb.RESTORE:
         return _released(rollout)
-    if step.job:
-        return rollout
     return replace(rollout, done_at={**rollout.done_at, step.name: now})
+
+
+def _settled_aside(rollout: Rollout, step: Step, outcome: Outcome) -> Rollout:
+    """A step of a job or snapshot. What a failed cleanup leaves harms nobody, and a repair follows a failed start."""
+    if step.verb is Verb.START_ALL:
+        return replace(
+            rollout, stopped=(), notes=(*rollout.notes, outcome.detail[:600] or "its old replicas run again")
+        )
+    if outcome.ok:
+        return rollout
+    if step.verb in (Verb.END_JOB, Verb.TIDY):
+        return replace(rollout, untidy=(*rollout.untidy, step.job))
+    return replace(halted(rollout, outcome.code, outcome.detail), refused=outcome.detail[:300])
 
 
 def _without_effect(rollout: Rollout, step: Step) -> Rollout:

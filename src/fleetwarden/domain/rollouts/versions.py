@@ -26,6 +26,8 @@ __all__ = [
     "NOT_UP",
     "ROLLOUTS",
     "SHARED_OUTAGE",
+    "SNAPSHOT",
+    "SNAPSHOT_FAILED",
     "SUPERSEDED",
     "UNRESTORED",
     "definition",
@@ -51,6 +53,8 @@ DATA_STAYS = "its data is not restored"
 IMAGE_MISSING = "image_missing"  # the code of a rollout that could not pull its image, and so changed nothing
 BACKUP_FAILED, BACKUP_LATER = "backup_failed", "backup_later"  # as that, after its backup
 JOB_UNAVAILABLE = "job_unavailable"  # as that, since a job could not be created
+SNAPSHOT_FAILED = "snapshot_failed"  # as that, since its data could not be copied
+SNAPSHOT = "snapshot"  # its id: in the evidence of the deploy that has made it, and the params of a rollback to it
 INCOMPLETE = "incomplete"  # as that, since another service of its application did not begin
 
 

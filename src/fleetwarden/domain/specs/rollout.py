@@ -4,12 +4,24 @@ from __future__ import annotations
 
 import math
 import re
+from collections.abc import Mapping
+from pathlib import PurePosixPath
+from typing import Any
 
 from fleetwarden.domain.parsing.nodes import Findings, Node
-from fleetwarden.domain.parsing.values import described, number, quoted, text, texts, word
+from fleetwarden.domain.parsing.values import described, number, quoted, text, texts, whole, word
 from fleetwarden.domain.records import Record
 
-__all__ = ["ALLOWANCE_S_MAX", "BEFORE_S_MAX", "START_FIRST", "STOP_FIRST", "Before", "RolloutBlock", "read_rollout"]
+__all__ = [
+    "ALLOWANCE_S_MAX",
+    "BEFORE_S_MAX",
+    "START_FIRST",
+    "STOP_FIRST",
+    "Before",
+    "RolloutBlock",
+    "SnapshotBlock",
+    "read_rollout",
+]
 
 START_FIRST, STOP_FIRST = "start-first", "stop-first"
 PAUSE_S = 120.0  # after each of `steps`, unless `pause_s` is given
@@ -20,8 +32,11 @@ _FLAGS = ("share_volumes", "roll_back_external", "reversible")
 _OF_STEPS = ("order", "steps", "pause_s", "drain_s")
 _OF_CONTAINERS = {  # with the reason
     "before": "the plane can run no command in these replicas, so back up before you release",
+    "snapshot": "the plane cannot reach the data of these replicas, so use the platform's own snapshots",
     "jobs": "this platform awaits no job, so migrate in an init container or at the start",
 }
+_SNAPSHOT_RANGES = {"max_mb": (1, 100_000_000), "keep": (1, 100), "timeout_s": (1, 86_400)}
+PATHS_MAX = 16
 _PERCENT = re.compile(r"[1-9][0-9]?%|100%")
 
 
@@ -31,6 +46,16 @@ class Before(Record):
     command: tuple[str, ...]
     service: str = ""
     timeout_s: float = BEFORE_S
+
+
+class SnapshotBlock(Record):
+    """The folders that a deploy copies. `keep` counts copies; `image` has the tools, by default the service's own."""
+
+    paths: tuple[str, ...]
+    max_mb: int = 10_240
+    keep: int = 2
+    timeout_s: float = 600.0
+    image: str = ""
 
 
 class RolloutBlock(Record):
@@ -45,6 +70,7 @@ class RolloutBlock(Record):
     reversible: bool | None = None  # its releases can be interrupted and taken back; None: unless it may hold data
     start_allowance_s: float = ALLOWANCE_S
     before: Before | None = None
+    snapshot: SnapshotBlock | None = None
     runs_jobs: bool = False  # without an approval
 
     @property
@@ -73,6 +99,7 @@ def read_rollout(findings: Findings, node: Node, *, stepped: bool, adopts: bool)
         findings.problem(keys[name], f"rollout {name} is for containers and Compose services: {_OF_CONTAINERS[name]}")
     jobs = word(findings, "rollout jobs", keys["jobs"], ("ask", "run")) if "jobs" in keys else "ask"
     backup = _before(findings, keys["before"]) if "before" in keys and stepped and adopts else None
+    snapshot = _snapshot(findings, keys) if "snapshot" in keys and stepped and adopts else None
     if "roll_back_external" in keys and not adopts:
         findings.problem(keys["roll_back_external"], "rollout roll_back_external: no other tool releases this service")
     order = word(findings, "rollout order", keys["order"], (START_FIRST, STOP_FIRST)) if "order" in keys else ""
@@ -97,6 +124,7 @@ def read_rollout(findings: Findings, node: Node, *, stepped: bool, adopts: bool)
         drain_s=drain_s,
         start_allowance_s=allowance_s,
         before=backup,
+        snapshot=snapshot,
         runs_jobs=jobs == "run",
         **{name: bool(flag.value) for name, flag in flags.items()},
     )
@@ -115,6 +143,30 @@ def _before(findings: Findings, node: Node) -> Before | None:
         else None
     )
     return Before(command=command or (), service=service or "", timeout_s=limit or BEFORE_S)
+
+
+def _snapshot(findings: Findings, block: Mapping[str, Node]) -> SnapshotBlock:
+    node = block["snapshot"]
+    keys = findings.keys(node, ("paths", "image", *_SNAPSHOT_RANGES)) if node.mapping else {"paths": node}
+    items = keys["paths"].items() if "paths" in keys and keys["paths"].is_list else ()
+    paths = [PurePosixPath(text(findings, "rollout snapshot", each, longest=500) or "/") for each in items]
+    if not 0 < len(paths) <= PATHS_MAX:
+        findings.problem(node, f"rollout snapshot: expected a list of 1 to {PATHS_MAX} folders, such as [/data]")
+    for item, path in zip(items, paths, strict=True):
+        if not path.is_absolute() or ".." in path.parts or not path.name or paths.count(path) > 1:
+            findings.problem(item, f"rollout snapshot: {quoted(item)} is invalid; name each folder once, such as /data")
+    conflicts = {"order": START_FIRST, "reversible": True}
+    for name in ("steps", "pause_s", *conflicts):
+        if name in block and block[name].value == conflicts.get(name, block[name].value):
+            reason = "a snapshot stops every replica, and is restored when the release goes back"
+            findings.problem(block[name], f"rollout {name} does not go with snapshot, since {reason}: remove one")
+    given: dict[str, Any] = {
+        name: (number if name == "timeout_s" else whole)(findings, f"rollout snapshot {name}", keys[name], *bounds)
+        for name, bounds in _SNAPSHOT_RANGES.items()
+        if name in keys
+    }
+    image = text(findings, "rollout snapshot image", keys["image"], longest=300) if "image" in keys else ""
+    return SnapshotBlock(paths=tuple(map(str, paths)), image=image or "", **given)
 
 
 def _steps(findings: Findings, node: Node) -> tuple[int | str, ...]:

@@ -37,6 +37,7 @@ __all__ = [
     "rename",
     "resolve",
     "revert",
+    "set_restart_policy",
     "start",
 ]
 
@@ -214,6 +215,13 @@ def revert(operation: Operation, old_id: str, new_id: str, *, restart: bool) -> 
         operation.write(f"/containers/{old_id}/start")
         operation.note(hooks.post_start(operation, old))
     operation.write(f"/containers/{new_id}", method="DELETE", v=1)  # inherited volumes are mounted by name, and stay
+
+
+def set_restart_policy(operation: Operation, old: Container, name: str) -> None:
+    """A revert takes the declared one from the new container, or else from the plane's state."""
+    if operation.endpoint.state.history(old.id).restart_policy is None:
+        operation.endpoint.state.update(old.id, restart_policy=(old.restart_policy, old.retries_max))
+    operation.write(f"/containers/{old.id}/update", {"RestartPolicy": {"Name": name}})
 
 
 def reinstate(operation: Operation, old: Container) -> None:

@@ -39,6 +39,8 @@ def side_effects(
     deploy = [_LOST, *["a backup runs first"] * (before_of(service, first) is not None)]
     if declared is not None and (declared.jobs or declared.pre_start) and (jobs := _jobs(first, declared, endpoint)[0]):
         deploy.append(f"it runs {jobs} before it replaces a replica")
+    if service.rollout.snapshot is not None:
+        deploy.append("every replica stops while its data is copied")
     if service.follow is not None and service.follow.track is Track.DIGEST and not spec.override_file:
         deploy += ["docker compose up would undo it until every replica is ready"] * (NUMBER in first.labels)
     elif not spec.override_file and NUMBER in first.labels:

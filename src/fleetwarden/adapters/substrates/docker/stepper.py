@@ -28,13 +28,14 @@ from fleetwarden.adapters.substrates.docker.operation import NoResponse, Operati
 from fleetwarden.adapters.substrates.docker.override_file import record_image
 from fleetwarden.adapters.substrates.docker.replicas import Replica as Found
 from fleetwarden.adapters.substrates.docker.self_target import check_not_self
+from fleetwarden.adapters.substrates.docker.snapshots import Snapshots
 from fleetwarden.adapters.substrates.docker.spec import spec_of
 from fleetwarden.domain.actions import Kind, Outcome
 from fleetwarden.domain.availability.allowance import CRASHES_TOLERATED
 from fleetwarden.domain.availability.crash_loops import outlasts
 from fleetwarden.domain.errors import NotCalled, Refused
 from fleetwarden.domain.redaction import LAST_OUTPUT
-from fleetwarden.domain.rollout_state import Halt, Rollout, Verb
+from fleetwarden.domain.rollout_state import SNAPSHOT_VERBS, Halt, Rollout, Step, Verb
 from fleetwarden.domain.rollouts.revisions import DEFINITION
 from fleetwarden.domain.rollouts.steps import Copy, Life, Replica, View
 from fleetwarden.domain.rollouts.versions import NOT_UP, ROLLOUTS, SUPERSEDED, UNRESTORED
@@ -93,7 +94,7 @@ class _Steps:
 
     def view(self, store_url: str) -> View:
         endpoint, rollout = self._endpoint, self._rollout
-        endpoint.in_rollout(self._spec, active=bool(rollout.replica))
+        endpoint.in_rollout(self._spec, active=bool(rollout.replica or rollout.stopped))
         found = [each for each in endpoint.replicas_of(self._spec) if not each.parked]
         if any(each.newest.health == "unhealthy" or each.newest.exit_code for each in found):
             found = self._with_latest_probes(found)
@@ -115,12 +116,14 @@ class _Steps:
         ahead = self._kind == Kind.DEPLOY and bool(image_id) and not (rollout.replacing or rollout.replaced)
         backups = Backups(self.operation, self._background, rollout, first)
         jobs = Jobs(self.operation, self._background, rollout, first)
+        snapshots = Snapshots(self.operation, self._background, rollout, found)
         moved = self._moved_data(first, image_id) if ahead and not self._call.request.is_manual else ""
         return View(
             replicas=replicas,
             risks=tuple(filter(None, (moved, backups.risk(found) if ahead else ""))),
             backup=backups.view() if ahead else None,
-            jobs=jobs.view() if ahead or (rollout.is_at_work and not rollout.replica) else (),
+            jobs=jobs.view() if ahead or (rollout.jobs and not rollout.replacing) else (),
+            data=snapshots.view() if snapshots.applies and self._kind in ROLLOUTS else None,
             failure=failure or self._failure(targets),
             prepared=bool(image_id) or self._kind == Kind.RESTART,
             preparing=f"pulling {self.operation.version}" if self._background.running(self._key, PULL) else "",
@@ -148,7 +151,7 @@ class _Steps:
         return [each for each in self._endpoint.replicas_of(self._spec) if not each.parked]
 
     def _is_target(self, replica: Found) -> bool:
-        if replica.name == self._rollout.replica or replica.name in self._rollout.replaced:
+        if replica.name in (self._rollout.replica, *self._rollout.replaced, *self._rollout.stopped):
             return True
         if self._kind == Kind.RESTART and not self._call.request.is_manual and replica.on_request_only:
             return False
@@ -254,6 +257,7 @@ class _Steps:
         newest, awaited = new or found.container, found.name == self._rollout.replica
         beside = self._rollout.start_first if awaited else old is not None and old.serving and self._starts_first(old)
         parked = self._endpoint.state.history(found.container.id).restart_policy is not None
+        parked = parked and found.name not in self._rollout.stopped
         held = new is not None and labels.ALIASES in new.labels
         configured = (
             new is not None or self.operation.served is None or newest.revision.matches(self.operation.revision)
@@ -317,9 +321,14 @@ class _Steps:
             Backups(self.operation, self._background, self._rollout, own).step()
             return
         replicas = self._endpoint.replicas_of(self._spec)
-        if step.job and replicas:
+        if step.verb in SNAPSHOT_VERBS and replicas:
+            Snapshots(self.operation, self._background, self._rollout, replicas).step(self._in_background)
+        elif step.job and replicas:
             Jobs(self.operation, self._background, self._rollout, replicas[0].container).step(self._image)
-            return
+        else:
+            self._on_replica(step, replicas)
+
+    def _on_replica(self, step: Step, replicas: Sequence[Found]) -> None:
         if (replica := next((each for each in replicas if each.name == self._rollout.replica), None)) is None:
             raise Refused(f"{self._rollout.replica} was removed", code="target_changed")
         old, new = self._copies(replica)
@@ -351,6 +360,8 @@ class _Steps:
         others = self._rollout.start_first or any(
             each.container.serving and each.container is not old for each in replicas
         )
+        if self._rollout.stopped:  # the new container gets the restart policy from it
+            recreate.reinstate(self.operation, old)
         # Traefik reads a container's address when it starts, and would miss a change by the later reconnect.
         routed = any(label.startswith("traefik.") for label in old.labels)
         hold = others and bool(old.health) and not routed
@@ -381,7 +392,7 @@ class _Steps:
                 self._suspend_restarts(container)
             elif container.restart_policy == "unless-stopped":  # only `always` outlasts a stop and a reboot
                 with suppress(Refused):  # the deploy does not depend on it
-                    self._set_restart_policy(container, "always")
+                    recreate.set_restart_policy(self.operation, container, "always")
         ending = replace(container, stop_timeout_s=0) if at_once else container
         verb = "restart" if in_place else "stop"
         self._in_background(container.id, lambda operation: operation.end_run(ending, ExitCause.INTERRUPTED, verb))
@@ -392,13 +403,7 @@ class _Steps:
         Until that one starts, it has that policy, so that a reboot restores the service even without the plane.
         """
         if old.restarts:
-            self._set_restart_policy(old, "no")
-
-    def _set_restart_policy(self, old: Container, name: str) -> None:
-        """A revert takes the declared one from the new container, or else from the plane's state."""
-        if self._endpoint.state.history(old.id).restart_policy is None:
-            self._endpoint.state.update(old.id, restart_policy=(old.restart_policy, old.retries_max))
-        self.operation.write(f"/containers/{old.id}/update", {"RestartPolicy": {"Name": name}})
+            recreate.set_restart_policy(self.operation, old, "no")
 
     def _start(self, old: Container | None, new: Container | None) -> None:
         if new is None:
@@ -449,7 +454,9 @@ class _Steps:
             capture = Capture(self._endpoint, None, 3, 300)
             lines = capture.tail(new)[0] if halt and halt.code == NOT_UP else ()
             restart = (halt is None or halt.code != "target_changed") and not self._endpoint.replica(old, new).job
-            recreate.revert(self.operation, old.id, new.id, restart=restart)
+            recreate.revert(self.operation, old.id, new.id, restart=restart and not self._rollout.stopped)
+            if self._rollout.stopped:  # it starts with the others, once the data is restored
+                self._endpoint.state.update(old.id, own_cause=ExitCause.INTERRUPTED)
             self.operation.note(f"{LAST_OUTPUT}{' | '.join(lines)}" if lines else "")
             self.operation.note(
                 "" if halt is None else f"the old container of {replica.name} was {'kept' if old.alive else 'restored'}"

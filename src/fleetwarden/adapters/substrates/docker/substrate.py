@@ -8,14 +8,16 @@ from fleetwarden.adapters.substrates.docker.actuator import DockerActuator
 from fleetwarden.adapters.substrates.docker.configuration import image_in
 from fleetwarden.adapters.substrates.docker.container import restarted_by_request
 from fleetwarden.adapters.substrates.docker.engine import EngineError, require_sdk
-from fleetwarden.adapters.substrates.docker.followed_images import old_image_removals, tag_move
+from fleetwarden.adapters.substrates.docker.followed_images import REMOVE_S, old_image_removals, tag_move
 from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver
+from fleetwarden.adapters.substrates.docker.snapshot_volumes import snapshots
 from fleetwarden.adapters.substrates.docker.spec import CONTAINERS, spec_of
 from fleetwarden.adapters.substrates.docker.stepper import DockerStepper
 from fleetwarden.adapters.substrates.docker.usage import UsageMeter
 from fleetwarden.domain.actions import Kind, OutboxRecord
 from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.domain.reconciliation.recovery import Judgement, after_horizon, judge
+from fleetwarden.domain.rollouts.snapshots import Snapshot
 from fleetwarden.domain.rollouts.versions import ROLLOUTS
 from fleetwarden.ports.substrates import ImageChange, SubstrateContext, Usage
 
@@ -59,6 +61,16 @@ class DockerSubstrate:
 
     def expired_images(self, service: Service) -> Iterator[ImageChange]:
         return self.observer.endpoint(spec_of(service)).kept_images.removals(service)
+
+    def keeps_snapshots(self, service: Service) -> bool:
+        return self.observer.serves(service) and not spec_of(service).swarm
+
+    def snapshots(self, service: Service) -> Sequence[Snapshot]:
+        return snapshots(self.observer.endpoint(spec_of(service)).engine, spec_of(service))
+
+    def remove_snapshot(self, service: Service, snapshot: Snapshot) -> None:
+        engine = self.observer.endpoint(spec_of(service)).engine
+        engine.write("DELETE", f"/volumes/{snapshot.volume}", None, {}, REMOVE_S)
 
     def judge(self, record: OutboxRecord, observed: ObservedService) -> Judgement:
         request = record.request

@@ -1,0 +1,73 @@
+"""List and remove the stored copies of a service's data. A restore is a rollback, and takes the path of any action."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from fleetwarden.app.auth.commands import CommandGate
+from fleetwarden.app.auth.identity import Caller, Role, require
+from fleetwarden.app.responses import snapshots as responses
+from fleetwarden.domain.actions import Kind
+from fleetwarden.domain.errors import Conflict, NotFound
+from fleetwarden.domain.fleet import Fleet, Service
+from fleetwarden.domain.identifiers import rfc3339
+from fleetwarden.domain.policy.commands import Command
+from fleetwarden.domain.rollouts.snapshots import Snapshot
+from fleetwarden.domain.rollouts.versions import SNAPSHOT
+from fleetwarden.ports.stores import Tx
+from fleetwarden.ports.substrates import SnapshotKeeper
+
+__all__ = ["SnapshotOperations"]
+
+
+class SnapshotOperations:
+    """Each raises Forbidden, NotFound, Conflict, or Retryable if the engine fails."""
+
+    def __init__(
+        self, fleet: Callable[[], Fleet], keeper_of: Callable[[Service], SnapshotKeeper | None], rules: CommandGate
+    ) -> None:
+        self._fleet, self._keeper_of, self._rules = fleet, keeper_of, rules
+
+    def list(self, caller: Caller, name: str) -> responses.Snapshots:
+        service, keeper = self._keeper(caller, name, Role.VIEWER)
+        return {"service": name, "items": [_item(each) for each in keeper.snapshots(service)]}
+
+    def remove(self, caller: Caller, name: str, snapshot: str) -> responses.Snapshots:
+        """It is recorded first, so that a crash cannot hide it."""
+        service, keeper = self._keeper(caller, name, Role.OPERATOR)
+        if (found := next((each for each in keeper.snapshots(service) if each.id == snapshot), None)) is None:
+            raise NotFound(f"{name} has no snapshot {snapshot!r}", hint=f"fleetwarden snapshots list {name}")
+
+        def record(tx: Tx) -> None:
+            requests = (each.request for each in tx.approvals.open_of(name, Kind.ROLLBACK))
+            if tx.outbox.rollout_of(name) or any(each.params.get(SNAPSHOT) == snapshot for each in requests):
+                message = f"a rollout or a requested rollback of {name} may need its snapshots"
+                raise Conflict(message, code="target_busy", hint=f"fleetwarden rollout status {name}")
+            summary = f"{name}: remove the snapshot {snapshot} of {rfc3339(found.at)}"
+            tx.journal.write(topic="snapshot", actor=caller.person, subject=name, summary=summary, detail={})
+
+        self._rules.run("snapshot_removal", caller, lambda _: [Command(kind=Kind.ROLLBACK, target=name)], record)
+        keeper.remove_snapshot(service, found)
+        return self.list(caller, name)
+
+    def _keeper(self, caller: Caller, name: str, role: Role) -> tuple[Service, SnapshotKeeper]:
+        service = self._fleet().services.get(name)
+        require(caller, role, "" if service is None else service.group)
+        if service is None:
+            raise NotFound(f"no service {name!r} in the registry")
+        if (keeper := self._keeper_of(service)) is None:
+            message = f"this plane keeps no snapshots of {name}: they are for containers, on the plane of their host"
+            raise Conflict(message, code="not_served")
+        return service, keeper
+
+
+def _item(snapshot: Snapshot) -> responses.Snapshot:
+    return {
+        "id": snapshot.id,
+        "at": rfc3339(snapshot.at) or "",
+        "version": snapshot.version,
+        "definition": snapshot.definition,
+        "paths": list(snapshot.paths),
+        "replaced": snapshot.replaced,
+        "volume": snapshot.volume,
+    }

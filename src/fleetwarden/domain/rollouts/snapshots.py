@@ -1,0 +1,158 @@
+"""The steps that copy a service's data before a release, and restore it. Pure.
+
+    deploy:    check, stop every replica, copy, [jobs, replicas]
+    its halt:  stop every replica, restore, start the old ones      (until a new one has been ready)
+    rollback:  check, stop every replica, restore, [replicas]
+
+Every task can be run again. A restore first copies the data that it replaces, and once begun it is completed whatever
+else happens, so nothing starts on half of it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from msgspec.structs import replace
+
+from fleetwarden.domain.identifiers import SECOND, Micros, digest
+from fleetwarden.domain.records import Record
+from fleetwarden.domain.rollout_state import Halt, Rollout, Stage, Step, Task, Verb
+from fleetwarden.domain.rollouts.jobs import JobState
+from fleetwarden.domain.rollouts.members import Others
+from fleetwarden.domain.rollouts.versions import SNAPSHOT, SNAPSHOT_FAILED
+
+__all__ = ["Data", "Run", "Snapshot", "after_halt", "before_jobs", "snapshot_id"]
+
+RETRY_AFTER: Micros = 15 * SECOND
+_Next = tuple[Rollout, Step | None]
+
+
+class Snapshot(Record):
+    """A stored copy, with the revision that ran on it. `replaced`: a restore has set this data aside."""
+
+    id: str
+    at: Micros
+    version: str
+    definition: str
+    paths: tuple[str, ...]
+    replaced: bool
+    volume: str
+
+
+class Run(Record):
+    """The latest run of a task. After a `final` failure the data is untouched, and another run cannot help."""
+
+    state: JobState = JobState.ABSENT
+    failure: str = ""
+    final: bool = False
+
+
+class Data(Record):
+    """`runs` is empty for a member of an application that only has to stop."""
+
+    key: str  # of the action
+    runs: Mapping[Task, Run] = {}
+    paths: tuple[str, ...] = ()
+    timeout_s: float = 0.0
+    refusal: str = ""  # of the stop
+    obstacle: str = ""
+    active: bool = False  # a replica runs, or would after a reboot
+    stopping: bool = False
+    writer: str = ""  # a running container that can write to it
+    tidy: bool = True  # no task has left anything behind
+
+
+def snapshot_id(key: str, task: Task) -> str:
+    return digest([key, task])[-10:]
+
+
+def before_jobs(rollout: Rollout, data: Data, others: Others, now: Micros) -> _Next | None:
+    """None once the data is copied or, in a rollback, restored."""
+    task = Task.COPY if rollout.release else Task.RESTORE
+    if obstacle := data.refusal or (not rollout.stopped and data.obstacle):
+        return _halted(rollout, obstacle)
+    if data.runs and Task.CHECK not in rollout.tasks:
+        return _held(rollout, Stage.CHECK, others) or _run(replace(rollout, stage=Stage.CHECK), Task.CHECK, data, now)
+    copying = task is Task.COPY and data.runs and data.runs[task].state is not JobState.ABSENT
+    if task not in rollout.tasks and data.writer and copying:
+        return _halted(rollout, f"{data.writer} was started during the copy")
+    if task not in rollout.tasks and (data.active or not rollout.stopped):
+        return _held(rollout, Stage.STOP, others) or _stop(replace(rollout, stage=Stage.STOP), data)
+    if data.runs and task not in rollout.tasks:
+        return _held(rollout, Stage.COPY, others) or _run(replace(rollout, stage=Stage.COPY), task, data, now)
+    return _tidied(rollout, data)
+
+
+def after_halt(rollout: Rollout, data: Data, others: Others, now: Micros) -> _Next:
+    """Without a step or a wait, its old replicas run again."""
+    touched = rollout.jobs or rollout.replacing or others.changed
+    undoes = rollout.release and rollout.stopped and touched and not (rollout.replaced or others.served)
+    if (undoes and rollout.stage < Stage.RESUME) or rollout.restoring:
+        if data.active:
+            return _stop(rollout, data)
+        if rollout.restoring or (Task.COPY in rollout.tasks and Task.RESTORE not in rollout.tasks):
+            held = None if rollout.restoring else _held(rollout, Stage.UNDO, others)
+            return held or _run(replace(rollout, stage=Stage.UNDO), Task.RESTORE, data, now)
+    if (tidied := _tidied(rollout, data)) or not rollout.stopped:
+        return tidied or (rollout, None)
+    if data.stopping:
+        return _stop(rollout, data)
+    return _held(rollout, Stage.RESUME, others) or (replace(rollout, stage=Stage.RESUME), Step(verb=Verb.START_ALL))
+
+
+def _tidied(rollout: Rollout, data: Data) -> _Next | None:
+    return None if data.tidy or "" in rollout.untidy else (rollout, Step(verb=Verb.TIDY))
+
+
+def _held(rollout: Rollout, stage: Stage, others: Others) -> _Next | None:
+    return (replace(rollout, stage=stage, waiting=others.holds[stage]), None) if stage in others.holds else None
+
+
+def _halted(rollout: Rollout, reason: str) -> _Next:
+    halt = Halt(code=SNAPSHOT_FAILED, reason=f"nothing was replaced, since {reason}"[:1000])
+    return replace(rollout, halt=rollout.halt or halt), Step(verb=Verb.TIDY)
+
+
+def _stop(rollout: Rollout, data: Data) -> _Next:
+    if data.stopping and rollout.stopped:
+        return replace(rollout, waiting="waiting for its replicas to exit"), None
+    if refusal := data.refusal or rollout.refused:
+        return replace(rollout, waiting=f"its data cannot be restored: {refusal}", needs_person=True), None
+    return rollout, Step(verb=Verb.STOP_ALL)
+
+
+def _run(rollout: Rollout, task: Task, data: Data, now: Micros) -> _Next:
+    run, age = data.runs[task], now - rollout.done_at.get(task, now)
+    late = age > data.timeout_s * SECOND
+    if run.state is JobState.RUNNING and (task is Task.RESTORE or not late):
+        return replace(rollout, waiting=f"waiting for the {task} of its data", needs_person=late), None
+    if run.state is JobState.RUNNING:
+        return _halted(rollout, f"the {task} of its data has not ended after {data.timeout_s:g} s")
+    if data.writer and task is Task.COPY:
+        return _halted(rollout, f"{data.writer} can write to its data")
+    if data.writer and task is Task.RESTORE:
+        return replace(rollout, waiting=f"{data.writer} can write to its data: stop that", needs_person=True), None
+    if run.state is JobState.ENDED and not run.failure:
+        return _done(rollout, task, data), Step(verb=Verb.TIDY)
+    if run.state is JobState.ENDED and task is not Task.RESTORE:
+        return _halted(rollout, f"its data cannot be {'copied' if rollout.release else 'restored'}; {run.failure}")
+    if run.final:
+        reason = f"its data cannot be restored; {run.failure}"
+        rollout = replace(rollout, restoring=False, tasks=(*rollout.tasks, task), notes=(*rollout.notes, reason))
+        return _halted(rollout, reason)
+    if rollout.restoring and (failure := run.failure or rollout.refused) and age < RETRY_AFTER:
+        return replace(rollout, waiting=f"its restore has failed, and is retried; {failure}", needs_person=True), None
+    rollout = replace(rollout, refused="", done_at={**rollout.done_at, task: now}, restoring=task is Task.RESTORE)
+    return rollout, Step(verb=Verb.RUN_TASK, job=task)
+
+
+def _done(rollout: Rollout, task: Task, data: Data) -> Rollout:
+    made = snapshot_id(data.key, task)
+    notes = {
+        Task.CHECK: (),
+        Task.COPY: (f"copied its data to the snapshot {made}",),
+        Task.RESTORE: (f"restored its data, and kept what that replaced as the snapshot {made}",),
+    }
+    evidence = {**rollout.evidence, SNAPSHOT: made} if task is Task.COPY else rollout.evidence
+    rollout = replace(rollout, tasks=(*rollout.tasks, task), restoring=False)
+    return replace(rollout, notes=(*rollout.notes, *notes[task]), evidence=evidence)

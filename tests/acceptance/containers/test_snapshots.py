@@ -1,0 +1,145 @@
+"""The shipped program copies an application's files before an update, and restores them with its version."""
+
+import json
+import signal
+
+import pytest
+
+from tests.acceptance.cli.world import eventually
+from tests.acceptance.containers.test_revisions import finished
+from tests.acceptance.containers.test_updates import (
+    await_states,
+    check,
+    manage,
+    registry,  # noqa: F401 (a fixture)
+)
+from tests.docker_rig import IMAGE
+from tests.registries import SERVES
+from tests.trial.waiting import wait_for
+
+pytestmark = [pytest.mark.needs("docker"), pytest.mark.needs("registry"), pytest.mark.deep]
+OLD = f"test ! -e /data/converted || exit 4; {SERVES}"
+CONVERTS = "echo new >/data/db/rows; touch /data/converted; chmod 700 /data/db"
+FILES = "cd /data; find . | sort | xargs stat -c '%n %u:%g %a %F'; cat db/rows"
+HEALTH = {"test": "wget -qO- http://127.0.0.1:8080/", "interval": "500ms", "retries": 2, "start_period": "3s"}
+
+
+class Notes:
+    def __init__(self, world, rig, images, file):
+        self.world, self.rig, self.images, self.file = world, rig, images, file
+
+    def up(self, snapshot=("/data",), *, worker=False):
+        self.images.push("shop", "latest", "1", OLD)
+        service = {"image": self.images.shop, "network_mode": "none", "stop_grace_period": "1s", "restart": "always"}
+        service |= {"volumes": ["data:/data"], "labels": {"fleetwarden.follow": "digest"}}
+        labels = service["labels"] | {"fleetwarden.rollout": json.dumps({"snapshot": snapshot})}
+        services = {"web": service | {"labels": labels, "healthcheck": HEALTH}} | (
+            {"worker": service} if worker else {}
+        )
+        self.file.write_text(json.dumps({"services": services, "volumes": {"data": {}}}))
+        self.rig.docker("compose", "-p", "shop", "-f", str(self.file), "up", "-d", "--wait")
+        self.on_data("cd /data; mkdir db; seq 3 >db/rows; ln -s db/rows .link; chown -R 70:71 . db; chmod 2750 . db")
+        manage(self.world, hooks=True, watch={"window_s": 15, "poll_s": 1, "grace_s": 1})
+        return self.on_data(FILES)
+
+    def on_data(self, script, volume="shop_data"):
+        return self.rig.docker("run", "--rm", "--network=none", f"--volume={volume}:/data", IMAGE, "sh", "-c", script)
+
+    def push(self, command):
+        self.images.push("shop", "latest", "2", command)
+        check(self.world)
+
+    def ended(self, kind, count=1):
+        wait_for(lambda: len(finished(self.world, f"{kind}_service")) >= count, lambda: str(self.world.ask("/actions")))
+        return finished(self.world, f"{kind}_service")
+
+    def copies(self):
+        return self.world.json("snapshots", "list", "shop-web")["items"]
+
+    def running(self):
+        names = self.rig.names()
+        assert set(self.rig.inspect(".HostConfig.RestartPolicy.Name", *names)) == {"always"}
+        return {name: self.rig.version(name) for name in names}
+
+
+@pytest.fixture
+def notes(world, rig, registry, tmp_path):  # noqa: F811
+    return Notes(world, rig, registry, tmp_path / "compose.yml")
+
+
+@pytest.mark.parametrize("worker", [False, True])
+def test_a_release_that_converts_its_files_and_crashes_is_undone_unattended(world, notes, worker):
+    before = notes.up(worker=worker)
+    notes.push(f"{CONVERTS}; exit 3")
+    assert set(notes.ended("deploy", 1 + worker)) == {"failed"}
+    assert (notes.on_data(FILES), world.ask("/approvals")["items"]) == (before, [])
+    assert notes.running() == dict.fromkeys(["shop-web-1", *["shop-worker-1"] * worker], "1")
+    replaced, _ = notes.copies()
+    assert (replaced["replaced"], notes.on_data("cat /data/1/db/rows", replaced["volume"])) == (True, "new")
+    assert world.run("snapshots", "remove", "shop-web", replaced["id"]).code == 0
+    assert [each["replaced"] for each in notes.copies()] == [False]
+
+
+def test_a_release_that_has_served_goes_back_with_its_data_after_one_approval(world, rig, notes):
+    before = notes.up(worker=True)
+    notes.push(f"test ! -e /data/fault || exit 3; {CONVERTS}; {SERVES}")
+    assert notes.ended("deploy", 2) == ["succeeded"] * 2
+    notes.on_data("touch /data/fault")
+    rig.crash("shop-web-1")
+    [approval] = wait_for(lambda: world.ask("/approvals")["items"], lambda: world.run("status").out)
+    assert "sets aside every write since" in str(approval)
+    assert world.run("approvals", "grant", approval["id"]).code == 0
+    assert notes.ended("rollback", 2) == ["succeeded"] * 2
+    assert (notes.on_data(FILES), set(notes.running().values())) == (before, {"1"})
+
+
+def test_a_person_restores_a_snapshot_and_then_the_data_that_it_replaced(world, notes):
+    before = notes.up(["/data/db"])
+    notes.push(f"chmod 700 /data/db; {SERVES}")
+    assert notes.ended("deploy") == ["succeeded"]
+    notes.on_data("echo 4 >>/data/db/rows")
+    after = notes.on_data(FILES)
+    for files, version in ((before, "1"), (after, "2")):
+        ran = world.run("snapshots", "restore", "shop-web", notes.copies()[0]["id"], "--wait")
+        assert ran.code == 0, ran
+        assert (notes.on_data(FILES), notes.running()) == (files, {"shop-web-1": version})
+
+
+def test_a_plane_that_is_killed_after_each_step_completes_the_restore(world, rig, notes):
+    def progress():
+        return rig.docker("ps", "--all", "--format={{.Names}} {{.State}}")
+
+    before = notes.up()
+    seen = progress()
+    notes.push(f"{CONVERTS}; exit 3")
+    while not finished(world, "deploy_service"):
+        eventually(lambda: progress() != seen or finished(world, "deploy_service"))  # noqa: B023
+        world.planes[-1].ends(signal.SIGKILL)
+        seen = progress()
+        world.up()
+    assert (notes.on_data(FILES), notes.running()) == (before, {"shop-web-1": "1"})
+
+
+@pytest.mark.parametrize(
+    ("snapshot", "reason"),
+    [
+        ({"paths": ["/data"], "max_mb": 1}, "it has 2 MB, which is over max_mb"),
+        (["/tmp"], "/tmp is in no writable volume"),
+        (["/data"], "other can write to its data too"),
+    ],
+    ids=["size", "path", "writer"],
+)
+def test_a_snapshot_that_cannot_be_made_holds_the_update_before_anything_stops(world, rig, notes, snapshot, reason):
+    notes.up(snapshot)
+    notes.on_data("head -c 2100000 /dev/zero >/data/large")
+    if "other" in reason:
+        rig.docker("run", "--detach", "--name=other", "--network=none", "--volume=shop_data:/data", IMAGE)
+    started = rig.started("shop-web-1")
+    notes.push(SERVES)
+    await_states(world, "held")
+    assert reason in str(world.ask("/updates"))
+    assert (rig.started("shop-web-1"), rig.volumes(), world.ask("/quarantines")["items"]) == (
+        started,
+        ["shop_data"],
+        [],
+    )
