@@ -122,7 +122,7 @@ def _stop(rollout: Rollout, data: Data) -> _Next:
 
 
 def _run(rollout: Rollout, task: Task, data: Data, now: Micros) -> _Next:
-    run, age = data.runs[task], now - rollout.done_at.get(task, now)
+    run, age = data.runs[task], now - rollout.done_at.get(Verb.RUN_TASK, now)
     late = age > data.timeout_s * SECOND
     if run.state is JobState.RUNNING and (task is Task.RESTORE or not late):
         return replace(rollout, waiting=f"waiting for the {task} of its data", needs_person=late), None
@@ -142,7 +142,7 @@ def _run(rollout: Rollout, task: Task, data: Data, now: Micros) -> _Next:
         return _halted(rollout, reason)
     if rollout.restoring and (failure := run.failure or rollout.refused) and age < RETRY_AFTER:
         return replace(rollout, waiting=f"its restore has failed, and is retried; {failure}", needs_person=True), None
-    rollout = replace(rollout, refused="", done_at={**rollout.done_at, task: now}, restoring=task is Task.RESTORE)
+    rollout = replace(rollout, refused="", done_at={**rollout.done_at, Verb.RUN_TASK: now}, restoring=task is Task.RESTORE)
     return rollout, Step(verb=Verb.RUN_TASK, job=task)
 
 

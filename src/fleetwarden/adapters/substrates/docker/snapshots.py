@@ -37,11 +37,13 @@ STOP = " stop all"
 GONE = 44  # the exit code of a script that finds no complete copy to restore
 _START = """set -e; cd /fleetwarden
 flush() { sync -f "$@" 2>/dev/null || sync; }
+empty() { set -- "$1"/* "$1"/.[!.]* "$1"/..?*; rm -rf "$@" 2>/dev/null || for each; do rm -rf "$each"; done; }
 copy() { test -e to/complete || { rm -rf to/*; n=0; for d; do cp -a "$d/." "to/$((n += 1))"; done
   flush to; : >to/complete; flush to; }; }
 """
 _SOURCE = f'test -e from/complete || {{ echo "the snapshot was removed, or is incomplete"; exit {GONE}; }}\n'
-_CHECK = """for tool in cp df du find rm sync; do command -v $tool >/dev/null || exit 127; done
+_CHECK = """for tool in cp df du rm sync; do command -v $tool >/dev/null || exit 127; done
+: >to/a; cp -a to/a to/b; rm -rf to/a to/b
 for d; do test -d "$d" || { echo "a path is not a folder"; exit 1; }; done
 set -- $(du -skc "$@"); shift $(($# - 2)); kb=$1
 test "$MAX_KB" = 0 -o "$kb" -le "$MAX_KB" || { echo "it has $((kb / 1024)) MB, which is over max_mb"; exit 1; }
@@ -52,9 +54,9 @@ test $free -ge $needed || { echo "it needs $needed MB for the copy and its resto
 _SCRIPTS = {
     Task.COPY: 'copy "$@"',
     Task.RESTORE: f"""{_SOURCE}copy "$@"; n=0
-for d; do find "$d/" -mindepth 1 -delete; cp -a "from/$((n += 1))/." "$d"; flush "$d"; done""",
+for d; do empty "$d"; cp -a "from/$((n += 1))/." "$d"; flush "$d"; done""",
 }
-_NO_TOOLS = "its image has no shell with cp, df, du and find: name one that has in rollout.snapshot.image"
+_NO_TOOLS = "its image has no shell with cp, df, du, rm and sync: name one that has in rollout.snapshot.image"
 
 InBackground = Callable[[str, Callable[[Operation], str | None]], None]
 
