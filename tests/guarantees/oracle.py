@@ -17,6 +17,7 @@ from tests.guarantees.configuration import JOBS_PER_REPLICA, OBSERVATION_S
 from tests.guarantees.story import COMPOSE, KUBERNETES, PROCESS, SWARM
 
 PAGE_S, FROZEN_PAGE_S, ALLOWANCE_S, WATCH_S = 60, 300, 900, 300
+SNAPSHOT_S = 600
 PROBES_S = 20  # the plane's own check fails at the second probe
 BACK_WITHIN_S = {20: 60, 3: 360}  # after a fault of a minute, by the restarts allowed in an hour
 DELIBERATE = {"stop", "pause", "remove"}
@@ -31,6 +32,7 @@ RULES = {
     "killed_serving": 2,
     "undone_stop": 2,
     "wrong_migration": 2,
+    "damaged_data": 2,
     "worse_than_twin": 2,
     "unsettled": 3,
     "slow_recovery": 3,
@@ -167,6 +169,10 @@ class Oracle:
             known = (run for _, each in self._states[shape.name] for run in each if run.started_at == newest)
             outage.started = not any(run.ready for run in known)  # else its restart is the first start
             outage.due = max(outage.due, newest + shape.start_period_s)
+        if self._stops_for_snapshot(shape) and not runs and self._kinds(shape.name, 0) & {"release"}:
+            outage.due = (
+                max(outage.due, min(now + PAGE_S, outage.since + SNAPSHOT_S)) if self._is_copying() else outage.due
+            )
         if "freeze" in kinds:
             outage.due = max(outage.due, min(now, outage.since + FROZEN_PAGE_S))
         own_probes = shape.probed_by == "plane" or self.story.platform == PROCESS
@@ -174,6 +180,15 @@ class Oracle:
             outage.judged = True
             missing = self._missing_page(shape)
             self._require(not missing, "silent_outage", shape.name, f"is out for {now - outage.since:.0f} s, {missing}")
+
+    def _stops_for_snapshot(self, shape):
+        return any("snapshot" in dict(self.story.shape(name).rollout) for name in self.story.application(shape.name))
+
+    def _is_copying(self):
+        return any(
+            each["kind"] in ("deploy_service", "rollback_service")
+            for each in self.world.get("/actions?state=running")["items"]
+        )
 
     def _missing_page(self, shape):
         if self._was_warned_of_guess(shape):
@@ -306,6 +321,7 @@ class Oracle:
     def _check_interruptions(self, actions):
         for stop in (each for each in self.world.interruptions if each.service in self._states):
             shape, age_s = self.story.shape(stop.service), stop.at - stop.started_at
+            self._require(stop.phase != "on damaged data", "damaged_data", shape.name, "was started in a restore")
             recent = [
                 each
                 for each in actions
@@ -385,7 +401,12 @@ class Oracle:
         kinds |= self._kinds_needed(shape.name, 0, at)
         events = [each for each in self.story.events_of(shape.name) if self._periods.get(each, (at,))[0] < at]
         migrates = any(each.job and each.image_of in self.story.application(shape.name) for each in self.story.shapes)
-        asks = self.story.needs_approval or ("reversible", False) in shape.rollout or migrates
+        asks = (
+            self.story.needs_approval
+            or ("reversible", False) in shape.rollout
+            or migrates
+            or self._stops_for_snapshot(shape)
+        )
         if asks or not (len(events) == 1 and kinds == {"release"}):
             drift = shape.autoscaled and "pause" in kinds  # the plane owns its count
             return drift or bool(kinds - HARMLESS) or "pause" in self._kinds_needed(shape.name, 0, at)

@@ -232,7 +232,15 @@ def generate_application(seed):
     job = story.platform == COMPOSE and random.random() < 0.4
     rollout = (("jobs", "run"),) * (job and random.random() < 0.8)
     web = replace(story.shape("web"), released_by="follow", rollout=story.shape("web").rollout + rollout)
-    queue = Shape("queue", needs=random.choice((web.needs, web.needs, "web")), released_by="follow", image_of="web")
+    if story.platform == COMPOSE and Random(f"snapshot {seed}").random() < 0.4:
+        web = replace(web, volume=True, pause_s=0, rollout=(*rollout, ("snapshot", ("/data",))))
+    queue = Shape(
+        "queue",
+        volume=web.volume,
+        needs=random.choice((web.needs, web.needs, "web")),
+        released_by="follow",
+        image_of="web",
+    )
     queue = replace(queue, probed_by=random.choice(("", "platform")), rollout=rollout)
     migrate = replace(queue, name="migrate", needs=web.needs, probed_by="", restart_policy=False, job=True, rollout=())
     shapes = [
@@ -246,6 +254,11 @@ def generate_application(seed):
         moved = event.kind in ("crash", "crash_all", "failing_starts") and random.random() < 0.4
         if event.service != "web" or event.kind not in ("release", "outside_release", "edit", "revert"):
             events.append(replace(event, service="queue") if moved and event.service == "web" else event)
+    if (outage := Random(f"outage {seed}")).random() < 0.5 * web.volume and not any(
+        each.kinds & {"plane_outage", "store_outage"} for each in events
+    ):
+        kind = outage.choice(("plane_outage", "power_cut"))
+        events.append(Event(events[0].at + outage.randrange(10, 100), kind, "", KINDS[kind].lasts_s[-1]))
     absent = [each for each in events if each.service == "web" and each.kinds & {"pause", "stop", "remove"}]
     present = (
         each

@@ -9,6 +9,7 @@ from tests.guarantees.world import Build, Interruption
 
 BOOT_S, MIGRATION_S, RECYCLED_AFTER_S = 2, 100, 25
 EXITS = {"crash": (1, 1), "times_out": (15, 1), "late": (40, 1), "quits": (20, 0)}  # seconds, and exit code
+DAMAGED = math.inf  # the schema of data that is half restored
 NEVER_SERVE = ("crash", "times_out", "mute")
 
 
@@ -74,6 +75,8 @@ class Application:
 
     def start(self, build, *, misconfigured=False):
         self.note_progress()
+        if self.owner.schema == DAMAGED:
+            self.log.append(Interruption(self.now(), self.shape.name, "on damaged data", build, self.now()))
         if self.shape.job and self.owner is not self:
             return self._migrate(build)
         fails = misconfigured or "failing_starts" in self.faults or build.schema < self.owner.schema

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from tests.guarantees.simulated.engine import Engine, Health, health_check, reference_of, refusal, sha, timestamp
+from tests.guarantees.simulated.snapshots import Snapshots
 from tests.guarantees.world import Run
 
 LABEL = "com.docker.compose."
@@ -158,7 +159,10 @@ class Container:
             "State": state,
             "Config": self.config,
             "HostConfig": self.host,
-            "Mounts": [{"Type": "volume", "Name": name, "Destination": path, "RW": True} for name, path in binds],
+            "Mounts": [
+                {"Type": "volume", "Name": name, "Source": f"/volumes/{name}", "Destination": path, "RW": True}
+                for name, path in binds
+            ],
             "NetworkSettings": self.networks,
         }
 
@@ -169,6 +173,11 @@ class Compose(Engine):
     def __init__(self, now, applications, registry, take_time):
         super().__init__(now, applications, registry)
         self.containers, self.take_time = [], take_time
+        self.volumes, self.snapshots = {}, Snapshots(self)
+
+    def request(self, method, path, body, query):
+        own = self.reachable and self.powered and self.snapshots.handles(path, query)
+        return (self.snapshots if own else super()).request(method, path, body, query)
 
     def block(self, shape):
         docker = {"compose": {"project": "shop", "service": shape.name}, "trust_clone": True}
@@ -183,11 +192,11 @@ class Compose(Engine):
 
     def tick(self):
         now = self.now()
-        for container in list(self.containers):
+        for container in (*self.containers, *self.snapshots.tasks):
             container.tick(now)
 
     def reboot(self):
-        for container in list(self.containers):
+        for container in (*self.containers, *self.snapshots.tasks):
             container.reboot()
         self.events, self.powered, self.loses_power_at_stop = [], True, False
 
@@ -229,7 +238,7 @@ class Compose(Engine):
                     "AutoRemove": shape.auto_remove,
                     "ReadonlyRootfs": True,
                     "NetworkMode": "shop_default",
-                    "Binds": [f"{shape.name}:/data"] if shape.volume else [],
+                    "Binds": [f"{owner}:/data"] if shape.volume else [],
                     "RestartPolicy": {"Name": "unless-stopped" if shape.restart_policy else "no"},
                 },
             }

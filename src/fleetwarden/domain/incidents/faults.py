@@ -541,6 +541,9 @@ def _against_rollback(
     name, last = situation.service.name, situation.rollback
     if situation.running is not None or not steps:
         return None
+    if release is not None and release.application and release.undecided and steps[0].action is Remedy.ROLL_BACK:
+        shared = replace(remedies.inspect(name, "See what waits for approval"), command="fleetwarden approvals")
+        return "It goes back only with the other services of its release", [shared]
     if _is_on_probation(release, observed):
         first = remedies.inspect(name, "It is kept if it passes another watch. Read its logs")
         return "It serves again after one crash, and the earlier revision may not work with its data", [first, *steps]

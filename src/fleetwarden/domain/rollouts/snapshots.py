@@ -142,7 +142,9 @@ def _run(rollout: Rollout, task: Task, data: Data, now: Micros) -> _Next:
         return _halted(rollout, reason)
     if rollout.restoring and (failure := run.failure or rollout.refused) and age < RETRY_AFTER:
         return replace(rollout, waiting=f"its restore has failed, and is retried; {failure}", needs_person=True), None
-    rollout = replace(rollout, refused="", done_at={**rollout.done_at, Verb.RUN_TASK: now}, restoring=task is Task.RESTORE)
+    rollout = replace(
+        rollout, refused="", done_at={**rollout.done_at, Verb.RUN_TASK: now}, restoring=task is Task.RESTORE
+    )
     return rollout, Step(verb=Verb.RUN_TASK, job=task)
 
 
