@@ -5,18 +5,17 @@ import sys
 from collections import Counter
 from concurrent.futures import ProcessPoolExecutor
 
-from tests.guarantees.known_failures import cause_of
 from tests.guarantees.simulated.world import play
 from tests.guarantees.story import generate, generate_application, generate_releases, shrink
 
 
 def _judged(story):
-    return [(finding, cause_of(story, finding)) for finding in play(story)[0]]
+    return play(story)[0]
 
 
 def _show(story, rule):
     def broken(story):
-        return [each.rule for each, cause in _judged(story) if each.rule == rule or not (rule or cause)]
+        return [each.rule for each in _judged(story) if rule in (None, each.rule)]
 
     if rules := broken(story):
         story = shrink(story, lambda simpler: rules[0] in broken(simpler))
@@ -28,8 +27,8 @@ def _survey(generate, seeds, processes):
     histories = Counter()
     with ProcessPoolExecutor(processes) as pool:
         for seed, found in zip(seeds, pool.map(_judged, map(generate, seeds)), strict=True):
-            histories.update({f"known: {cause}" if cause else "failed" for _, cause in found} or ["passed"])
-            sys.stdout.writelines(f"{seed} {generate(seed).platform}: {each}\n" for each, cause in found if not cause)
+            histories["failed" if found else "passed"] += 1
+            sys.stdout.writelines(f"{seed} {generate(seed).platform}: {each}\n" for each in found)
             sys.stdout.flush()
     sys.stdout.writelines(f"{count:6} {outcome}\n" for outcome, count in histories.most_common())
     return bool(histories["failed"])
@@ -40,7 +39,7 @@ if __name__ == "__main__":
     parser.add_argument("first", type=int)
     parser.add_argument("end", type=int, nargs="?")
     parser.add_argument("--processes", type=int, default=1)
-    parser.add_argument("--rule", help="shrink to a failure of this rule, also a known one")
+    parser.add_argument("--rule", help="shrink to a failure of this rule")
     parser.add_argument("--releases", action="store_true", help="histories of several releases of one service")
     parser.add_argument("--application", action="store_true", help="histories of services that share an image")
     given = parser.parse_args()

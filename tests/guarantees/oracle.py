@@ -14,7 +14,7 @@ from datetime import datetime
 from itertools import pairwise
 
 from tests.guarantees.configuration import JOBS_PER_REPLICA, OBSERVATION_S
-from tests.guarantees.story import COMPOSE, KUBERNETES, PROCESS, SWARM
+from tests.guarantees.story import COMPOSE, KUBERNETES, MIGRATION_S, PROCESS, SWARM
 
 PAGE_S, FROZEN_PAGE_S, ALLOWANCE_S, WATCH_S = 60, 300, 900, 300
 SNAPSHOT_S = 600
@@ -276,6 +276,11 @@ class Oracle:
         for incident in incidents:
             self._check_step(incident)
 
+    def _is_undeclared(self, shape):
+        """Whether its file has named another build since the registry went down."""
+        since = min(first for each, (first, _) in self._periods.items() if each.kind == "registry_outage") - WATCH_S
+        return shape.released_by == "file" and bool(self._kinds(shape.name, since) & RELEASES)
+
     def _is_split(self, name):
         return (
             len({run.build for each in self.story.application(name) for run in self.world.runs(each)})
@@ -462,7 +467,7 @@ class Oracle:
         return event.kind == "prune" or (good and shape.pause_s and not self.story.needs_approval)
 
     def _check_load(self, shape):
-        events = self.story.events_of(shape.name)
+        events = [each for each in self.story.events_of(shape.name) if each.kind != "load" or shape.autoscaled]
         harmless = all(each.kind == "load" or each.value in ("good", "pause", "promote") for each in events)
         for event in [each for each in events if each.kind == "load"][-1:] if harmless else ():
             due, needed = self._periods[event][0] + WATCH_S, event.value // JOBS_PER_REPLICA
@@ -555,7 +560,10 @@ class Oracle:
                 if not (aborted and (each["kind"] == "failed_release" or " failed, " in each["title"]))
             ]
             self._require(
-                not stale or self._is_split(name), "stale_incident", name, f"serves, and has the incident {stale}"
+                not stale or self._is_split(name) or ("registry_outage" in kinds and self._is_undeclared(shape)),
+                "stale_incident",
+                name,
+                f"serves, and has the incident {stale}",
             )
 
     def _compare_with_twin(self, shape, twin, actions):
@@ -573,7 +581,24 @@ class Oracle:
         chance = self.story.platform == SWARM and not behind
         chance = chance and all(each["source"] == "operator" for each in actions if each["target"] in names)
         text = f"is down beside {_shown(twin)}" + ", which has a newer release" * behind
-        self._require(held or chance, "worse_than_twin", shape.name, text + "".join(map(self._went_back, names)))
+        text += "".join(map(self._went_back, names))
+        paged = "older schema" in text and any(shape.name in _members(each) for each in self._open_incidents())
+        self._require(held or chance or (paged and self._kept_failing(names)), "worse_than_twin", shape.name, text)
+
+    def _kept_failing(self, names):
+        """Whether a release that migrated then failed in a way that policy rolls back. One restarted crash does not."""
+        names = {member for name in names for member in self.story.application(name)}
+        events = [each for each in self.story.events if each.service in names]
+        for release in (each for each in events if each.value == "migrates"):
+            shape, own = self.story.shape(release.service), self.story.application(release.service)
+            later = [each for each in events if each.service in own and each.at + each.lasts_s >= release.at]
+            crashes = sum(each.kind in ("crash", "crash_all") for each in later)
+            killed = self.story.platform == SWARM and shape.start_period_s < MIGRATION_S  # by Swarm itself
+            inherited = any(each.at > release.at and each.value in ("crash", "late", "quits") for each in later)
+            faults = any(each.kind in ("failing_starts", "recovery", "hang") for each in later)
+            if killed or inherited or faults or crashes > shape.restart_policy:
+                return True
+        return False
 
     def _is_behind_twin(self, name):
         ran = {run.build for _, runs in self._states[name] for run in runs}

@@ -9,6 +9,7 @@ from random import Random
 
 PROCESS, COMPOSE, SWARM, KUBERNETES = "process", "compose", "swarm", "kubernetes"
 FOREVER = math.inf
+MIGRATION_S = 100
 BYSTANDER = "bystander"  # no event touches it
 BUILDS = {
     "good": "serves",

@@ -1,13 +1,12 @@
-"""The guarantees hold in generated histories, apart from the known failures."""
+"""The guarantees hold in generated histories."""
 
 import ast
 from pathlib import Path
 
 import pytest
 
-from tests.guarantees.known_failures import KNOWN, cause_of
 from tests.guarantees.simulated.world import play
-from tests.guarantees.story import COMMON, KINDS, generate, generate_releases, shrink
+from tests.guarantees.story import COMMON, KINDS, generate, generate_application, generate_releases, shrink
 
 IN_CI = 200
 # Rare overlaps of common events, valid while the generator's draws for those are unchanged.
@@ -35,9 +34,8 @@ OF_RELEASES = (0, 1, 2, 3, 4, 11, 46, 58, 66)  # the last four found wrong targe
 )
 def test_the_guarantees_hold(seeds):
     for seed in seeds:
-        findings, trace = play(story := generate(seed, kinds=COMMON if seeds in REGRESSIONS else KINDS))
-        unknown = [str(each) for each in findings if not cause_of(story, each)]
-        assert not unknown, f"{trace}\nshrink it: python -m tests.guarantees {seed}"
+        findings, trace = play(generate(seed, kinds=COMMON if seeds in REGRESSIONS else KINDS))
+        assert not findings, f"{trace}\nshrink it: python -m tests.guarantees {seed}"
 
 
 @pytest.mark.parametrize(
@@ -50,17 +48,22 @@ def test_the_guarantees_hold(seeds):
 )
 def test_the_guarantees_hold_through_several_releases(seeds):
     for seed in seeds:
-        findings, trace = play(story := generate_releases(seed))
-        unknown = [str(each) for each in findings if not cause_of(story, each)]
-        assert not unknown, f"{trace}\nshrink it: python -m tests.guarantees --releases {seed}"
+        findings, trace = play(generate_releases(seed))
+        assert not findings, f"{trace}\nshrink it: python -m tests.guarantees --releases {seed}"
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("known", KNOWN, ids=lambda known: known.cause)
-def test_a_known_failure_still_fails_and_is_in_the_manual(known):
-    findings, trace = play(known.example)
-    assert known.cause in [cause_of(known.example, each) for each in findings], trace
-    assert known.cause.lower() in (Path(__file__).parents[2] / "docs/explanation/guarantees.md").read_text().lower()
+@pytest.mark.parametrize(
+    "seeds",
+    [
+        pytest.param(range(12), marks=pytest.mark.slow),
+        *(pytest.param(range(first, first + 50), marks=pytest.mark.deep) for first in range(12, 212, 50)),
+    ],
+    ids=str,
+)
+def test_the_guarantees_hold_for_services_that_share_an_image(seeds):
+    for seed in seeds:
+        findings, trace = play(generate_application(seed))
+        assert not findings, f"{trace}\nshrink it: python -m tests.guarantees --application {seed}"
 
 
 def test_the_fixed_seeds_have_every_kind_of_event():

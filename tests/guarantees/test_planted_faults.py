@@ -13,7 +13,6 @@ from fleetwarden.controllers.reconciler import backoff
 from fleetwarden.domain.fleet import Inactive
 from fleetwarden.domain.incidents import faults, lifecycle, remedies
 from fleetwarden.domain.rollouts import steps
-from tests.guarantees.known_failures import cause_of
 from tests.guarantees.simulated.world import play
 from tests.guarantees.story import generate
 
@@ -105,4 +104,4 @@ PLANTED = [
 def test_a_planted_fault_is_caught(monkeypatch, plant, rule, seed):
     plant(monkeypatch.setattr)
     stories = map(generate, chain([seed], range(200)))
-    assert any(each.rule == rule and not cause_of(story, each) for story in stories for each in play(story)[0])
+    assert any(each.rule == rule for story in stories for each in play(story)[0])

@@ -5,9 +5,10 @@ from __future__ import annotations
 import math
 from dataclasses import dataclass
 
+from tests.guarantees.story import MIGRATION_S
 from tests.guarantees.world import Build, Interruption
 
-BOOT_S, MIGRATION_S, RECYCLED_AFTER_S = 2, 100, 25
+BOOT_S, RECYCLED_AFTER_S = 2, 25
 EXITS = {"crash": (1, 1), "times_out": (15, 1), "late": (40, 1), "quits": (20, 0)}  # seconds, and exit code
 DAMAGED = math.inf  # the schema of data that is half restored
 NEVER_SERVE = ("crash", "times_out", "mute")

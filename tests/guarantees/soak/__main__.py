@@ -43,7 +43,7 @@ def main():
     print(", ".join(f"{number} {outcome}" for outcome, number in outcomes.most_common()))
     if not any(folder.iterdir()):
         folder.rmdir()
-    return bool(outcomes["failed"] or outcomes["error"] or not outcomes["passed"] + outcomes["known"])
+    return bool(outcomes["failed"] or outcomes["error"] or not outcomes["passed"])
 
 
 if __name__ == "__main__":

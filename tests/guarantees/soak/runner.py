@@ -9,7 +9,6 @@ from contextlib import suppress
 from itertools import count
 
 from tests.guarantees.history import History
-from tests.guarantees.known_failures import cause_of
 from tests.guarantees.soak.stories import story_of
 from tests.guarantees.soak.world import RealWorld
 from tests.trial.waiting import INTERRUPTED
@@ -29,7 +28,7 @@ class Play:
         print(f"{time.strftime('%T')} {self.story.platform} seed {self.seed}: {text}", flush=True)
 
     def run(self, site):
-        """The outcome: passed, known, unfinished, failed or error."""
+        """The outcome: passed, unfinished, failed or error."""
         self.folder.mkdir()
         self.say(self.story)
         outcome = "unfinished"
@@ -38,7 +37,7 @@ class Play:
                 history = History(self.story, world.start())
                 self.oracle, world.on_advance = history.oracle, self._follow
                 with suppress(InterruptedError):
-                    outcome = "known" if history.play() else "passed"
+                    outcome = "failed" if history.play() else "passed"
                 self.oracle.findings += world.audit()
                 if world.orders:
                     self.say(f"checked {len(world.orders.acknowledged)} acknowledged orders")
@@ -47,7 +46,7 @@ class Play:
             outcome = "error"
         if self.oracle:
             self._report()
-            if not all(cause_of(self.story, finding) for finding in self.oracle.findings):
+            if self.oracle.findings:
                 outcome = "failed"
             if outcome in ("failed", "error"):
                 self.say(self.oracle.trace())
@@ -64,7 +63,7 @@ class Play:
 
     def _report(self):
         for finding in self.oracle.findings[self._printed :]:
-            self.say(f"{finding} (known: {cause})" if (cause := cause_of(self.story, finding)) else finding)
+            self.say(finding)
         (self.folder / "trace.txt").write_text(f"{self.oracle.trace()}\n")
         self._printed, self._traced_at = len(self.oracle.findings), time.time()
 

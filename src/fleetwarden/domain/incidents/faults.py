@@ -33,6 +33,7 @@ from fleetwarden.domain.reconciliation.planner import still_needed
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts.releases import APPROVAL, FailureCause, Origin, Release, running_revisions
 from fleetwarden.domain.rollouts.rollback import NoRollback, Outlook, Target
+from fleetwarden.domain.rollouts.versions import differing
 
 __all__ = [
     "RELAPSE",
@@ -234,9 +235,12 @@ def _assess_observed(
         release = None  # it failed before this fault began
     if release is not None:
         fault = replace(fault, failed_version=release.revision.version, release=release.action_seq)
-    if is_healthy(observed) and not (unresolved or _unrestored(situation, observed)):
+    undeployed = _is_undeployed(fault, situation.service, observed)
+    if is_healthy(observed) and not (unresolved or _unrestored(situation, observed) or undeployed):
         return _recovering(fault, situation, observed, release)
-    if fault.title and not (has_failed(observed) or unresolved or situation.escalation):  # it starts, and may fail
+    if fault.title and not (
+        has_failed(observed) or unresolved or undeployed or situation.escalation
+    ):  # it starts, and may fail
         if fault.healthy_since is not None:
             return fault
         if not (observed.ready and fault.kind is IncidentKind.DOWN):
@@ -431,7 +435,9 @@ def _title(
             f"{abbreviated(fault.failed_version or 'had a release that')} failed, and its earlier revision fails too"
         )
     elif fault.escalation == REPEATED_FAILURE or (fault.escalation and fault.relapsed):
-        state = "keeps failing"
+        state = (
+            "cannot be deployed" if fault.escalation == REPEATED_FAILURE and is_healthy(observed) else "keeps failing"
+        )
     elif fault.relapsed or fault.healthy_since is not None:
         state = "is failing repeatedly"
     elif 0 < fault.total <= fault.ready:
@@ -641,6 +647,12 @@ def _recovering(fault: Fault, situation: Situation, observed: ObservedService, r
     )
     stable = verified or healthy_for >= (STABLE_AFTER_RELAPSE if fault.relapsed else STABLE)
     return None if stable and now - fault.healthy_since >= SHOWN_MIN else fault
+
+
+def _is_undeployed(fault: Fault, service: Service, observed: ObservedService) -> bool:
+    """Whether the deploy of its declared version has failed repeatedly, and is still being retried."""
+    retried = fault.escalation == REPEATED_FAILURE and not (service.quarantined or service.rolled_back)
+    return retried and differing(service, observed) is not None
 
 
 def _healthy(fault: Fault, title: str, now: Micros) -> Fault:
