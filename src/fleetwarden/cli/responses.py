@@ -21,6 +21,7 @@ _FIELDS: dict[str, dict[str, Any]] = {  # by method and path; the first match wi
     r"GET /doctor": {"findings": list, "errors": int},
     r"GET /incidents/.+": {"id": str, "timeline": list},
     r"\w+ /updates(/check)?": {"items": list, "checking": bool},
+    r"\w+ /services/[^/]+/snapshots.*": {"service": str, "items": list},
     r"GET /plan": {"steps": list, "at_rest": dict},
     r"GET /policy": {"rules": list, "digest": str},
     r"\w+ /policy/suggestions": {"running": bool, "report": dict | None},
