@@ -159,6 +159,13 @@ CORRECTIONS = (
         affects=_runs_containers,
     ),
     Correction(
+        code="split_application",
+        release="0.4.0",
+        wrong="services of one project that follow one image ran different versions for minutes, and skipped its jobs",
+        right="they move together after their jobs; give each a follow.set of its own to keep them apart",
+        affects=lambda subject: _runs_containers(subject) and subject.service.follow is not None,
+    ),
+    Correction(
         code="stable_revision",
         release="0.4.0",
         wrong="a release that failed once was never a rollback target again, and an interrupted one got no verdict",

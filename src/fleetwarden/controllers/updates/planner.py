@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
 from functools import cached_property
 
 from msgspec.structs import replace
@@ -19,6 +18,8 @@ from fleetwarden.controllers.admission.gate import precheck
 from fleetwarden.controllers.reconciler.backoff import ProposalFilter
 from fleetwarden.controllers.state import applications
 from fleetwarden.controllers.state.image_verdicts import quarantined_digests
+from fleetwarden.controllers.updates.candidate import RETRIED, Candidate
+from fleetwarden.controllers.updates.grouping import application_for, grouped, waits_for_set
 from fleetwarden.controllers.updates.history import Attempt, Stage, attempt_of, change_in_progress, release_of_tag
 from fleetwarden.domain import rollout_state
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, Source, Verdict
@@ -31,71 +32,19 @@ from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.images import digest_in
 from fleetwarden.domain.incidents.model import Fault
 from fleetwarden.domain.lifecycles import OPEN_RECORDS, ApprovalState
-from fleetwarden.domain.reconciliation.planner import identity
-from fleetwarden.domain.rollouts.applications import Application, Member, application_of, in_order, with_application
+from fleetwarden.domain.rollouts.applications import Application, Member, application_of, with_application
 from fleetwarden.domain.rollouts.releases import Origin
 from fleetwarden.domain.rollouts.watch import Quarantine
 from fleetwarden.domain.updates.candidates import Follower, compared, same_image
 from fleetwarden.domain.updates.model import Image, Repository, Update, UpdateState
-from fleetwarden.domain.updates.sets import lagging, target_of
 
 __all__ = ["UpdatePlanner"]
 
 CONCURRENT_MAX = 4  # updates that roll out at once, since many starts on one host would fail each other's checks
 GATHERING: Micros = 30 * SECOND  # for the members of an application to begin
 REPAIRS_FIRST: Micros = 300 * SECOND
-SET_PATIENCE: Micros = 86_400 * SECOND  # then people are notified
 _TIMED = (Cause.WINDOW, Cause.LIMIT, Cause.RATE, Cause.BACKOFF)  # waited out, since an update is not urgent
 _PASSING = (*_TIMED, Cause.BUSY, Cause.STALE, Cause.UNVERIFIED, Cause.DEPENDENCY, Cause.BREAKER)
-_RETRIED = {
-    Stage.NOT_PULLED: UpdateState.ERROR,
-    Stage.NOT_PREPARED: UpdateState.HELD,
-    Stage.POSTPONED: UpdateState.WAITING,
-}
-
-
-@dataclass(slots=True, eq=False)
-class _Member:
-    follower: Follower
-    update: Update
-    repository: Repository | None
-    attempt: Attempt = field(default_factory=Attempt)
-    request: ActionRequest | None = None
-    automatic: bool = False
-    chosen: bool = False
-
-    @property
-    def name(self) -> str:
-        return self.follower.service.name
-
-    @property
-    def digest(self) -> str:
-        return digest_in(self.update.available)
-
-    @property
-    def project(self) -> object:
-        """Equal for the services of one project or stack that are offered one image."""
-        return self.follower.observed.application, self.digest
-
-    def moves_with(self, other: _Member) -> bool:
-        """Given that both have one image."""
-        own, its = self.follower, other.follower
-        if own.block.set and its.block.set:
-            return own.block.set == its.block.set
-        return bool(own.observed.application) and own.observed.application == its.observed.application
-
-    def set(self, state: UpdateState, reason: str, *, until: Micros | None = None, command: str = "") -> None:
-        self.update = replace(self.update, state=state, reason=reason, until=until, command=command)
-
-    def stop_at(self, attempt: Attempt) -> None:
-        if attempt.stage in _RETRIED:
-            self.set(_RETRIED[attempt.stage], attempt.reason, until=attempt.until, command="fleetwarden updates check")
-        else:
-            self.set(UpdateState.HELD, attempt.reason, until=attempt.until, command=self.by_hand)
-
-    @property
-    def by_hand(self) -> str:
-        return f"fleetwarden deploy {self.name} {self.update.available} --reason …"
 
 
 class UpdatePlanner:
@@ -121,9 +70,9 @@ class UpdatePlanner:
         self._open = self._tx.releases.open()
         self._free = CONCURRENT_MAX - len(self._rolling_out())
         self._chosen: dict[str, ActionRequest] = {}
-        self._members: dict[str, _Member] = {}
-        self._by_digest: dict[str, list[_Member]] = defaultdict(list)  # those that are offered it
-        self._running: dict[str, list[_Member]] = defaultdict(list)
+        self._members: dict[str, Candidate] = {}
+        self._by_digest: dict[str, list[Candidate]] = defaultdict(list)  # those that are offered it
+        self._running: dict[str, list[Candidate]] = defaultdict(list)
         self._gathering = ""  # a member that is about to join the release of its application
 
     def _rolling_out(self) -> set[str]:
@@ -146,7 +95,7 @@ class UpdatePlanner:
         for follower in followers:
             repository = repositories.get(follower.reference.repository)
             update, image = compared(follower, repository, now)
-            self._members[follower.service.name] = member = _Member(follower, update, repository)
+            self._members[follower.service.name] = member = Candidate(follower, update, repository)
             if repository is not None and image is not None:
                 if (failure := self._failure(image, follower, repository)) is None:
                     offered.append(member)
@@ -169,7 +118,7 @@ class UpdatePlanner:
         joining = self._join_running_releases()
         ready = [
             each
-            for each in self._applications([each for each in offered if each.name not in joining])
+            for each in grouped([each for each in offered if each.name not in joining], self._stays_behind)
             if self._may_go(each)
         ]
         for application in sorted(ready, key=self._rank):
@@ -181,11 +130,11 @@ class UpdatePlanner:
         same = (row for digest, row in self._quarantines.items() if same_image(image, [digest], follower, repository))
         return next(same, None)
 
-    def _failed(self, member: _Member, row: Quarantine) -> None:
+    def _failed(self, member: Candidate, row: Quarantine) -> None:
         command = f"fleetwarden quarantine clear {row.service} --reason …"
         member.set(UpdateState.FAILED, f"it failed on {row.service}: {row.reason[:200]}", command=command)
 
-    def _after_update(self, member: _Member) -> None:
+    def _after_update(self, member: Candidate) -> None:
         """A service that runs the newest image may still be watched, or wait for its rollback."""
         follower = member.follower
         if (row := self._quarantined(follower)) is not None:
@@ -233,24 +182,7 @@ class UpdatePlanner:
         elif self._is_permitted(member, application):
             self._propose([member])
 
-    def _applications(self, offered: Sequence[_Member]) -> list[list[_Member]]:
-        """A service without a set moves with the others of its project or stack that are offered its image."""
-        sets = {each.project: each.follower.block.set for each in reversed(offered) if each.follower.block.set}
-        found: dict[object, list[_Member]] = defaultdict(list)
-        for member in offered:
-            own = member.project if member.follower.observed.application else member.name
-            found[("set", name) if (name := member.follower.block.set or sets.get(own)) else own].append(member)
-        separate = []
-        for members in (each for each in found.values() if len(each) > 1):
-            for member in list(filter(self._stays_behind, members)):
-                members.remove(member)
-                if member.follower.observed.job and members:
-                    member.set(UpdateState.WAITING, f"it is a job, which the update of {members[0].name} may run")
-                else:
-                    separate.append([member])
-        return [*filter(None, found.values()), *separate]
-
-    def _stays_behind(self, member: _Member) -> bool:
+    def _stays_behind(self, member: Candidate) -> bool:
         """Whether its user keeps it from this update, or has policy put it after the verdict on another service."""
         follower, request = member.follower, self._request_of(member.follower, member.update)
         if request.dry_run or follower.service.mode != "live" or follower.observed.job or self._is_pinned(follower):
@@ -258,9 +190,9 @@ class UpdatePlanner:
         block = precheck(self._context, request)[1]
         return not _is_running(follower) or (block is not None and block.cause is Cause.UNVERIFIED)
 
-    def _may_go(self, members: list[_Member]) -> bool:
+    def _may_go(self, members: list[Candidate]) -> bool:
         """Whether nothing holds any of them. The first is then the one to propose, and has its request."""
-        application = self._application(members)
+        application = application_for(members, self._fleet, self._request(members[0], None).key)
         members.sort(key=lambda each: 0 if application is None else application.names.index(each.name))
         first, fix = members[0], any(map(self._needs_fix, members))
         if (
@@ -269,7 +201,9 @@ class UpdatePlanner:
         ):
             first.attempt = Attempt()  # its cause has gone, as after an edit of the policy, so the gate withdraws it
         held = [each for each in members if not self._is_open(each, fix=fix)]
-        if not held and (self._waits_for_set(members) or self._waits_for_others(members)):
+        if not held and (
+            waits_for_set(self._tx, self._fleet, members, self._members) or self._waits_for_others(members)
+        ):
             return False
         held = held or [each for each in members if not self._is_permitted(each)]
         if not held and application is not None and not self._is_permitted(first, application):
@@ -281,59 +215,11 @@ class UpdatePlanner:
             member.update = replace(member.update, approval=its.approval)
         return not held
 
-    def _application(self, members: Sequence[_Member]) -> Application | None:
-        if len(members) == 1:
-            return None
-        parts = [
-            Member(
-                name=each.name,
-                version=each.update.available,
-                workload=str(identity(each.follower.service).get("selector", "")),
-                stepped=each.follower.service.capabilities.stepped,
-                unconfirmed=each.follower.observed.unconfirmed,
-            )
-            for each in members
-        ]
-        checked = {each.name for each in members if any(one.start_period_s for one in each.follower.observed.instances)}
-        key = self._request_of(members[0].follower, members[0].update).key
-        stops_for_s = sum(block.timeout_s for each in members if (block := each.follower.service.rollout.snapshot))
-        ordered = in_order(parts, self._fleet.services, checked, one_first=bool(stops_for_s))
-        return Application(id=key, members=ordered, stops_for_s=stops_for_s)
-
-    def _request(self, member: _Member, application: Application | None) -> ActionRequest:
+    def _request(self, member: Candidate, application: Application | None) -> ActionRequest:
         request = self._request_of(member.follower, member.update)
         return request if application is None else with_application(request, application)
 
-    def _waits_for_set(self, members: Sequence[_Member]) -> bool:
-        if not (name := next(filter(None, (each.follower.block.set for each in members)), "")):
-            return False
-        services, targets, reason = self._fleet.services, [], ""
-        for other in (
-            each for each in self._fleet.index.followers if (block := services[each].follow) and block.set == name
-        ):
-            if (member := self._members.get(other)) is None or member.update.state is UpdateState.ERROR:
-                reason = f"{other} cannot be checked"
-            elif member.update.state is UpdateState.FAILED:
-                reason = f"the new image of {other} has failed"
-            else:
-                ahead = self._is_ahead(other, members)
-                targets.append(target_of(member.follower, member.update, member.repository, ahead=ahead))
-        if reason := reason or lagging(targets):
-            for member in members:
-                overdue = self._tx.now() > (member.update.seen_at or 0) + SET_PATIENCE
-                state, command = (UpdateState.HELD, member.by_hand) if overdue else (UpdateState.WAITING, "")
-                member.set(state, f"it moves with its set {name}, and {reason}", command=command)
-        return bool(reason)
-
-    def _is_ahead(self, name: str, members: Sequence[_Member]) -> bool:
-        """Whether it has taken a release which was to bring these their new images too."""
-        release = self._tx.releases.of(name).latest
-        record = applications.record_of(self._tx, release) if release and release.application else None
-        application = None if record is None else application_of(record.request)
-        versions = {} if application is None else {each.name: each.version for each in application.members}
-        return any(versions.get(each.name) == each.update.available for each in members)
-
-    def _waits_for_others(self, members: Sequence[_Member]) -> bool:
+    def _waits_for_others(self, members: Sequence[Candidate]) -> bool:
         """Whether another application takes an image of theirs first, or has objected to it."""
         for member in members:
             runs = self._running.get(member.digest, ())
@@ -345,7 +231,7 @@ class UpdatePlanner:
                 continue
             chosen = next((each for each in others if each.chosen), None)
             trial = chosen or first.get(Stage.IN_PROGRESS) or first.get(Stage.APPROVAL)
-            objection = next(filter(None, map(first.get, (Stage.DECLINED, Stage.EXPIRED, *_RETRIED))), None)
+            objection = next(filter(None, map(first.get, (Stage.DECLINED, Stage.EXPIRED, *RETRIED))), None)
             for each in members:
                 if trial is not None:
                     each.set(UpdateState.WAITING, f"{trial.name} takes it first")
@@ -355,13 +241,13 @@ class UpdatePlanner:
                 return True
         return False
 
-    def _needs_fix(self, member: _Member) -> bool:
+    def _needs_fix(self, member: Candidate) -> bool:
         """Whether it runs an image that has failed, or has not recovered from one."""
         follower = member.follower
         failed = follower.observed.version in follower.service.aside or self._quarantined(follower) is not None
         return failed or self._is_unrecovered(member)
 
-    def _is_unrecovered(self, member: _Member) -> bool:
+    def _is_unrecovered(self, member: Candidate) -> bool:
         """Whether a release was taken back, and the earlier revision does not start either."""
         history, observed = self._open.get(member.name), member.follower.observed
         if history is None or not history.unrecovered or observed.observed_at <= history.at:
@@ -370,7 +256,7 @@ class UpdatePlanner:
         late = [observed.observed_at - since > max(OUTAGE_MIN, period_s * SECOND) for since, period_s in starts]
         return all(late) if late else has_failed(observed)
 
-    def _earlier_change(self, member: _Member, *, fix: bool) -> str:
+    def _earlier_change(self, member: Candidate, *, fix: bool) -> str:
         """A fix does not wait for the verdict on a rollback that has not helped."""
         reason = change_in_progress(self._tx, member.name)[1]
         if reason and fix and member.name in self._open and (watched := self._open[member.name].watched):
@@ -379,7 +265,7 @@ class UpdatePlanner:
                 return ""
         return reason or "it is rolling out" * member.follower.observed.rolling_out
 
-    def _is_down_for_good(self, member: _Member) -> bool:
+    def _is_down_for_good(self, member: Candidate) -> bool:
         """Whether its repairs have had their time. A new image may be its fix, as it would be with `compose up`."""
         observed, fault = member.follower.observed, self._faults.get(member.name)
         starts = any(each.protected and not keeps_crashing(each, observed.observed_at) for each in observed.instances)
@@ -391,7 +277,7 @@ class UpdatePlanner:
     def _faults(self) -> Mapping[str, Fault]:
         return self._tx.faults.all()
 
-    def _rank(self, members: Sequence[_Member]) -> tuple[object, ...]:
+    def _rank(self, members: Sequence[Candidate]) -> tuple[object, ...]:
         """One with a backup goes first, since the others may share its data.
 
         The risk is otherwise least where no service depends on it, and other replicas serve while one is replaced.
@@ -403,7 +289,7 @@ class UpdatePlanner:
         single = any(each.observed.total < 2 for each in followers)
         return not backs_up, not members[0].automatic, not fix, down, dependants, single, members[0].name
 
-    def _is_open(self, member: _Member, *, fix: bool = False) -> bool:
+    def _is_open(self, member: Candidate, *, fix: bool = False) -> bool:
         """Whether nothing in its own state holds the image, or else its state says what. `fix`: one is needed."""
         attempt, observed = member.attempt, member.follower.observed
         if attempt.stage is Stage.IN_PROGRESS:
@@ -440,7 +326,7 @@ class UpdatePlanner:
             each.pinned == running or (each.is_deploy and each.revision.version == running) for each in releases
         )
 
-    def _is_permitted(self, member: _Member, application: Application | None = None) -> bool:
+    def _is_permitted(self, member: Candidate, application: Application | None = None) -> bool:
         """Whether policy would allow the update or ask for approval. Nothing is written for one that it would deny."""
         service, request = member.follower.service, self._request(member, application)
         if request.dry_run or service.mode != "live":
@@ -466,7 +352,7 @@ class UpdatePlanner:
         self._blocked(member, block)
         return False
 
-    def _blocked(self, member: _Member, block: Block) -> None:
+    def _blocked(self, member: Candidate, block: Block) -> None:
         if block.cause in _PASSING:
             reasons = {Cause.WINDOW: "it is outside the maintenance window", Cause.LIMIT: "the blast radius is used up"}
             reason = reasons.get(block.cause, block.reason.removeprefix("denied, "))
@@ -474,7 +360,7 @@ class UpdatePlanner:
         else:
             member.set(UpdateState.HELD, block.reason, command=block.command)
 
-    def _choose(self, members: Sequence[_Member]) -> None:
+    def _choose(self, members: Sequence[Candidate]) -> None:
         names, index = [each.name for each in members], self._fleet.index
         related = (
             name
@@ -497,13 +383,13 @@ class UpdatePlanner:
         for member in members:
             member.set(UpdateState.WAITING, reason)
 
-    def _is_changed(self, name: str, members: Sequence[_Member]) -> bool:
+    def _is_changed(self, name: str, members: Sequence[Candidate]) -> bool:
         """The watch of a service that is ahead of these members does not hold them."""
         other = self._members.get(name)
         ahead = other in self._running.get(members[0].digest, ()) and other is not None and members[0].moves_with(other)
         return bool(change_in_progress(self._tx, name)[1]) and not (ahead and self._tx.outbox.rollout_of(name) is None)
 
-    def _propose(self, members: Sequence[_Member]) -> None:
+    def _propose(self, members: Sequence[Candidate]) -> None:
         assert members[0].request is not None
         self._chosen[members[0].name] = members[0].request
         for member in members:

@@ -1,0 +1,87 @@
+"""Group the followers that are offered a new image into the applications that take it together."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Mapping, Sequence
+
+from fleetwarden.controllers.state import applications
+from fleetwarden.controllers.updates.candidate import Candidate
+from fleetwarden.domain.fleet import Fleet
+from fleetwarden.domain.identifiers import SECOND, Micros
+from fleetwarden.domain.reconciliation.planner import identity
+from fleetwarden.domain.rollouts.applications import Application, Member, application_of, in_order
+from fleetwarden.domain.updates.model import UpdateState
+from fleetwarden.domain.updates.sets import lagging, target_of
+from fleetwarden.ports.stores import Tx
+
+__all__ = ["application_for", "grouped", "waits_for_set"]
+
+SET_PATIENCE: Micros = 86_400 * SECOND  # then people are notified
+
+
+def grouped(offered: Sequence[Candidate], stays_behind: Callable[[Candidate], bool]) -> list[list[Candidate]]:
+    """A service without a set moves with the others of its project or stack that are offered its image."""
+    sets = {each.project: each.follower.block.set for each in reversed(offered) if each.follower.block.set}
+    found: dict[object, list[Candidate]] = defaultdict(list)
+    for member in offered:
+        own = member.project if member.follower.observed.application else member.name
+        found[("set", name) if (name := member.follower.block.set or sets.get(own)) else own].append(member)
+    separate = []
+    for members in (each for each in found.values() if len(each) > 1):
+        for member in list(filter(stays_behind, members)):
+            members.remove(member)
+            if member.follower.observed.job and members:
+                member.set(UpdateState.WAITING, f"it is a job, which the update of {members[0].name} may run")
+            else:
+                separate.append([member])
+    return [*filter(None, found.values()), *separate]
+
+
+def application_for(members: Sequence[Candidate], fleet: Fleet, key: str) -> Application | None:
+    if len(members) == 1:
+        return None
+    parts = [
+        Member(
+            name=each.name,
+            version=each.update.available,
+            workload=str(identity(each.follower.service).get("selector", "")),
+            stepped=each.follower.service.capabilities.stepped,
+            unconfirmed=each.follower.observed.unconfirmed,
+        )
+        for each in members
+    ]
+    checked = {each.name for each in members if any(one.start_period_s for one in each.follower.observed.instances)}
+    stops_for_s = sum(block.timeout_s for each in members if (block := each.follower.service.rollout.snapshot))
+    ordered = in_order(parts, fleet.services, checked, one_first=bool(stops_for_s))
+    return Application(id=key, members=ordered, stops_for_s=stops_for_s)
+
+
+def waits_for_set(tx: Tx, fleet: Fleet, members: Sequence[Candidate], known: Mapping[str, Candidate]) -> bool:
+    """Whether a service of their set lacks the version. Their states then say which."""
+    if not (name := next(filter(None, (each.follower.block.set for each in members)), "")):
+        return False
+    services, targets, reason = fleet.services, [], ""
+    for other in (each for each in fleet.index.followers if (block := services[each].follow) and block.set == name):
+        if (member := known.get(other)) is None or member.update.state is UpdateState.ERROR:
+            reason = f"{other} cannot be checked"
+        elif member.update.state is UpdateState.FAILED:
+            reason = f"the new image of {other} has failed"
+        else:
+            ahead = _is_ahead(tx, other, members)
+            targets.append(target_of(member.follower, member.update, member.repository, ahead=ahead))
+    if reason := reason or lagging(targets):
+        for member in members:
+            overdue = tx.now() > (member.update.seen_at or 0) + SET_PATIENCE
+            state, command = (UpdateState.HELD, member.by_hand) if overdue else (UpdateState.WAITING, "")
+            member.set(state, f"it moves with its set {name}, and {reason}", command=command)
+    return bool(reason)
+
+
+def _is_ahead(tx: Tx, name: str, members: Sequence[Candidate]) -> bool:
+    """Whether it has taken a release which was to bring these their new images too."""
+    release = tx.releases.of(name).latest
+    record = applications.record_of(tx, release) if release and release.application else None
+    application = None if record is None else application_of(record.request)
+    versions = {} if application is None else {each.name: each.version for each in application.members}
+    return any(versions.get(each.name) == each.update.available for each in members)
