@@ -94,6 +94,21 @@ class Rig:
             plugin.unlink()
             plugin.symlink_to(before)
 
+    @contextmanager
+    def small_disk(self, size_mb):
+        """Within this block, new volumes share a disk of this size. Yields a function that resizes it."""
+        volumes, pid = self.docker("info", "--format={{.DockerRootDir}}/volumes"), Path(self.folder, "state/pid")
+
+        def inside(*words):
+            subprocess.run(["nsenter", "-m", "-p", "-t", pid.read_text().strip(), *words, volumes], check=True)
+
+        inside("mount", "-t", "tmpfs", "-o", f"size={size_mb}m", "tmpfs")
+        try:
+            yield lambda new_mb: inside("mount", "-o", f"remount,size={new_mb}m", "tmpfs")
+        finally:
+            self.clear()
+            inside("umount", "-l")
+
     def compose(self, project=None, *, replicas=3, probe=True, **fields):
         """Bring up the service `web` of a project; returns the project's name and its containers' names."""
         project = project or f"p{uuid.uuid4().hex[:8]}"

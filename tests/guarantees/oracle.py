@@ -288,6 +288,18 @@ class Oracle:
             < len(self.story.application(name))
         )
 
+    def _is_behind_its_job(self, name):
+        """It runs an earlier build than a migration job has, and nothing says that this is safe."""
+        members = self.story.application(name)
+        if not any(each.job and each.image_of in members for each in self.story.shapes):
+            return False
+        unsafe = not (self._stops_for_snapshot(self.story.shape(name)) or self._is_reversible(members))
+        newest = max(each.number for each in self.world.jobs())
+        return unsafe and any(run.build.number < newest for run in self.world.runs(name))
+
+    def _is_reversible(self, names):
+        return all(("reversible", True) in self.story.shape(name).rollout for name in names)
+
     def _check_together(self, shape, incidents):
         """Those that share an image end on one build. Undisturbed, the second follows the first at once."""
         names = self.story.application(shape.name)
@@ -320,6 +332,14 @@ class Oracle:
         self._require(ran <= set(runs), "wrong_migration", job.name, f"has not run for {ran - set(runs)}")
         repeated = len(runs) > len(set(runs)) and all(each["state"] != "failed" for each in actions)
         self._require(not repeated, "wrong_migration", job.name, f"has run for {runs}")
+        owner = self.story.shape(job.image_of)
+        own = [each for each in actions if each["target"] == owner.name and each["kind"] != "restart_service"]
+        reverted = own and all("ran its job" in each["detail"] and "was restored" in each["detail"] for each in own)
+        if reverted and self._is_behind_its_job(owner.name) and ("reversible", True) not in owner.rollout:
+            told = any(owner.name in _members(each) for each in self._open_incidents())
+            self._require(
+                told or self._kinds(owner.name, 0) & DELIBERATE, "wrong_migration", owner.name, "is unchecked"
+            )
         stopped = any(each.service == job.name for each in self.world.interruptions)
         self._require(not stopped, "wrong_migration", job.name, "was stopped")
 
@@ -560,7 +580,10 @@ class Oracle:
                 if not (aborted and (each["kind"] == "failed_release" or " failed, " in each["title"]))
             ]
             self._require(
-                not stale or self._is_split(name) or ("registry_outage" in kinds and self._is_undeclared(shape)),
+                not stale
+                or self._is_split(name)
+                or self._is_behind_its_job(name)
+                or ("registry_outage" in kinds and self._is_undeclared(shape)),
                 "stale_incident",
                 name,
                 f"serves, and has the incident {stale}",
@@ -583,6 +606,12 @@ class Oracle:
         text = f"is down beside {_shown(twin)}" + ", which has a newer release" * behind
         text += "".join(map(self._went_back, names))
         paged = "older schema" in text and any(shape.name in _members(each) for each in self._open_incidents())
+        # After a snapshot, only the first member runs until it has been ready.
+        first = self.story.application(shape.name)[0]
+        waits = self._stops_for_snapshot(shape) and not any(run.ready for run in self.world.runs(first))
+        held = held or (
+            waits and first != shape.name and any(shape.name in _members(x) for x in self._open_incidents())
+        )
         self._require(held or chance or (paged and self._kept_failing(names)), "worse_than_twin", shape.name, text)
 
     def _kept_failing(self, names):

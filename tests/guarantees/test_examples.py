@@ -532,3 +532,75 @@ def test_at_most_four_swarm_services_are_updated_at_once():
             counts.append(sum(each.update_state == "updating" for each in world.managed.services.values()))
         assert max(counts) == 4
         assert {run.build for shape in shapes for run in world.runs(shape.name)} == {Build(2)}
+
+
+def application(*events, job=False, snapshot=False, **policy):
+    """A web service and its queue, which follow one image. The outcome is that of the queue."""
+    rollout = (("jobs", "run"),) * job
+    web = replace(APP, released_by="follow", volume=snapshot, rollout=rollout + (("snapshot", ("/data",)),) * snapshot)
+    queue = replace(web, name="queue", probed_by="", image_of="web", rollout=rollout)
+    migrate = replace(queue, name="migrate", job=True, restart_policy=False, rollout=())
+    return Story(COMPOSE, (DB, web, *[migrate] * job, queue), tuple(Event(*each) for each in events), **policy)
+
+
+@pytest.mark.parametrize(("job", "pages"), [(False, 1), (True, 0)])
+def test_a_queue_takes_an_image_right_after_the_migration(job, pages):
+    result = outcome(application((3, "release", "web", 0, "migrates"), job=job))
+    assert (result.serving, result.actions, len(result.pages)) == (["migrates"], ["deploy"] * 2, pages)
+
+
+def test_one_approval_takes_back_every_member_after_a_job():
+    result = outcome(
+        application(
+            (3, "release", "web", 0, "late"),
+            (300, "vote", "web", 0, "grant"),
+            (301, "vote", "queue", 0, "grant"),
+            job=True,
+        )
+    )
+    assert (result.builds, result.actions.count("rollback"), len(result.pages)) == ([1], 2, 1)
+    assert "approvals grant A-1" in result.pages[0]
+    assert not any("A-2" in each["text"] for each in result.messages)
+
+
+def test_a_revert_after_a_job_keeps_its_incident_until_a_newer_release():
+    story = application((3, "release", "web", 0, "crash"), (400, "release", "web", 0, "good"), job=True)
+    db, web, migrate, _ = story.shapes
+    result = outcome(replace(story, shapes=(db, replace(web, replicas=2), migrate)))
+    [told, resolved] = [each["text"] for each in result.messages if "of 2 ready" in each["text"]]
+    assert "runs on migrated data" in told
+    assert "fleetwarden rollout accept web" in told
+    assert "has replaced it" in resolved
+
+
+def test_a_member_that_went_first_and_serves_is_not_taken_back_unasked():
+    crashes = [(at, "crash", "queue", 0, 1) for at in (90, 130)]
+    result = outcome(application((3, "release", "web", 0, "good"), *crashes))
+    assert result.actions.count("rollback") == 1
+    assert any("web is to go back with its application" in page for page in result.pages)
+
+
+@pytest.mark.parametrize("at", range(20, 90, 10))
+def test_nothing_starts_on_half_a_restore_after_a_power_cut(at):
+    events = (3, "release", "web", 0, "crash"), (at, "power_cut", "", 200)
+    assert outcome(application(*events, snapshot=True)).builds == [1]
+
+
+def test_a_service_that_stays_down_takes_a_newer_image():
+    events = (3, "hang"), (99, "release", 0, "good")
+    assert outcome(
+        single(COMPOSE, replace(WEB, released_by="follow"), *events, needs_approval=("restart",))
+    ).builds == [2]
+
+
+def test_an_image_that_does_not_end_an_outage_is_tried_again_afterwards():
+    events = (3, "failing_starts", 600), (20, "release", 0, "good")
+    result = outcome(single(COMPOSE, replace(WEB, released_by="follow"), *events))
+    assert (result.builds, result.actions.count("deploy")) == ([2], 2)
+
+
+def test_a_declared_version_that_cannot_be_pulled_keeps_its_incident():
+    result = outcome(single(COMPOSE, WEB, (3, "registry_outage", FOREVER), (20, "release", 0, "good")))
+    [page] = result.pages
+    assert "web cannot be deployed" in page
+    assert not any(each["resolved"] for each in result.messages)

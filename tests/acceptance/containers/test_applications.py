@@ -114,7 +114,11 @@ def test_a_failed_job_leaves_the_old_version_serving_and_the_next_image_arrives(
 
 @pytest.mark.deep
 @pytest.mark.parametrize("pruned", [False, True])
-def test_a_job_runs_once_although_the_plane_is_killed(world, rig, shop, pruned):
+def test_a_job_runs_once_although_the_plane_is_killed(world, rig, shop, tmp_path, pruned):
+    """The next plane's Compose is slow to answer."""
+    (slow := tmp_path / "slow").mkdir()
+    (slow / "docker").write_text('#!/bin/sh\nsleep 6; exec /usr/bin/docker "$@"\n')
+    (slow / "docker").chmod(0o755)
     shop.up()
     manage(world, hooks=True)
     shop.in_db("touch /data/hold")
@@ -125,7 +129,7 @@ def test_a_job_runs_once_although_the_plane_is_killed(world, rig, shop, pruned):
     if pruned:
         rig.docker("wait", "shop-migrate-1_fleetwarden-new")
         rig.docker("container", "prune", "--force")
-    world.up()
+    world.up(PATH=f"{slow}:{world.env['PATH']}")
     assert shop.ended(2) == ["failed" if pruned else "succeeded"] * 2
     assert shop.log() == ["migrate 2", *["web 2", "worker 2"] * (not pruned)]
     assert ("its result is unknown" in str(world.ask("/actions"))) == pruned

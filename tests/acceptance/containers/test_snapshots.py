@@ -21,6 +21,12 @@ pytestmark = [pytest.mark.needs("docker"), pytest.mark.needs("registry"), pytest
 OLD = f"test ! -e /data/converted || exit 4; {SERVES}"
 CONVERTS = "echo new >/data/db/rows; touch /data/converted; chmod 700 /data/db"
 FILES = "cd /data; find . | sort | xargs stat -c '%n %u:%g %a %F'; cat db/rows"
+HOST_PYTHON = [f"{path}:{path}:ro" for path in ("/usr", "/lib", "/lib64")]
+# It never closes the database, so its rows stay in the write-ahead log.
+SQLITE = """/usr/bin/python3 -c "import os, sqlite3, sys
+db = sqlite3.connect('/data/notes.db', isolation_level=None)
+print([db.execute(each).fetchall() for each in sys.argv[1:]][-1], flush=True)
+os._exit(0)" """
 HEALTH = {"test": "wget -qO- http://127.0.0.1:8080/", "interval": "500ms", "retries": 2, "start_period": "3s"}
 
 
@@ -28,10 +34,10 @@ class Notes:
     def __init__(self, world, rig, images, file):
         self.world, self.rig, self.images, self.file = world, rig, images, file
 
-    def up(self, snapshot=("/data",), *, worker=False):
-        self.images.push("shop", "latest", "1", OLD)
+    def up(self, snapshot=("/data",), *, worker=False, command=OLD, mounts=()):
+        self.images.push("shop", "latest", "1", command)
         service = {"image": self.images.shop, "network_mode": "none", "stop_grace_period": "1s", "restart": "always"}
-        service |= {"volumes": ["data:/data"], "labels": {"fleetwarden.follow": "digest"}}
+        service |= {"volumes": ["data:/data", *mounts], "labels": {"fleetwarden.follow": "digest"}}
         labels = service["labels"] | {"fleetwarden.rollout": json.dumps({"snapshot": snapshot})}
         services = {"web": service | {"labels": labels, "healthcheck": HEALTH}} | (
             {"worker": service} if worker else {}
@@ -78,6 +84,30 @@ def test_a_release_that_converts_its_files_and_crashes_is_undone_unattended(worl
     assert (replaced["replaced"], notes.on_data("cat /data/1/db/rows", replaced["volume"])) == (True, "new")
     assert world.run("snapshots", "remove", "shop-web", replaced["id"]).code == 0
     assert [each["replaced"] for each in notes.copies()] == [False]
+
+
+def test_a_converted_sqlite_file_comes_back_with_every_row(world, rig, notes):
+    table = "'pragma journal_mode=wal' 'create table if not exists notes(text)' 'select text from notes'"
+    notes.up(command=f"{SQLITE} {table} || exit 4; {SERVES}", mounts=HOST_PYTHON)
+    inserts = " ".join(f"'insert into notes values ({number})'" for number in range(200))
+    rig.docker("exec", "shop-web-1", "sh", "-c", f"{SQLITE} {inserts}; test -s /data/notes.db-wal")
+    notes.push(f"{SQLITE} 'alter table notes rename text to body' 'delete from notes where body > 9' vacuum; exit 3")
+    assert notes.ended("deploy") == ["failed"]
+    eventually(lambda: rig.answers("shop-web-1"))
+    rows = rig.docker("exec", "shop-web-1", "sh", "-c", f"{SQLITE} 'select count(text) from notes'")
+    assert (rows, world.ask("/approvals")["items"]) == ("[(200,)]", [])
+
+
+def test_nothing_starts_while_a_full_disk_holds_the_restore(world, rig, notes):
+    with rig.small_disk(32) as resize:
+        before = notes.up()
+        notes.push(f"{CONVERTS}; cat /dev/zero >/data/large; exit 3")
+        wait_for(lambda: "No space left" in str(world.ask("/incidents")), lambda: str(world.ask("/actions")))
+        assert not rig.docker("ps", "--quiet", "--filter=name=shop-web")
+        assert notes.on_data("cat /data/1/db/rows", notes.copies()[-1]["volume"]).split() == ["1", "2", "3"]
+        resize(128)
+        assert notes.ended("deploy") == ["failed"]
+        assert (notes.on_data(FILES), notes.running()) == (before, {"shop-web-1": "1"})
 
 
 def test_a_release_that_has_served_goes_back_with_its_data_after_one_approval(world, rig, notes):

@@ -117,6 +117,23 @@ def test_a_label_can_only_make_releases_irreversible(value, read):
 
 
 @pytest.mark.parametrize(
+    ("selector", "key", "value", "problem"),
+    [
+        ("", "jobs", "run", "give its Docker selector hooks: true"),
+        ("", "snapshot", "[/data]", "give its Docker selector hooks: true"),
+        (", hooks: true", "snapshot", "{paths: [/data], image: localhost/tools}", "cannot set snapshot.image"),
+        (", hooks: true", "snapshot", "[/data]", ""),
+        (", hooks: true", "jobs", "run", ""),
+    ],
+)
+def test_a_label_sets_jobs_or_a_snapshot_only_where_hooks_are_allowed(selector, key, value, problem):
+    fleet, warnings = labelled({"follow": "digest", f"rollout.{key}": value}, selector=selector)
+    web = fleet.services["web"]
+    assert problem in warnings
+    assert (bool(web.rollout.runs_jobs or web.rollout.snapshot), web.follow is None) == (not problem, bool(problem))
+
+
+@pytest.mark.parametrize(
     ("selector", "before", "problem"),
     [
         ("", "{command: [dump]}", "give its Docker selector hooks: true"),

@@ -1,7 +1,7 @@
 import pytest
 
 from fleetwarden.domain.parsing.nodes import Findings, located
-from fleetwarden.domain.specs.rollout import Before, RolloutBlock, read_rollout
+from fleetwarden.domain.specs.rollout import Before, RolloutBlock, SnapshotBlock, read_rollout
 from fleetwarden.domain.specs.watch import SignalCheck, read_watch
 
 PROCESS, CONTAINER = {"stepped": True, "adopts": False}, {"stepped": True, "adopts": True}
@@ -27,6 +27,16 @@ def read(reader, value, **capabilities):
             RolloutBlock(order="start-first", share_volumes=True),
         ),
         ({"before": {"command": ["dump"]}}, CONTAINER, RolloutBlock(before=Before(command=("dump",), timeout_s=600))),
+        ({"jobs": "run"}, CONTAINER, RolloutBlock(runs_jobs=True)),
+        ({"jobs": "ask"}, CONTAINER, RolloutBlock()),
+        ({"snapshot": ["/data/", "/é x"]}, CONTAINER, RolloutBlock(snapshot=SnapshotBlock(paths=("/data", "/é x")))),
+        (
+            {"snapshot": {"paths": ["/data"], "max_mb": 5, "keep": 1, "timeout_s": "2m", "image": "localhost/tools"}},
+            CONTAINER,
+            RolloutBlock(
+                snapshot=SnapshotBlock(paths=("/data",), max_mb=5, keep=1, timeout_s=120, image="localhost/tools")
+            ),
+        ),
         ({"roll_back_external": True}, PLATFORM, RolloutBlock(roll_back_external=True)),
         ({"start_allowance_s": "1h"}, PLATFORM, RolloutBlock(start_allowance_s=3600)),
         ({"reversible": False, "start_allowance_s": 60}, PROCESS, RolloutBlock(reversible=False, start_allowance_s=60)),
@@ -66,6 +76,15 @@ def test_a_valid_block_is_read_with_its_defaults(value, substrate, block):
         ({"before": {"command": ["dump"], "timeout_s": 0}}, CONTAINER, "out of range"),
         ({"before": {"command": ["dump"]}}, PROCESS, "is for containers and Compose"),
         ({"before": {"command": ["dump"]}}, PLATFORM, "is for containers and Compose"),
+        ({"jobs": True}, CONTAINER, "rollout jobs"),
+        *(({"jobs": "run"}, each, "is for containers and Compose") for each in (PROCESS, PLATFORM)),
+        *(({"snapshot": ["/data"]}, each, "is for containers and Compose") for each in (PROCESS, PLATFORM)),
+        *(({"snapshot": each}, CONTAINER, "expected a list of 1 to 16") for each in ("/data", True, [], {"keep": 1})),
+        *(({"snapshot": [path]}, CONTAINER, "name each folder once") for path in ("/", "data", "/data/../etc")),
+        ({"snapshot": {"paths": ["/data"], "keep": 0}}, CONTAINER, "out of range"),
+        ({"snapshot": ["/data"], "order": "start-first"}, CONTAINER, "does not go with snapshot"),
+        ({"snapshot": ["/data"], "reversible": True}, CONTAINER, "does not go with snapshot"),
+        ({"snapshot": ["/data"], "steps": [1]}, CONTAINER, "does not go with snapshot"),
         ({"steps": [1]}, PLATFORM, "set its own update strategy"),
         ({"order": "start-first"}, PLATFORM, "set its own update strategy"),
     ],

@@ -92,8 +92,9 @@ class Application:
         return self.processes[-1]
 
     def _migrate(self, build):
-        """Every other crashing build fails here already."""
-        fails = (build.behaviour == "crash" and build.number % 2 == 0) or build.schema < self.owner.schema
+        """Half of the crashing builds fail here already."""
+        early = (build.number + self.owner.shape.replicas) % 2
+        fails = (build.behaviour == "crash" and early) or build.schema < self.owner.schema
         ends_at = self.now() + (MIGRATION_S if build.schema > self.owner.schema and not fails else BOOT_S)
         self.owner.schema = self.owner.schema if fails else build.schema
         self.jobs.append(build)

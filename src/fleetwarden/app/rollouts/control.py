@@ -151,7 +151,8 @@ def _accept_rollback(tx: Tx, name: str) -> str:
     if (latest := tx.releases.of(name).latest) is None or not latest.unrestored:
         message = f"{name} has no rollback that was done in part"
         raise Conflict(message, code="no_rollout", hint=f"fleetwarden rollout status {name}")
-    releases.rollback_accepted(tx, name)
+    for member in latest.members or (name,):
+        releases.rollback_accepted(tx, member)
     return "is accepted as rolled back"
 
 

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from fleetwarden.controllers.admission.context import PolicyInputs
 from fleetwarden.controllers.admission.preconditions import postponed
 from fleetwarden.controllers.observation.collector import SOURCE as FROM_ALERTS
+from fleetwarden.controllers.state.applications import parts_of
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.versions import remedy_of
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, OutboxRecord, Source
@@ -97,6 +98,8 @@ def situations(
             remedy=target,
             rollback=_rollback(history) if judged else None,
             superseded=release is not None and history.latest is not None and _supersedes(history.latest, release),
+            shared=_shared_approval(tx, release),
+            application=next((each.application for each in (history.rolling, history.watched) if each), ""),
             unconfirmed=() if record is None or record.rollout is None else record.rollout.unconfirmed,
             watched=_watched(history, observed) if watched and observed is not None else None,
             verified_at=_verified_at(tx, name) if fault is not None and fault.healthy_since is not None else 0,
@@ -107,6 +110,14 @@ def situations(
             shortage=shortages.get(name),
             first_start=name in shortages and observed is not None and _is_first_start(history, observed),
         )
+
+
+def _shared_approval(tx: Tx, release: Release | None) -> ActionApproval | None:
+    if release is None or not (release.application and release.runs and release.undecided):
+        return None
+    rollbacks = (each.rollback for each in parts_of(tx, release.application, release.members).values())
+    asked = (tx.approvals.get(each.approval_seq) for each in rollbacks if each and each.approval_seq)
+    return next((each for each in asked if each.status is ApprovalState.PENDING), None)
 
 
 def _is_granted(approval: ActionApproval) -> bool:

@@ -88,6 +88,8 @@ class Situation(Record):
     - `running`: the request that is being executed. `changing`: the observation may show that, and no failure.
     - `release`: its last release that failed. `remedy`: the rollback for that one.
     - `rollback`: its latest release, if that is a rollback. `superseded`: it is a newer one than `release`.
+    - `shared`: the pending approval of another member's rollback, which covers this one's.
+    - `application`: the id of the release of several services that it is being updated or judged in.
     - `unconfirmed`: the risks for which its deploy waits for a person.
     - `watched`: the version of a release that is still being judged, or None.
     - `verified_at`: when a watch last succeeded with every replica ready.
@@ -110,6 +112,8 @@ class Situation(Record):
     remedy: Target | NoRollback | None = None
     rollback: Release | None = None
     superseded: bool = False
+    shared: ActionApproval | None = None
+    application: str = ""
     unconfirmed: tuple[str, ...] = ()
     watched: str | None = None
     verified_at: Micros = 0
@@ -235,12 +239,12 @@ def _assess_observed(
         release = None  # it failed before this fault began
     if release is not None:
         fault = replace(fault, failed_version=release.revision.version, release=release.action_seq)
-    undeployed = _is_undeployed(fault, situation.service, observed)
-    if is_healthy(observed) and not (unresolved or _unrestored(situation, observed) or undeployed):
+    application = situation.application or (release and release.application)
+    fault = replace(fault, application=application or fault.application)
+    lasts = unresolved or _is_undeployed(fault, situation.service, observed) or _is_on_migrated_data(situation)
+    if is_healthy(observed) and not (lasts or _unrestored(situation, observed)):
         return _recovering(fault, situation, observed, release)
-    if fault.title and not (
-        has_failed(observed) or unresolved or undeployed or situation.escalation
-    ):  # it starts, and may fail
+    if fault.title and not (has_failed(observed) or lasts or situation.escalation):  # it starts, and may fail
         if fault.healthy_since is not None:
             return fault
         if not (observed.ready and fault.kind is IncidentKind.DOWN):
@@ -267,6 +271,13 @@ def _unrestored(situation: Situation, observed: ObservedService) -> str:
         return ""
     new = (each for each in observed.instances if (each.started_at or 0) > rollback.at)
     return "" if any(each.status is InstanceStatus.UP for each in new) else rollback.unrestored
+
+
+def _is_on_migrated_data(situation: Situation) -> bool:
+    """Whether a deploy has put the old revision back after a job. Its health check may not touch the changed data."""
+    release = situation.release
+    unchecked = release is not None and release.unrestored and not (situation.superseded or situation.rollback)
+    return bool(unchecked) and situation.service.rollout.reversible is not True
 
 
 def _is_restoring(situation: Situation) -> bool:
@@ -389,7 +400,7 @@ def _failing(
     return replace(
         fault,
         kind=kind,
-        title=_title(fault, observed, release, situation.watched, restored=restored),
+        title=_title(fault, situation, observed, release, restored=restored),
         cause=clipped(cause if failed else _release_failure(fault, situation) or cause, TEXT_MAX),
         opens_at=fault.opens_at if routine else fault.since,
         notify_at=notify_at,
@@ -412,8 +423,9 @@ def _is_on_probation(release: Release | None, observed: ObservedService) -> bool
 
 
 def _title(
-    fault: Fault, observed: ObservedService, release: Release | None, watched: str | None, *, restored: bool
+    fault: Fault, situation: Situation, observed: ObservedService, release: Release | None, *, restored: bool
 ) -> str:
+    watched = situation.watched
     if observed.status is ServiceStatus.UNKNOWN and not _exited(observed):
         return f"{fault.service} has failed and cannot be observed"
     if observed.presence is not Presence.STARTED:
@@ -430,6 +442,7 @@ def _title(
         state = f"{watched} is failing" if watched else "has a failing release"
     elif restored:
         state = f"{abbreviated(fault.failed_version or 'had a release that')} failed"
+        state += ", and its earlier revision runs on migrated data" * _is_on_migrated_data(situation)
     elif fault.failed_version is not None:
         state = (
             f"{abbreviated(fault.failed_version or 'had a release that')} failed, and its earlier revision fails too"
@@ -545,11 +558,12 @@ def _against_rollback(
 ) -> tuple[str, list[NextStep]] | None:
     """A rollback that may do harm must not be the first step, which a person may take without reading on."""
     name, last = situation.service.name, situation.rollback
+    if situation.running is None and situation.shared is not None and not _approvals(situation):
+        return "", [remedies.approve(situation.shared, ""), remedies.inspect(name)]
     if situation.running is not None or not steps:
         return None
     if release is not None and release.application and release.undecided and steps[0].action is Remedy.ROLL_BACK:
-        shared = replace(remedies.inspect(name, "See what waits for approval"), command="fleetwarden approvals")
-        return "It goes back only with the other services of its release", [shared]
+        return "It goes back only with the other services of its release", [remedies.inspect(name)]
     if _is_on_probation(release, observed):
         first = remedies.inspect(name, "It is kept if it passes another watch. Read its logs")
         return "It serves again after one crash, and the earlier revision may not work with its data", [first, *steps]
@@ -575,6 +589,8 @@ def _of_rollout(situation: Situation, observed: ObservedService) -> tuple[str, l
         return None
     if rest := _unrestored(situation, observed):
         return f"It was rolled back in part: {rest}", [remedies.restore_rest(name), remedies.inspect(name)]
+    if _is_on_migrated_data(situation) and not has_failed(observed):
+        return "Its health check may pass although it does not work", [remedies.confirm(name), remedies.inspect(name)]
     if rollback is not None and _is_restoring(situation) and observed.template:  # its platform is at work
         return f"It is being rolled back to {abbreviated(rollback.revision.version)}", [remedies.inspect(name)]
     return None
@@ -628,6 +644,8 @@ def _recovering(fault: Fault, situation: Situation, observed: ObservedService, r
                 runs = "is kept" if release.phase is Phase.KEPT else "is left running"
             elif situation.superseded:
                 runs = f"{other or 'a newer revision'} has replaced it"
+            elif release is not None and release.migrated and not release.stopped_at:
+                runs = f"{other or 'its earlier revision'} runs on the data that its job has left"
             how = "was halted" if release is not None and release.halted else "failed"
             title = abbreviated(f"{name} {fault.failed_version or 'had a release that'} {how} and {runs}, {ready}")
             fault = replace(fault, cause=_release_failure(fault, situation) or fault.cause)

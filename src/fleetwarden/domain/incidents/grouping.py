@@ -61,8 +61,8 @@ def grouped(
         sets.join(name, [cause for cause in fault.needs if _explains(faults.get(cause), fault, new=new)])
         if fault.waits_for:  # which may not have failed its own health check yet
             sets.join(name, [fault.waits_for])
-        if fault.observer:
-            sets.join(name, [("observer", fault.observer)])
+        shared = (("application", fault.application), ("observer", fault.observer))
+        sets.join(name, [each for each in shared if each[1]])
         for scope in storms.keys() & {FLEET, group_scope(fault.group)}:
             if new or _begins_storm(fault, by_number[assigned[name]], storms[scope]):
                 sets.join(name, [(scope,)])

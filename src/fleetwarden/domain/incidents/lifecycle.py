@@ -65,9 +65,12 @@ def _progress(leading: Sequence[Fault]) -> str:
 
 
 def _roots(faults: Sequence[Fault]) -> list[Fault]:
-    """Those that depend on none of the others."""
+    """Those that depend on none of the others. One member speaks for the release of an application."""
     names = {fault.service for fault in faults}
-    return [fault for fault in faults if names.isdisjoint(fault.needs)]
+    roots = [fault for fault in faults if names.isdisjoint(fault.needs)]
+    by_urgency = sorted(roots, key=lambda fault: (not _asks(fault.steps), not fault.steps, bool(fault.ready)))
+    speakers = {fault.application: fault for fault in reversed(by_urgency)}
+    return [fault for fault in roots if not fault.application or speakers[fault.application] is fault]
 
 
 def _with_services(incident: Incident, group: Group, now: Micros) -> Incident:

@@ -107,6 +107,7 @@ class Fault(Record):
     frozen: bool = False
     was_down: bool = False
     in_release: bool = False  # a release of its own has failed, or is being judged
+    application: str = ""  # the id of that, if it is a release of several services
     failed_version: str | None = None  # of a failed release, "" if it has none
     release: int | None = None  # the action that rolled it out
     escalation: str = ""

@@ -15,6 +15,7 @@ __all__ = [
     "approve_all",
     "clear_breaker",
     "clear_quarantine",
+    "confirm",
     "correct_entry",
     "for_block",
     "inspect",
@@ -100,6 +101,11 @@ def restore_rest(service: str) -> NextStep:
     label = "Restore the rest with the tool that released it, and then close this incident"
     command = f"fleetwarden rollout accept {service}"
     return NextStep(action=Remedy.INSPECT, label=label, command=command, service=service)
+
+
+def confirm(service: str) -> NextStep:
+    label = "Try it. If it fails, release a fix or restore the backup; if it works, close this incident"
+    return replace(restore_rest(service), label=label)
 
 
 def promote(service: str) -> NextStep:

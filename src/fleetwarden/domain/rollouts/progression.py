@@ -122,6 +122,8 @@ def action_ended(
     if (rollout := record.rollout) is not None:
         snapshot = str(rollout.evidence.get(versions.SNAPSHOT, ""))
         release = replace(release, migrated=bool(rollout.jobs), stopped_at=rollout.stopped_at, snapshot=snapshot)
+        if reverted and release.migrated and not release.stopped_at:
+            release = replace(release, unrestored=versions.DATA_STAYS)
     if not watched:
         release = _moved(release, Phase.UNVERIFIED, due=True)
     if record.request.kind == Kind.ROLLBACK:

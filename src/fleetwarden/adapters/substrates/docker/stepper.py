@@ -33,7 +33,7 @@ from fleetwarden.adapters.substrates.docker.spec import spec_of
 from fleetwarden.domain.actions import Kind, Outcome
 from fleetwarden.domain.availability.allowance import CRASHES_TOLERATED
 from fleetwarden.domain.availability.crash_loops import outlasts
-from fleetwarden.domain.errors import NotCalled, Refused
+from fleetwarden.domain.errors import NotCalled, Refused, Retryable
 from fleetwarden.domain.redaction import LAST_OUTPUT
 from fleetwarden.domain.rollout_state import SNAPSHOT_VERBS, Halt, Rollout, Step, Verb
 from fleetwarden.domain.rollouts.revisions import DEFINITION
@@ -102,6 +102,7 @@ class _Steps:
             stopped = endpoint.last[self._spec.selector]
             reason = f"{self._spec.selector} is stopped; start it first" if stopped else endpoint.not_found(self._spec)
             return View(failure=Halt(code="not_running" if stopped else "no_such_replica", reason=reason))
+        self._await_files(found[0].container)
         targets, failure, image_id = [each for each in found if self._is_target(each)], None, ""
         try:
             if not rollout.steps:
@@ -135,6 +136,12 @@ class _Steps:
             needs_volume=endpoint.needs_volume(first),
             caveat="" if failure else "; ".join(filter(None, (self._caveat(targets), skipped_hooks))),
         )
+
+    def _await_files(self, container: Container) -> None:
+        """A plane that has just started does not know the jobs and hooks of a deploy yet."""
+        unchecked = not self._rollout.steps and self._endpoint.resolving.get(self._spec.selector)
+        if self._kind == Kind.DEPLOY and (self._endpoint.compose.declared(container).pending or unchecked):
+            raise Retryable("docker compose config has not answered yet")
 
     def _moved_data(self, old: Container, image_id: str) -> str:
         endpoint = self._endpoint
