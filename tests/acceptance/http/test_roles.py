@@ -94,6 +94,8 @@ MATRIX: dict[tuple[str, str], tuple[set[Role], Any]] = {
     ("post", "/services/{name}/quarantine/clear"): (OPERATE, {"reason": "mended"}),
     ("get", "/services/{name}/rollout"): (LOOK, None),
     ("post", "/services/{name}/rollout/{command}"): (OPERATE, {"reason": "looks wrong"}),
+    ("get", "/services/{name}/snapshots"): (LOOK, None),
+    ("delete", "/services/{name}/snapshots/{id}"): (OPERATE, None),
     ("get", "/incidents"): (LOOK, None),
     ("get", "/incidents/{id}"): (LOOK, None),
     ("get", "/incidents/{id}/markdown"): (LOOK, None),

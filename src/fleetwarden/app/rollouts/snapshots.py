@@ -29,12 +29,14 @@ class SnapshotOperations:
         self._fleet, self._keeper_of, self._rules = fleet, keeper_of, rules
 
     def list(self, caller: Caller, name: str) -> responses.Snapshots:
-        service, keeper = self._keeper(caller, name, Role.VIEWER)
-        return {"service": name, "items": [_item(each) for each in keeper.snapshots(service)]}
+        service = self._service(caller, name, Role.VIEWER)
+        return {"service": name, "items": [_item(each) for each in self._keeper(service).snapshots(service)]}
 
     def remove(self, caller: Caller, name: str, snapshot: str) -> responses.Snapshots:
         """It is recorded first, so that a crash cannot hide it."""
-        service, keeper = self._keeper(caller, name, Role.OPERATOR)
+        service, command = self._service(caller, name, Role.OPERATOR), Command(kind=Kind.ROLLBACK, target=name)
+        self._rules.require(caller, command)
+        keeper = self._keeper(service)
         if (found := next((each for each in keeper.snapshots(service) if each.id == snapshot), None)) is None:
             raise NotFound(f"{name} has no snapshot {snapshot!r}", hint=f"fleetwarden snapshots list {name}")
 
@@ -46,19 +48,22 @@ class SnapshotOperations:
             summary = f"{name}: remove the snapshot {snapshot} of {rfc3339(found.at)}"
             tx.journal.write(topic="snapshot", actor=caller.person, subject=name, summary=summary, detail={})
 
-        self._rules.run("snapshot_removal", caller, lambda _: [Command(kind=Kind.ROLLBACK, target=name)], record)
+        self._rules.run("snapshot_removal", caller, lambda _: [command], record)
         keeper.remove_snapshot(service, found)
         return self.list(caller, name)
 
-    def _keeper(self, caller: Caller, name: str, role: Role) -> tuple[Service, SnapshotKeeper]:
+    def _service(self, caller: Caller, name: str, role: Role) -> Service:
         service = self._fleet().services.get(name)
         require(caller, role, "" if service is None else service.group)
         if service is None:
             raise NotFound(f"no service {name!r} in the registry")
+        return service
+
+    def _keeper(self, service: Service) -> SnapshotKeeper:
         if (keeper := self._keeper_of(service)) is None:
-            message = f"this plane keeps no snapshots of {name}: they are for containers, on the plane of their host"
-            raise Conflict(message, code="not_served")
-        return service, keeper
+            reason = "they are for containers, on the plane of their host"
+            raise Conflict(f"this plane keeps no snapshots of {service.name}: {reason}", code="not_served")
+        return keeper
 
 
 def _item(snapshot: Snapshot) -> responses.Snapshot:

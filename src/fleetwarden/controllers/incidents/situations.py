@@ -78,11 +78,8 @@ def situations(
         target = remedy_of(tx, history, release, service, observed) if release and observed else None
         if release is not None and release.runs and release.undecided and block is None:
             block = postponed(inputs.open(tx, [name]), _request(service, Kind.ROLLBACK, Source.DEPLOY_WATCH))
-        watched = (
-            observed is not None
-            and len(names) <= WATCHED_MAX
-            and (block is None or block.cause is not Cause.DEPENDENCY)
-        )
+        awaits_dependency = block is not None and block.cause is Cause.DEPENDENCY
+        watched = observed is not None and len(names) <= WATCHED_MAX and not awaits_dependency
         yield Situation(
             now=tx.now(),
             service=service,

@@ -5,7 +5,6 @@ from __future__ import annotations
 import math
 import re
 from collections.abc import Mapping
-from pathlib import PurePosixPath
 from typing import Any
 
 from fleetwarden.domain.parsing.nodes import Findings, Node
@@ -149,11 +148,12 @@ def _snapshot(findings: Findings, block: Mapping[str, Node]) -> SnapshotBlock:
     node = block["snapshot"]
     keys = findings.keys(node, ("paths", "image", *_SNAPSHOT_RANGES)) if node.mapping else {"paths": node}
     items = keys["paths"].items() if "paths" in keys and keys["paths"].is_list else ()
-    paths = [PurePosixPath(text(findings, "rollout snapshot", each, longest=500) or "/") for each in items]
+    written = [text(findings, "rollout snapshot", each, longest=500) or "/" for each in items]
+    paths = [re.sub(r"/\.?(?=/|$)", "", path) for path in written]  # without empty and "." segments
     if not 0 < len(paths) <= PATHS_MAX:
         findings.problem(node, f"rollout snapshot: expected a list of 1 to {PATHS_MAX} folders, such as [/data]")
     for item, path in zip(items, paths, strict=True):
-        if not path.is_absolute() or ".." in path.parts or not path.name or paths.count(path) > 1:
+        if not path.startswith("/") or ".." in path.split("/") or paths.count(path) > 1:
             findings.problem(item, f"rollout snapshot: {quoted(item)} is invalid; name each folder once, such as /data")
     conflicts = {"order": START_FIRST, "reversible": True}
     for name in ("steps", "pause_s", *conflicts):
@@ -166,7 +166,7 @@ def _snapshot(findings: Findings, block: Mapping[str, Node]) -> SnapshotBlock:
         if name in keys
     }
     image = text(findings, "rollout snapshot image", keys["image"], longest=300) if "image" in keys else ""
-    return SnapshotBlock(paths=tuple(map(str, paths)), image=image or "", **given)
+    return SnapshotBlock(paths=tuple(paths), image=image or "", **given)
 
 
 def _steps(findings: Findings, node: Node) -> tuple[int | str, ...]:

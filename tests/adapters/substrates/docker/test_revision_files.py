@@ -34,7 +34,7 @@ class Process:
 
 
 class Application:
-    faults = frozenset()
+    faults, shape = frozenset(), SHAPE
 
 
 class Host:

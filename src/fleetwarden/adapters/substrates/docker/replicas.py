@@ -105,6 +105,30 @@ def _stored(served: Sequence[Revision], found: Sequence[Replica]) -> tuple[Revis
     return tuple(revision for revision in dict.fromkeys([*parked, *served]) if revision not in candidates)
 
 
+def _instance(replica: Replica) -> ObservedInstance:
+    return ObservedInstance(
+        id=replica.name,
+        status=replica.status,
+        detail=replica.detail,
+        version=replica.container.version,
+        definition=replica.container.revision.definition,
+        started_at=replica.container.started_at or None,
+        identity=replica.container.identity,
+        check_unproven=replica.container.fails_unproven_check,
+        restart_due=replica.restart_due,
+        restarts=replica.container.restart_count,
+        crashed_after_s=replica.crashed_after_s,
+        start_grace_s=replica.container.startup_s if replica.container.in_first_start else 0.0,
+        incurable=replica.status is InstanceStatus.DOWN and replica.crash_looping,
+        inactive=replica.inactive,
+        stopping=replica.container.state == "running" and replica.cause is ExitCause.STOPPED,
+        interrupted=replica.interrupted,
+        starting_since=replica.starting_since,
+        recovering=(replica.starting_since or 0) > replica.container.started_at,
+        start_period_s=replica.container.start_period_s,
+    )
+
+
 def _awaits_start(replica: Replica) -> bool:
     shut_down = replica.cause is ExitCause.ENGINE_SHUTDOWN and not replica.container.alive
     return shut_down and not replica.on_request_only and replica.leftover is None
@@ -147,30 +171,7 @@ def observe_containers(
     """`found` is not empty."""
     # The planner repairs the first failed replica, so one that is held must not come before the others.
     replicas = sorted((replica for replica in found if not replica.parked), key=lambda replica: replica.held)
-    instances = tuple(
-        ObservedInstance(
-            id=replica.name,
-            status=replica.status,
-            detail=replica.detail,
-            version=replica.container.version,
-            definition=replica.container.revision.definition,
-            started_at=replica.container.started_at or None,
-            identity=replica.container.identity,
-            check_unproven=replica.container.fails_unproven_check,
-            restart_due=replica.restart_due,
-            restarts=replica.container.restart_count,
-            crashed_after_s=replica.crashed_after_s,
-            start_grace_s=replica.container.startup_s if replica.container.in_first_start else 0.0,
-            incurable=replica.status is InstanceStatus.DOWN and replica.crash_looping,
-            inactive=replica.inactive,
-            stopping=replica.container.state == "running" and replica.cause is ExitCause.STOPPED,
-            interrupted=replica.interrupted,
-            starting_since=replica.starting_since,
-            recovering=(replica.starting_since or 0) > replica.container.started_at,
-            start_period_s=replica.container.start_period_s,
-        )
-        for replica in replicas
-    )
+    instances = tuple(map(_instance, replicas))
     presence, stop_key = Presence.STARTED, ""
     if not replicas and found[0].cause is ExitCause.STOPPED_BY_US:
         presence, stop_key = Presence.STOPPED_BY_US, state.history(found[0].container.id).own_key
