@@ -10,7 +10,7 @@ rbac:
   mode: observe
   namespaces: []      # default: the release's namespace
   clusterWide: false  # one ClusterRole instead of a Role per namespace
-  # With mode act, a ClusterRole to read nodes, so that no pod is evicted from a cordoned one. Recommended.
+  # With mode act, a ClusterRole to read nodes, so that no pod is stopped without a node for its successor. Recommended.
   # It is off by default, since an administrator of only a namespace could not install it.
   readNodes: false
   # With mode act, read Secrets, so that their values are masked in the logs of the pods that use them.

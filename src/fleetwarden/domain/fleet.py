@@ -543,6 +543,7 @@ class ObservedService(Record, gc=False):
     ephemeral: bool = False  # its platform removes it when it ends, or has done so after a crash at `since`
     restore_points: tuple[RestorePoint, ...] = ()  # the latest first, where the substrate checks them
     rollout_paused: bool = False  # its template has not reached all replicas, and will not until a person resumes it
+    pull_error: str = ""  # the remedy and the cause, if its latest rollout fails only because an image cannot be pulled
 
     @property
     def follows_dependency(self) -> bool:

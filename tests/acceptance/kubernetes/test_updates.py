@@ -18,6 +18,7 @@ version: 1
 options: {allow_self_approval: true}
 rules: [{kind: rollback_service, target: "*", tier: auto}]
 """
+RECREATE = {"type": "Recreate", "rollingUpdate": None}
 CONTAINER = {
     "imagePullPolicy": "Always",
     "readinessProbe": {"tcpSocket": {"port": 8080}, "periodSeconds": 1, "timeoutSeconds": 10},
@@ -55,9 +56,10 @@ def follow(plane, kube):
 
 
 def approve(plane, version, command=SERVES):
+    earlier = len(plane.items("/approvals"))
     digest = plane.registry.push("shop", "latest", version, command)
     assert plane.run("updates", "check").code == 0
-    [approval] = plane.until(lambda: plane.items("/approvals"))
+    [approval] = plane.until(lambda: plane.items("/approvals")[earlier:])
     assert plane.run("approvals", "grant", approval["id"]).code == 0
     return f"{plane.image}@{digest}"
 
@@ -88,6 +90,44 @@ def test_a_rollback_restores_the_digest_although_the_tag_has_moved(plane, kube):
     kube.kubectl("delete", "pods", "--all", "--wait=true")
     kube.settle()
     assert (served(kube), state(plane)) == ({"1"}, "failed")
+
+
+def test_containers_that_share_a_tag_move_and_return_together_by_digest(plane, kube):
+    def images():
+        pod = kube.get()["spec"]["template"]["spec"]
+        return {each["image"] for each in (*pod["initContainers"], *pod["containers"])}
+
+    pod = kube.get()["spec"]["template"]["spec"]
+    pod["containers"].append(
+        {"name": "worker", "image": plane.image, "command": ["sh", "-c", "[ $VERSION = 1 ] && sleep 9999"]}
+    )
+    pod["initContainers"] = [{"name": "migrate", "image": plane.image, "command": ["sh", "-c", "[ $VERSION = 1 ]"]}]
+    default = {"annotations": {"kubectl.kubernetes.io/default-container": "main"}}
+    template = {"metadata": default, "spec": pod | {"terminationGracePeriodSeconds": 1}}
+    kube.patch({"spec": {"replicas": 1, "strategy": RECREATE, "template": template}})
+    kube.settle()
+    good = plane.registry.push("shop", "latest", "1")
+    follow(plane, kube)
+    bad = approve(plane, "2")
+    plane.until(lambda: images() == {bad})
+    plane.until(lambda: images() == {f"{plane.image}@{good}"})
+    kube.settle()
+    assert served(kube) == {"1"}
+
+
+def test_a_stale_pull_secret_quarantines_nothing_and_the_update_is_retried(plane, kube):
+    follow(plane, kube)
+    secret = kube.get("login", "Secret")["data"]
+    kube.patch({"data": {".dockerconfigjson": base64.b64encode(b'{"auths": {}}').decode()}}, "login", "Secret")
+    pinned = approve(plane, "2")
+    plane.until(lambda: [each for each in plane.items("/executions") if each["kind"] == "rollback_service"])
+    kube.patch({"data": secret}, "login", "Secret")
+    kube.settle()
+    plane.until(lambda: "could not pull it" in str(plane.items("/updates")))
+    assert "imagePullSecrets" in str(plane.items("/journal?kind=notice"))
+    assert "quarantine" not in str(plane.items("/journal?kind=notice"))
+    assert approve(plane, "2") == pinned
+    plane.until(lambda: kube.image() == pinned)
 
 
 def test_a_manual_deploy_of_the_running_tag_asks_the_registry(plane, kube):

@@ -43,8 +43,8 @@ rules:
   - {apiGroups: [""], resources: [pods/eviction], verbs: [create]}
   - {apiGroups: [""], resources: [events], verbs: [create]}
   {{- if $rbac.clusterWide }}
-  # No pod is evicted from a cordoned node.
-  - {apiGroups: [""], resources: [nodes], verbs: [get]}
+  # No pod is evicted from a cordoned node, or updated without a node for its successor.
+  - {apiGroups: [""], resources: [nodes], verbs: [get, list]}
   {{- end }}
   {{- end }}
 ---
@@ -62,14 +62,14 @@ subjects:
 {{- end }}
 {{- if and $rbac.readNodes (eq $rbac.mode "act") (not $rbac.clusterWide) }}
 ---
-# No pod is evicted from a cordoned node.
+# No pod is evicted from a cordoned node, or updated without a node for its successor.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
   name: {{ $name }}.nodes
   labels: {{- include "fleetwarden.labels" . | nindent 4 }}
 rules:
-  - {apiGroups: [""], resources: [nodes], verbs: [get]}
+  - {apiGroups: [""], resources: [nodes], verbs: [get, list]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

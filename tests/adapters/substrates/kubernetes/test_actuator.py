@@ -14,7 +14,7 @@ from fleetwarden.adapters.substrates.kubernetes import kubeconfig
 from fleetwarden.adapters.substrates.kubernetes.discovery import autoscaler_manifest
 from fleetwarden.adapters.substrates.kubernetes.objects import SCALERS
 from fleetwarden.adapters.substrates.kubernetes.readers import Clusters
-from fleetwarden.domain.actions import Kind, Revision
+from fleetwarden.domain.actions import Kind, Revision, Source
 from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.fleet import InstanceStatus, Presence
 from tests.kubernetes_rig.cluster import MISSING, V1, V2, until, workload_spec
@@ -131,6 +131,52 @@ def test_a_rollback_that_pins_the_tag_of_its_revision_restores_the_rest_of_the_t
     outcome = bench.actuator.actuate(replace(call, request=replace(call.request, revision=stable)))
     assert (outcome.ok, "unrestored" in outcome.evidence, kube.image()) == (True, False, pinned)
     assert "MODE" not in str(kube.get()["spec"]["template"])
+
+
+def test_containers_with_one_reference_move_together_and_return_as_their_revision_had_them(bench, kube):
+    def images():
+        pod = kube.get()["spec"]["template"]["spec"]
+        return [(each["name"], each["image"]) for each in (*pod["initContainers"], *pod["containers"])]
+
+    spec, pinned = workload_spec("web", 0, sidecar=True), f"{V1}@sha256:{'1' * 64}"
+    first = [("wait", MISSING), ("migrate", V1), ("ahead", V2), ("frozen", pinned)]
+    spec["template"]["spec"]["initContainers"] = [{"name": name, "image": image} for name, image in first]
+    kube.apply("Deployment", "web", spec=spec)
+    service, before = bench.declare(container="main"), images()
+    stable = bench.see(service).template
+    kube.settle()
+    assert "set containers migrate, sidecar, main" in bench.act(Kind.DEPLOY, service, version=V2).detail
+    assert images() == [(name, V2 if image == V1 else image) for name, image in before]
+    assert rollback_to(bench, service, stable).ok
+    assert images() == before
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize(
+    ("kind", "spec", "pod", "held"),
+    [
+        (STATEFUL, {}, {}, True),
+        ("Deployment", {"strategy": {"type": "Recreate"}}, {}, True),
+        ("Deployment", {}, {}, False),
+        (STATEFUL, {}, {"tolerations": [{"operator": "Exists"}]}, False),
+    ],
+)
+def test_an_update_that_stops_first_is_held_while_no_node_is_schedulable(bench, kube, kind, spec, pod, held):
+    template = workload_spec("web", 1)["template"]
+    kube.create(replicas=1, kind=kind, template=template | {"spec": template["spec"] | pod}, **spec)
+    service, node = bench.declare(kind=kind), kube.pods()[0]["spec"]["nodeName"]
+    bench.see(service)
+    call = bench.call(Kind.DEPLOY, service, version=V2)
+    update = replace(call.request, source=Source.FOLLOW)
+    kube.kubectl("cordon", node)
+    try:
+        assert (f"{node} is cordoned" in (bench.actuator.refusal(update, service) or "")) is held
+        assert bench.actuator.refusal(call.request, service) is None  # a person may
+        if held:
+            refused(bench, replace(call, request=update), "unschedulable", "kubectl uncordon")
+    finally:
+        kube.kubectl("uncordon", node)
+    until(lambda: bench.actuator.refusal(update, service) is None)
 
 
 def test_an_annotation_raises_the_generation_so_the_write_is_refused_and_can_be_requested_again(bench, kube):
@@ -285,8 +331,8 @@ def test_the_rollback_of_a_stateful_set_replaces_only_its_broken_pod(bench, kube
     assert kube.pods()[0]["metadata"]["uid"] == healthy
 
 
-def test_an_image_goes_to_the_named_container_only(bench, kube):
-    kube.create(replicas=0, sidecar=True)
+def test_an_image_goes_to_the_named_container_and_to_none_with_another_image(bench, kube):
+    kube.create(replicas=0, sidecar=True, container={"image": MISSING})
     for service in (bench.declare(), bench.declare(container="typo")):
         refused(bench, bench.call(Kind.DEPLOY, service, version=V2), "unknown_container", "one of sidecar, main")
     assert bench.act(Kind.DEPLOY, bench.declare(container="main"), image=V2).ok

@@ -27,6 +27,7 @@ from fleetwarden.adapters.substrates.kubernetes.objects import (
     Workload,
 )
 from fleetwarden.adapters.substrates.kubernetes.readers import Clusters, Reader
+from fleetwarden.adapters.substrates.kubernetes.scheduling import check_schedulable
 from fleetwarden.adapters.substrates.kubernetes.self_target import SelfTarget
 from fleetwarden.adapters.substrates.kubernetes.spec import STATEFUL_SET, KubernetesSpec, spec_of
 from fleetwarden.adapters.substrates.kubernetes.status import pod_status
@@ -309,6 +310,8 @@ def _check_workload(request: ActionRequest, service: Service, workload: Workload
             raise Refused(
                 message, code="unknown_version", hint=f"use {repository}:{word}, or {word}:latest for that image"
             )
+    if request.kind == Kind.DEPLOY and not request.is_manual:
+        check_schedulable(reader, spec, workload)
 
 
 def _patch(call: ActuationCall, workload: Workload) -> tuple[dict[str, Any], str]:
@@ -324,10 +327,11 @@ def _patch(call: ActuationCall, workload: Workload) -> tuple[dict[str, Any], str
         change = {"template": {"metadata": {"annotations": {ACTION: call.key}}}}
         detail = f"started a restart of {spec}"
     else:
-        container = {"name": workload.container(spec.container), "image": _image(request)}
-        change = {"template": {"spec": {"containers": [container]}}}
-        detail = f"set container {container['name']} of {spec} to {container['image']}"
-        if request.kind == Kind.DEPLOY and workload.spec.template.images.get(container["name"]) == container["image"]:
+        template, image = workload.spec.template, _image(request)
+        change = {"template": template.image_patch(workload.container(spec.container), image)}
+        names = [each["name"] for entries in change["template"]["spec"].values() for each in entries]
+        detail = f"set container{'s' * (len(names) > 1)} {', '.join(names)} of {spec} to {image}"
+        if request.kind == Kind.DEPLOY and all((template.init_images | template.images)[n] == image for n in names):
             detail += ", which it had: no pod is replaced"
     metadata = {"uid": workload.metadata.uid, "resourceVersion": workload.metadata.resource_version}
     return {"metadata": {**metadata, "annotations": annotations}, "spec": change}, detail

@@ -49,8 +49,8 @@ def _problems(cache: CachedReader, service: Service, *, acting: bool) -> Iterato
         workload = {"resource": WORKLOADS[spec.workload_kind].plural, "namespace": spec.namespace, "name": spec.name}
         if acting and not _may(cache.api, verb="patch", group="apps", **workload):
             yield f"no permission to patch {spec.workload_kind}s in {spec.namespace}; set the chart's rbac.mode to act"
-        elif acting and not _may(cache.api, verb="get", resource="nodes"):
-            yield Advice("no permission to read nodes, so a pod may be evicted from a cordoned one; set rbac.readNodes")
+        elif acting and not _may(cache.api, verb="list", resource="nodes"):
+            yield Advice("no permission to read nodes, so a pod may be stopped on a cordoned one; set rbac.readNodes")
     except FleetError as error:
         yield str(error)
 

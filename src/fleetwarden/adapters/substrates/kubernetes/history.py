@@ -13,6 +13,7 @@ from fleetwarden.adapters.substrates.kubernetes.objects import (
     Object,
     Resource,
     Workload,
+    shares_image,
 )
 from fleetwarden.adapters.substrates.kubernetes.spec import STATEFUL_SET, KubernetesSpec
 from fleetwarden.domain.errors import Refused
@@ -57,23 +58,26 @@ def template_patch(
         rendered = api.patch(WORKLOADS[spec.workload_kind], spec.namespace, spec.name, patch, dry_run=True)
         return rendered.spec.template.digest == digest
 
-    [wanted] = image_patch["spec"]["containers"]
-    spellings = dict.fromkeys((wanted["image"], unpinned(wanted["image"])))  # a rollback may pin the template's tag
-    if any(restores(_with_image(image_patch, wanted["name"], image)) for image in spellings):
+    name, wanted = workload.container(spec.container), image_patch["spec"]["containers"][0]["image"]
+    spellings = dict.fromkeys((wanted, unpinned(wanted)))  # a rollback may pin the template's tag
+    if any(restores(_with_image(image_patch, name, image)) for image in spellings):
         return image_patch
     for template in _templates(api, spec, workload):
-        if any(
-            each["name"] == wanted["name"] and each["image"] in spellings for each in template["spec"]["containers"]
-        ):
+        if any(each["name"] == name and each["image"] in spellings for each in template["spec"]["containers"]):
             template["metadata"].get("labels", {}).pop("pod-template-hash", None)
             if restores(whole := {**template, "$patch": "replace"}):
-                return _with_image(whole, wanted["name"], wanted["image"])
+                return _with_image(whole, name, wanted)
     raise Refused("Kubernetes no longer keeps that revision")
 
 
 def _with_image(template: Mapping[str, Any], name: str, image: str) -> Mapping[str, Any]:
-    containers = [each | {"image": image} if each["name"] == name else each for each in template["spec"]["containers"]]
-    return {**template, "spec": template["spec"] | {"containers": containers}}
+    pod = template["spec"]
+    main = next(each["image"] for each in pod["containers"] if each["name"] == name)
+    changed = {
+        key: [each | {"image": image} if shares_image(each["image"], main) else each for each in pod[key]]
+        for key in pod.keys() & {"initContainers", "containers"}
+    }
+    return {**template, "spec": pod | changed}
 
 
 def unrestored(before: Workload, after: Workload) -> str:

@@ -9,12 +9,13 @@ import hashlib
 from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Generic, TypeVar
+from typing import Any, Generic, TypeVar
 
 import msgspec
 
 from fleetwarden.adapters.substrates.kubernetes.spec import DEPLOYMENT, STATEFUL_SET
 from fleetwarden.domain.identifiers import SECOND, Micros
+from fleetwarden.domain.images import digest_in, same_tag
 
 FIELD_MANAGER = "fleetwarden"
 ACTION = "fleetwarden/action"  # annotation: the key of our last write; on the pod template, of our last restart
@@ -184,9 +185,64 @@ class Container(Fields):
         )
 
 
+class Taint(Fields):
+    key: str
+    effect: str
+    value: str = ""
+
+
+class _NodeSpec(Fields):
+    unschedulable: bool = False
+    taints: tuple[Taint, ...] = ()
+
+
+class Node(Object):
+    spec: _NodeSpec = msgspec.field(default_factory=_NodeSpec)
+
+
+class _Toleration(Fields):
+    key: str = ""
+    operator: str = "Equal"
+    value: str = ""
+    effect: str = ""
+
+    def tolerates(self, taint: Taint) -> bool:
+        same = self.key in ("", taint.key) and self.effect in ("", taint.effect)
+        return same and (self.operator != "Equal" or self.value == taint.value)
+
+
+class _NodeTerm(Fields):
+    match_expressions: tuple[_Requirement, ...] = ()
+    match_fields: tuple[_Requirement, ...] = ()
+
+    def matches(self, node: Node) -> bool:
+        """Numeric comparisons are taken to hold."""
+        by_label = (each for each in self.match_expressions if each.operator not in ("Gt", "Lt"))
+        named = all(each.matches({"metadata.name": node.metadata.name}) for each in self.match_fields)
+        return named and all(each.matches(node.metadata.labels) for each in by_label)
+
+
+class _NodeTerms(Fields):
+    node_selector_terms: tuple[_NodeTerm, ...] = ()
+
+
+class _NodeAffinity(Fields):
+    required: _NodeTerms | None = msgspec.field(name="requiredDuringSchedulingIgnoredDuringExecution", default=None)
+
+
+class _Affinity(Fields):
+    node_affinity: _NodeAffinity | None = None
+
+    def admits(self, node: Node) -> bool:
+        required = None if self.node_affinity is None else self.node_affinity.required
+        return required is None or any(term.matches(node) for term in required.node_selector_terms)
+
+
 class _PodSpec(Fields):
     node_name: str = ""
     node_selector: dict[str, str] = {}
+    affinity: _Affinity = msgspec.field(default_factory=_Affinity)
+    tolerations: tuple[_Toleration, ...] = ()
     containers: tuple[Container, ...] = ()
     init_containers: tuple[Container, ...] = ()
     resources: _Resources = msgspec.field(default_factory=_Resources)  # of the whole pod
@@ -213,16 +269,36 @@ class Template(Fields):
     metadata: _TemplateMetadata
     spec: msgspec.Raw
     images: dict[str, str] = {}  # by container name
+    init_images: dict[str, str] = {}
     digest: str = ""
     probed: bool = False
+    names_node: bool = False  # its pods bypass the scheduler
 
     def __post_init__(self) -> None:
         self.metadata.annotations.pop(ACTION, None)
         self.digest = hashlib.sha256(msgspec.json.encode([self.metadata, self.spec])).hexdigest()[:32]
-        containers = msgspec.json.decode(self.spec, type=_PodSpec).containers
+        pod = msgspec.json.decode(self.spec, type=_PodSpec)
+        containers, self.names_node = pod.containers, bool(pod.node_name)
+        self.init_images = {container.name: container.image for container in pod.init_containers}
         self.images = {container.name: container.image for container in containers}
         self.probed = any(each.readiness_probe is not None or each.liveness_probe is not None for each in containers)
         self.spec = msgspec.Raw()  # it is a view that would keep the whole response in memory
+
+    def image_patch(self, container: str, image: str) -> dict[str, Any]:
+        """The patch that gives this image to a container, and to all others that have its reference."""
+        lists = {"initContainers": self.init_images, "containers": self.images}
+        changed = {
+            key: [
+                {"name": name, "image": image} for name in images if shares_image(images[name], self.images[container])
+            ]
+            for key, images in lists.items()
+        }
+        return {"spec": {key: entries for key, entries in changed.items() if entries}}
+
+
+def shares_image(image: str, main: str) -> bool:
+    """Whether a container moves with the main one. A digest of its own keeps it apart."""
+    return image == main or (same_tag(image, main) and digest_in(image) in ("", digest_in(main)))
 
 
 class _RollingUpdate(Fields):
@@ -488,6 +564,7 @@ SCALERS = {  # by controller mode
     "external_keda": Resource("ScaledObject", "/apis/keda.sh/v1alpha1", "scaledobjects", Scaler, optional=True),
     "external_hpa": Resource("HorizontalPodAutoscaler", "/apis/autoscaling/v2", "horizontalpodautoscalers", Scaler),
 }
+NODES = Resource("Node", "/api/v1", "nodes", Node)
 PODS = Resource("Pod", "/api/v1", "pods", Pod)
 BUDGETS = Resource("PodDisruptionBudget", "/apis/policy/v1", "poddisruptionbudgets", Budget)
 METRICS = Resource("PodMetrics", "/apis/metrics.k8s.io/v1beta1", "pods", PodMetrics)

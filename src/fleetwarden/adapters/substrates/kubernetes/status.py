@@ -26,11 +26,13 @@ from fleetwarden.domain.fleet import (
     ServiceStatus,
 )
 from fleetwarden.domain.identifiers import SECOND, Micros
+from fleetwarden.domain.redaction import redact
 
 __all__ = ["last_exit", "observation", "pod_status", "replica"]
 
 NEVER_READY: Micros = 600 * SECOND  # the default progress deadline
 _STARTING = ("", "ContainerCreating", "PodInitializing")
+_NOT_PULLED = ("ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "RegistryUnavailable")
 _LOST = "files outside persistent volumes are lost"
 _SIDE_EFFECTS: Mapping[str, tuple[str, ...]] = {
     **dict.fromkeys((Kind.RESTART, Kind.STOP, Kind.DEPLOY), (_LOST,)),
@@ -89,9 +91,22 @@ def observation(
         action_key=workload.metadata.annotations.action,
         rolling_out=workload.rolling_out and not stalled,
         rollout_paused=workload.rollout_paused,
+        pull_error=_pull_error([pod for pod, each in zip(pods, replicas, strict=True) if not each.outdated]),
         has_volume=any(pod.spec.has_volume for pod in pods[:1]),
         needs_volume=any(names_database(_environment(pod)) for pod in pods[:1]),
     )
+
+
+def _pull_error(pods: Sequence[Pod]) -> str:
+    """Why an image of these pods cannot be pulled, if that is their only failure."""
+    containers = (
+        each for pod in pods for each in (*pod.status.init_container_statuses, *pod.status.container_statuses)
+    )
+    failed = [each.state.waiting for each in containers if not each.ready and _failure(each)]
+    errors = [f"{each.reason}: {each.message}" for each in failed if each is not None and each.reason in _NOT_PULLED]
+    if not errors or len(errors) < len(failed) or any(pod.lost_readiness for pod in pods):
+        return ""
+    return f"check the image's name, the registry and imagePullSecrets ({shorten(redact(errors[0]), 600)})"
 
 
 def _latest_revision(workload: Workload, pods: Sequence[Pod]) -> str:
