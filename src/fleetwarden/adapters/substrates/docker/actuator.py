@@ -81,7 +81,7 @@ class DockerActuator:
             if not spec.swarm:
                 guards.check_containers(request, service, self._observer.endpoint(spec))
             elif (swarm := self._observer.swarm_services.get(service.name)) is not None:
-                guards.check_swarm(request, service, swarm)
+                guards.check_swarm(request, service, swarm, self._observer.endpoint(spec).engine)
         except Refused as error:
             return f"{error.code}: {error}"
         return None
@@ -148,7 +148,7 @@ class DockerActuator:
         if request.kind not in (Kind.START, Kind.SCALE) or operation.count < count:  # takes a replica down
             check_not_self(endpoint, spec, swarm, self._store_url)
         if swarm is not None:
-            guards.check_swarm(request, operation.call.service, swarm)
+            guards.check_swarm(request, operation.call.service, swarm, endpoint.engine)
             act_on_swarm(operation, swarm)
         else:
             guards.check_containers(request, operation.call.service, endpoint)

@@ -167,7 +167,7 @@ def _copy(source: Json, *, same_replica: bool, macs: Collection[str] = (), hold_
     body["NetworkingConfig"] = {"EndpointsConfig": dict(list(networks.items())[:1])}
     body["Labels"] = {**(body.get("Labels") or {}), labels.NETWORKS: json.dumps(dict(list(networks.items())[1:]))}
     body["Labels"][labels.SOURCE] = source["Id"]
-    for label in (labels.REPLACES, labels.FORMER_IDS, labels.ALIASES, f"{labels.COMPOSE}replace"):
+    for label in (labels.REPLACES, labels.FORMER_IDS, labels.ALIASES, labels.ADDRESSES, f"{labels.COMPOSE}replace"):
         body["Labels"].pop(label, None)
     body["Labels"] |= {labels.ALIASES: json.dumps(held)} if held else {}
     return body

@@ -9,6 +9,7 @@ from collections.abc import Callable, Sequence
 from fleetwarden.adapters.substrates.docker import configuration, images, order
 from fleetwarden.adapters.substrates.docker.container import Container
 from fleetwarden.adapters.substrates.docker.endpoint import Endpoint
+from fleetwarden.adapters.substrates.docker.engine import Engine, EngineError
 from fleetwarden.adapters.substrates.docker.labels import NUMBER, replica_name
 from fleetwarden.adapters.substrates.docker.replicas import Replica
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec, spec_of
@@ -164,7 +165,7 @@ def check_other_healer(endpoint: Endpoint, replicas: Sequence[Replica]) -> None:
                 raise Refused(reason, code="other_healer")
 
 
-def check_swarm(request: ActionRequest, declared: Service, service: SwarmService) -> None:
+def check_swarm(request: ActionRequest, declared: Service, service: SwarmService, engine: Engine) -> None:
     kind, spec = request.kind, spec_of(declared)
     if service.replicas is None and kind in (Kind.SCALE, Kind.START, Kind.STOP):
         raise Refused(f"{spec.selector} is not in replicated mode, so it has no count to set", code="not_scalable")
@@ -185,3 +186,20 @@ def check_swarm(request: ActionRequest, declared: Service, service: SwarmService
         remedy = f"roll back, deploy another version, or run fleetwarden quarantine clear {declared.name}"
         reason = f"Swarm would make new tasks from {version}, which is in quarantine; {remedy}"
         raise Refused(reason, code="quarantined")
+    if kind == Kind.DEPLOY and not (request.is_manual or spec.registry_auth):
+        _check_pullable(str(request.params["version"]), service, engine)
+
+
+def _check_pullable(version: str, service: SwarmService, engine: Engine) -> None:
+    """Swarm does not show the login that it has stored, so only a failed pull tells that it is missing or expired."""
+    if not (service.stops_first and service.running and service.earlier_pull_error) or service.written_by_other:
+        return
+    try:
+        engine.get(f"/distribution/{version}/json")  # without a login
+    except EngineError as error:
+        name = service.spec["Name"]
+        raise Refused(
+            f"{name} stops a task before its successor starts, and its nodes could not pull the last image; set "
+            f"docker.registry_auth: true, or renew their login with docker service update --with-registry-auth {name}",
+            code="cannot_pull",
+        ) from error

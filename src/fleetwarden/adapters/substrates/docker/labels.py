@@ -21,6 +21,7 @@ ACTION = "fleetwarden.action"  # the key of the action that created a container 
 VERSIONS = "fleetwarden.versions"  # JSON: for an image id or digest, the reference that it was deployed as
 NETWORKS = "fleetwarden.networks"  # JSON: the networks to connect before a container's first start
 ALIASES = "fleetwarden.aliases"  # JSON: the networks to connect again, with their aliases, once it is healthy
+ADDRESSES = "fleetwarden.addresses"  # JSON: by network, the IP address of the container that this one replaces
 REPLACES = "fleetwarden.replaces"  # the id of the container that this one replaces
 FORMER_IDS = "fleetwarden.former-ids"  # the short ids of the containers that this one has replaced, newest first
 RESTORED_HASH = "fleetwarden.config-hash"  # Compose's hash, on a container that Compose must not take as up to date
@@ -36,6 +37,7 @@ RESERVED = frozenset(
         VERSIONS,
         NETWORKS,
         ALIASES,
+        ADDRESSES,
         REPLACES,
         FORMER_IDS,
         RESTORED_HASH,

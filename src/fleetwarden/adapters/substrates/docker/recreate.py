@@ -7,8 +7,10 @@ Each function skips the writes whose effect it finds.
 from __future__ import annotations
 
 import json
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 
-from fleetwarden.adapters.substrates.docker import clone, hooks, labels
+from fleetwarden.adapters.substrates.docker import addresses, clone, hooks, labels
 from fleetwarden.adapters.substrates.docker.container import Container, ExitCause, platform_in
 from fleetwarden.adapters.substrates.docker.copied_files import read_files
 from fleetwarden.adapters.substrates.docker.engine import Json
@@ -49,8 +51,25 @@ def start(operation: Operation, container_id: str) -> None:
                 operation.write(f"/networks/{name}/connect", {"Container": container_id, "EndpointConfig": settings})
         if archive := _files_for(operation, body):
             operation.write(f"/containers/{container_id}/archive", archive, method="PUT", path="/")
-    if body["State"]["Paused"] or not body["State"]["Running"]:
-        operation.write(f"/containers/{container_id}/{'unpause' if body['State']['Paused'] else 'start'}")
+    if body["State"]["Paused"]:
+        operation.write(f"/containers/{container_id}/unpause")
+    elif not body["State"]["Running"]:
+        with _keeping(operation, body, addresses.inherited(body) if body["State"]["Status"] == "created" else {}):
+            operation.write(f"/containers/{container_id}/start")
+
+
+@contextmanager
+def _keeping(operation: Operation, body: Json, wanted: Mapping[str, str]) -> Iterator[None]:
+    """The container gets the wanted addresses within this block, or else the outcome names its dependants."""
+    operation.check_deadline()
+    listed, container = operation.endpoint.listed, Container.from_inspection(body)
+    with addresses.reserved(operation.engine, wanted, container.image_id, listed):
+        yield
+    if wanted and (dependants := addresses.dependants(container, listed)):
+        after = operation.engine.find(f"/containers/{container.id}/json") or body
+        if any(wanted.get(name, address) != address for name, address in addresses.assigned(after).items()):
+            name = labels.replica_name(container.name)
+            operation.note(f"{name} has another IP address: {addresses.cached_by(dependants)}")
 
 
 def _files_for(operation: Operation, clone: Json) -> bytes:
@@ -92,6 +111,7 @@ def create_replacement(
     In a rollback, it gets the configuration of the revision if that is known.
     """
     compose, source = operation.endpoint.compose, _inspect(operation, old.id)
+    kept = addresses.to_keep(source, rollback=operation.call.request.kind == Kind.ROLLBACK)
     new_image = operation.engine.find(f"/images/{image_id}/json") or {}
     back_to = config_of(new_image) if operation.call.request.kind == Kind.ROLLBACK else None
     earlier = None if operation.served is None else operation.served.like(labels.replica_name(old.name))
@@ -99,6 +119,7 @@ def create_replacement(
         source, back_to = _as_earlier(operation, old, source, earlier), None
     declared, inherited = compose.declared(earlier or old), defaults(operation.endpoint, (earlier or old).image_id)
     body = clone.replacement(source, inherited, declared, hold_aliases=hold_aliases, back_to=back_to)
+    body["Labels"] |= {labels.ADDRESSES: json.dumps(kept)} if kept else {}
     if inherited is None and declared.problem and (earlier or old).image_id != image_id:
         operation.note(f"{old.name} kept the old image's command and variables, since its defaults are unknown")
     followed = operation.call.service.follow is not None and not operation.spec.override_file
@@ -167,7 +188,9 @@ def admit(operation: Operation, container_id: str) -> None:
             continue
         if attached is not None:
             operation.write(f"/networks/{name}/disconnect", {"Container": container_id})
-        operation.write(f"/networks/{name}/connect", {"Container": container_id, "EndpointConfig": settings})
+        kept = addresses.inherited(body).items() & {(name, (attached or {}).get("IPAddress"))}
+        with _keeping(operation, body, dict(kept)):
+            operation.write(f"/networks/{name}/connect", {"Container": container_id, "EndpointConfig": settings})
     operation.endpoint.inventory.invalidate(container_id)
 
 
@@ -210,7 +233,8 @@ def revert(operation: Operation, old_id: str, new_id: str, *, restart: bool) -> 
     if not restart and not old.alive:
         operation.endpoint.state.update(old_id, own_cause=ExitCause.STOPPED)
     elif not old.alive:
-        operation.write(f"/containers/{old_id}/start")
+        with _keeping(operation, old_body, addresses.inherited(new_body)):
+            operation.write(f"/containers/{old_id}/start")
         operation.note(hooks.post_start(operation, old))
     operation.write(f"/containers/{new_id}", method="DELETE", v=1)  # inherited volumes are mounted by name, and stay
 

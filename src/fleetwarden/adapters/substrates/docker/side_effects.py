@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 
+from fleetwarden.adapters.substrates.docker import addresses
 from fleetwarden.adapters.substrates.docker.backup import before_of, skipped_backup
 from fleetwarden.adapters.substrates.docker.compose_files import Declared, files_of
 from fleetwarden.adapters.substrates.docker.container import Container
 from fleetwarden.adapters.substrates.docker.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.labels import NUMBER
-from fleetwarden.adapters.substrates.docker.order import wants_start_first, why_no_second_copy
+from fleetwarden.adapters.substrates.docker.order import starts_first, wants_start_first, why_no_second_copy
 from fleetwarden.adapters.substrates.docker.replicas import Replica
 from fleetwarden.adapters.substrates.docker.spec import spec_of
 from fleetwarden.domain.actions import Kind
@@ -59,6 +60,10 @@ def side_effects(
     if wants_start_first(service, declared):
         reason = why_no_second_copy(service, first, declared)
         effects |= {Kind.DEPLOY: (*deploy, f"it stops first, since {reason}")} if reason else {Kind.RESTART: (_LOST,)}
+    moves = (endpoint.engine.is_podman or starts_first(service, first, declared)) and first.address
+    if moves and (dependants := addresses.dependants(first, endpoint.listed)):
+        moved = f"it gets another IP address: {addresses.cached_by(dependants)}"
+        effects |= {kind: (*effects[kind], moved) for kind in effects.keys() - {Kind.SCALE}}
     kinds = (Kind.RESTART, Kind.START, Kind.DEPLOY, Kind.ROLLBACK) if notes else ()
     return effects | {kind: (*effects.get(kind, ()), *notes) for kind in kinds}
 

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Collection, Mapping, Sequence
-from itertools import takewhile
+from itertools import dropwhile, takewhile
 
 from msgspec.structs import replace
 
@@ -34,6 +35,7 @@ from fleetwarden.domain.fleet import (
     ServiceStatus,
 )
 from fleetwarden.domain.identifiers import Micros, digest
+from fleetwarden.domain.images import abbreviated
 from fleetwarden.domain.redaction import redact
 
 __all__ = ["FAILED", "SwarmService", "container_of", "image_of", "read_services"]
@@ -41,6 +43,8 @@ __all__ = ["FAILED", "SwarmService", "container_of", "image_of", "read_services"
 FAILED = ("failed", "rejected")
 PERIOD_MIN_S = 60
 _ENDED = (*FAILED, "complete", "shutdown", "orphaned")
+_ATTEMPTED = (*FAILED, "starting", "running", "complete")  # a task in these states has or lacks its image
+_NOT_PULLED = re.compile("no such image|failed to resolve reference|pull access denied", re.IGNORECASE)
 _REPLACING = (Kind.RESTART, Kind.DEPLOY, Kind.ROLLBACK)
 _EFFECTS: Mapping[str, tuple[str, ...]] = dict.fromkeys((*_REPLACING, Kind.STOP), ("files outside volumes are lost",))
 _JOB_EFFECTS: Mapping[str, tuple[str, ...]] = dict.fromkeys(_REPLACING, ("tasks that have ended run again",))
@@ -161,6 +165,45 @@ class SwarmService:
         tasks, states = self.slots[name], FAILED if self.runs_once or self._is_periodic else (*FAILED, "complete")
         return [past for past in tasks if past["Status"]["State"] in states and past["Spec"] == tasks[0]["Spec"]]
 
+    @property
+    def reverted(self) -> bool:
+        return self.update_state.startswith("rollback")
+
+    @property
+    def _pull_error(self) -> str:
+        """Of its latest update, unless a task of that has failed otherwise."""
+        if self.reverted:
+            error = self.earlier_pull_error
+        else:
+            attempts = (
+                [each for each in slot if self.is_current(each) and each["Status"]["State"] in _ATTEMPTED]
+                for slot in self.slots.values()
+            )
+            crashed = any(each["Status"]["State"] == "failed" for name in self.slots for each in self.exits(name))
+            error = "" if crashed else next(filter(None, (_not_pulled(each[0]) for each in attempts if each)), "")
+        return error and f"check the registry, and set docker.registry_auth: true if the nodes' login expires ({error})"
+
+    @property
+    def earlier_pull_error(self) -> str:
+        """Why a node could not pull the image that was tried before the current one, or ""."""
+        for slot in self.slots.values():
+            newest_first = sorted(slot, key=lambda task: micros(task["CreatedAt"]), reverse=True)
+            earlier = dropwhile(lambda task: image_of(task["Spec"]) == self.image, newest_first)
+            attempt = next((task for task in earlier if _not_pulled(task) or container_of(task)), None)
+            if attempt is not None and (error := _not_pulled(attempt)):
+                return error
+        return ""
+
+    @property
+    def written_by_other(self) -> bool:
+        """Whether another client has made the last write, which may have renewed its registry login."""
+        before = ((self.body.get("PreviousSpec") or {}).get("Labels") or {}).get(labels.ACTION)
+        return self.labels.get(labels.ACTION) in (None, before) and not self.reverted
+
+    @property
+    def stops_first(self) -> bool:
+        return (self.spec.get("UpdateConfig") or {}).get("Order") != "start-first"
+
     def instance(self, name: str) -> ObservedInstance:
         tasks = self.slots[name]
         task = tasks[0]
@@ -224,7 +267,7 @@ class SwarmService:
         if ready:  # Swarm keeps replacing a failed task, and a forced update would only stop the ready ones too
             failed = (InstanceStatus.DOWN,)
             instances = tuple(replace(each, incurable=True) if each.status in failed else each for each in instances)
-        presence, reverted = Presence.STARTED, self.update_state.startswith("rollback")
+        presence, reverted = Presence.STARTED, self.reverted
         if self.replicas == 0 and self.labels.get(labels.STOPPED) != "0":
             presence = Presence.STOPPED_BY_US if labels.STOPPED in self.labels else Presence.STOPPED_BY_OTHER
         status, detail = roll_up(instances, total=total, wanted=service.wanted, presence=presence)
@@ -254,6 +297,7 @@ class SwarmService:
             since=failing_since if any(instance.status is InstanceStatus.DOWN for instance in instances) else None,
             writer="Swarm's rollback" if reverted else "",
             reverted="Swarm rolled the update back" if reverted else "",
+            pull_error=self._pull_error,
             uid=self.body["ID"],
             precondition=self.precondition,
             template=self.template,
@@ -265,7 +309,7 @@ class SwarmService:
 
     def _ready_in_update(self, ready: int) -> int:
         update = self.spec.get("UpdateConfig") or {}
-        if update.get("Order") == "start-first":
+        if not self.stops_first:
             return ready
         return max(0, ready - (update.get("Parallelism", 1) or ready))  # 0 updates all tasks at once
 
@@ -290,6 +334,12 @@ def _has_crashed(task: Json) -> bool:
     """One that was stopped as unhealthy has a health check from its image."""
     error = task["Status"].get("Err", "")
     return "non-zero exit" in error and "unhealthy" not in error
+
+
+def _not_pulled(task: Json) -> str:
+    """The error of a task that a node has rejected for lack of its image, or ""."""
+    error = task["Status"].get("Err", "")
+    return abbreviated(redact(error)) if task["Status"]["State"] == "rejected" and _NOT_PULLED.search(error) else ""
 
 
 def _is_like(task: Json, other: Json) -> bool:

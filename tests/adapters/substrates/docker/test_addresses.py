@@ -1,0 +1,89 @@
+"""A replaced container keeps its IP address, without a fixed one."""
+
+import json
+
+import pytest
+
+from fleetwarden.domain.actions import Kind
+from tests.acceptance.cli.world import eventually
+from tests.docker_rig import IMAGE, NEXT_IMAGE, PROBE
+
+pytestmark = pytest.mark.needs("docker")
+WEB, MOVED = "shop-web-1", "shop-proxy-1 may have cached the old one"
+
+
+def shop(bench, rig, *, networks=("default",), rollout=None, **web):
+    """A service behind a proxy. A one-shot service has left the lowest address free. Also returns `compose`."""
+    common = {"image": IMAGE, "stop_grace_period": "1s", "networks": list(networks)}
+    services = {
+        "setup": common,
+        "web": common | {"depends_on": ["setup"]} | web,
+        "proxy": common | {"depends_on": ["web"]},
+    }
+    file = bench.folder / "compose.yml"
+    file.write_text(json.dumps({"services": services, "networks": {name: {} for name in networks}}))
+
+    def compose(*words):
+        return rig.docker("compose", "-p", "shop", "-f", str(file), *words)
+
+    compose("up", "--detach", *["--wait"] * ("healthcheck" in web))
+    rig.docker("rm", "--force", "shop-setup-1")
+    service = bench.service("shop", rollout=rollout or {})
+    bench.see(service)
+    return service, compose
+
+
+def attachments(rig, name=WEB):
+    networks = json.loads(rig.docker("inspect", name))[0]["NetworkSettings"]["Networks"]
+    return {name: (each["IPAddress"], each["IPAMConfig"] or None) for name, each in networks.items()}
+
+
+def test_a_deploy_keeps_the_address(bench, rig):
+    service, _ = shop(bench, rig)
+    before = attachments(rig)
+    outcome = bench.act(Kind.DEPLOY, service, version=NEXT_IMAGE)
+    assert (outcome.ok, MOVED in outcome.detail, attachments(rig)) == (True, False, before)
+    assert rig.names() == ["shop-proxy-1", WEB]
+
+
+@pytest.mark.deep
+def test_a_revert_and_a_rollback_keep_the_addresses_and_the_revision_and_fix_none(bench, rig):
+    service, compose = shop(bench, rig, networks=("front", "back"))
+    before, [stable] = attachments(rig), bench.see(service).instances
+    assert bench.act(Kind.DEPLOY, service, version=rig.broken_image()).code == "not_up"
+    assert attachments(rig) == before
+    assert bench.act(Kind.DEPLOY, service, version=NEXT_IMAGE).ok
+    assert bench.act(Kind.ROLLBACK, service, version=IMAGE, definition=stable.definition).ok
+    assert (attachments(rig), bench.see(service).instances[0].definition) == (before, stable.definition)
+    restored = rig.inspect(".Id", WEB)
+    compose("up", "--detach")
+    assert rig.inspect(".Id", WEB) == restored
+    assert bench.act(Kind.SCALE, service, replicas=2).ok
+    compose("stop")
+    rig.docker("start", "shop-setup-1", "shop-proxy-1", WEB)  # as after a reboot, another takes its address first
+    assert attachments(rig) != before
+
+
+@pytest.mark.deep
+def test_replicas_keep_their_addresses_when_they_get_their_aliases(bench, rig):
+    service, _ = shop(bench, rig, scale=2, healthcheck={"test": PROBE, "interval": "500ms"})
+    before = [attachments(rig, name) for name in (WEB, "shop-web-2")]
+    assert bench.act(Kind.DEPLOY, service, version=NEXT_IMAGE).ok
+    assert [attachments(rig, name) for name in (WEB, "shop-web-2")] == before
+
+
+@pytest.mark.deep
+def test_an_image_without_sleep_keeps_its_address_with_that_of_a_neighbour(bench, rig):
+    service, _ = shop(bench, rig)
+    before, image = attachments(rig), rig.build("localhost/minimal:1", "RUN rm /bin/sleep")
+    assert bench.act(Kind.DEPLOY, service, version=image).ok
+    assert attachments(rig) == before
+    eventually(lambda: rig.names() == ["shop-proxy-1", WEB])
+
+
+@pytest.mark.deep
+def test_where_it_starts_first_the_impact_and_the_outcome_name_the_dependants(bench, rig):
+    service, _ = shop(bench, rig, rollout={"order": "start-first"})
+    assert all(MOVED in str(bench.see(service).side_effects[kind]) for kind in (Kind.DEPLOY, Kind.ROLLBACK))
+    outcome = bench.act(Kind.DEPLOY, service, version=NEXT_IMAGE)
+    assert (outcome.ok, MOVED in outcome.detail) == (True, True)
