@@ -11,7 +11,7 @@ import yaml
 
 from tests.acceptance.cli.world import eventually
 from tests.acceptance.containers.test_revisions import finished
-from tests.docker_rig import CONFIGURATION, ROOT
+from tests.docker_rig import CONFIGURATION, IMAGE, ROOT
 from tests.registries import SERVES, login_file, real_registry
 from tests.trial.arms import proxied
 from tests.trial.load import Load
@@ -167,6 +167,51 @@ def test_a_swarm_service_is_updated_and_rolled_back(world, rig, registry):
     await_states(world, "failed")
     eventually(lambda: world.ask("/services/web")["status"] == "up")
     assert [rig.version(task) for task in rig.tasks("web")] == ["2"]
+
+
+def test_an_expired_login_on_swarm_quarantines_nothing_and_holds_the_next_update(world, rig, registry):
+    registry.push("shop", "latest", "1")
+    rig.docker("pull", registry.shop)  # the service stores no login, which fails like an expired one
+    rig.swarm("web", "--label=fleetwarden.follow=digest", "--no-resolve-image=false", replicas=1, image=registry.shop)
+    manage(world, source="swarm", watch=WATCH | {"window_s": 20})
+    update(world, registry, "2")
+    wait_for(lambda: finished(world, "rollback_service") == ["succeeded"], lambda: world.run("history", "web").out)
+    notices = str(world.ask("/journal?kind=notice"))
+    assert ("registry_auth: true" in notices, "quarantine" in notices) == (True, False), notices
+    eventually(lambda: world.ask("/services/web")["status"] == "up")
+    registry.push("shop", "latest", "3")
+    wait_for(
+        lambda: check(world) and "could not pull the last image" in str(world.ask("/updates")), lambda: check(world)
+    )
+    assert len(finished(world, "deploy_service")) == 1
+    rig.docker("service", "update", "--detach", "--with-registry-auth", "web")
+    wait_for(lambda: len(finished(world, "deploy_service")) == 2, lambda: check(world))
+    eventually(lambda: [rig.version(task) for task in rig.tasks("web")] == ["3"])
+
+
+def test_a_database_update_that_breaks_its_dependant_waits_for_the_approval_of_its_rollback(
+    world, rig, registry, tmp_path
+):
+    registry.push("shop", "latest", "1")
+    check_db = {"test": "timeout 5 wget -qO- http://db:8080/ | grep -qx 1", "interval": "1s", "retries": 2}
+    common = {"stop_grace_period": "1s", "labels": {"fleetwarden.follow": "digest"}}
+    app = {"image": IMAGE, "depends_on": ["db"], "healthcheck": check_db}
+    services = {"db": common | {"image": registry.shop}, "app": app | {"stop_grace_period": "1s"}}
+    (tmp_path / "compose.yml").write_text(json.dumps({"services": services}))
+    rig.docker("compose", "-p", "shop", "-f", str(tmp_path / "compose.yml"), "up", "--wait")
+    with (world.config / ".env").open("a") as settings:
+        settings.write("DEPLOY_WATCH_POLL=1\n")
+    manage(world, selector="!ignored")
+    check(world)
+    update(world, registry, "2")
+
+    def approvals():
+        return [each for each in world.ask("/approvals")["items"] if "its dependant shop-app" in str(each)]
+
+    [approval] = wait_for(approvals, lambda: world.run("history", "shop-db").out)
+    assert rig.version("shop-db-1") == "2"
+    assert world.run("approvals", "grant", approval["id"]).code == 0
+    eventually(lambda: world.ask("/services/shop-app")["status"] == "up")
 
 
 def test_a_manual_deploy_of_a_moving_tag_asks_the_registry_and_spares_a_local_build(world, rig, registry, tmp_path):

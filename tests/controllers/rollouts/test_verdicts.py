@@ -3,6 +3,7 @@
 import math
 
 import pytest
+from msgspec.structs import replace
 
 from fleetwarden.app.auth.identity import local_admin
 from fleetwarden.ports.pages import Page
@@ -55,6 +56,20 @@ def test_a_release_that_still_fails_its_check_is_kept_only_by_a_person(site):
     assert site.quarantined() == ["2"]
     site.plane.remedies.quarantining.clear(local_admin(), "web", reason="the errors are known")
     assert site.progress()["state"] == "succeeded"
+
+
+@pytest.mark.xfail(reason="the rollback of a release without a verdict does not withhold its version")
+def test_a_declared_version_that_cannot_be_pulled_is_neither_quarantined_nor_deployed_in_a_loop(site):
+    observed = site.substrate._observed
+    site.running(replicas=1)
+    site.declare("web", version="2")
+    site.reaches("watching")
+    site.run(20)
+    site.substrate._observed = lambda name, at: replace(observed(name, at), pull_error="no such image")
+    site.substrate.crash(site.substrate.slots["web"][0].main)
+    site.tick(15, ("deploy_watch",))
+    site.run(120)
+    assert (site.substrate.serving("web"), site.quarantined(), len(site.records("deploy"))) == (["1"], [], 1)
 
 
 def test_a_watch_that_no_plane_has_attended_keeps_no_release(site):

@@ -58,6 +58,8 @@ def test_every_setting_in_either_spelling():
         ("watch", "{window_s: 1", "invalid YAML"),
         ("watch", "{window_s: 5, window_s: 6}", "twice"),
         ("watch", "&a [*a]", "aliases"),
+        ("watch.http", "http://localhost/", "cannot set watch.http"),
+        ("watch", "{http: 'http://localhost/'}", "cannot set watch.http"),
         ("watch", "5m", "expected a block"),
         ("scaling.max", "3", "is missing"),
         ("quorum", "2", "unknown key"),

@@ -50,6 +50,15 @@ def test_a_block_with_a_mistake_is_refused_with_its_line(value: Any, told: str) 
     assert any(told in problem for problem in problems), problems
 
 
+@pytest.mark.parametrize(
+    "url",
+    [5, "a:hunter2@shop/", "http://a:hunter2@/", "http://a:hunter2/", "http://{address}/hunter2", "http://a/hunter2 b"],
+)
+def test_an_invalid_url_is_refused_without_being_quoted(url: Any) -> None:
+    found, [problem] = read({"http": url})
+    assert (found, "watch http: invalid URL; expected" in problem, "hunter2" in problem) == (None, True, False)
+
+
 @pytest.mark.parametrize(("value", "breaks"), [(0.5, False), (1.0, False), (1.1, True), (0.4, True)])
 def test_a_bound_includes_its_edges(value: float, breaks: bool) -> None:
     assert bool(SignalCheck(signal="a", max=1.0, min=0.5).problem(value)) is breaks

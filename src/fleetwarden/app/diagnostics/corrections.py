@@ -207,6 +207,34 @@ CORRECTIONS = (
         right="unchanged files count, so policy alone decides and hooks run",
         affects=_runs_containers,
     ),
+    Correction(
+        code="shared_image",
+        release="0.4.0",
+        wrong="a deploy or rollback changed one container of a pod, although others had the same image",
+        right="they move together",
+        affects=lambda subject: subject.service.substrate == "kubernetes",
+    ),
+    Correction(
+        code="no_successor",
+        release="0.4.0",
+        wrong="an update could stop a replica whose successor had no node or image, and a failed pull quarantined",
+        right="it is held on such evidence, and a failed pull is no verdict",
+        affects=lambda subject: subject.service.capabilities.async_rollout,
+    ),
+    Correction(
+        code="changed_address",
+        release="0.4.0",
+        wrong="a replaced container could get another IP address than its proxy had cached",
+        right="short-lived placeholder containers make the engine assign the same one",
+        affects=_runs_containers,
+    ),
+    Correction(
+        code="broken_dependant",
+        release="0.4.0",
+        wrong="a release passed its watch although it broke a dependant",
+        right="it fails, and its rollback requires approval",
+        affects=lambda subject: subject.service.name in subject.configuration.last_good_fleet.index.dependants,
+    ),
 )
 
 

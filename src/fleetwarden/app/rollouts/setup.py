@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from fleetwarden.adapters.front_door import request_all
 from fleetwarden.app.autoscaling.setup import approval_validity_of
 from fleetwarden.app.context import Component, ComponentContext
 from fleetwarden.controllers.autoscaler.intent_writer import IntentWriter
@@ -48,6 +49,7 @@ class Rollouts(Component):
             self.follow_up.step,
             holder=parts.holder,
             lease_s=settings.fleet_lease_ttl_s * 4,
+            request=request_all,
             terms=WatchDefaults(window_s=settings.deploy_watch_window, poll_s=settings.deploy_watch_poll),
         )
 

@@ -15,6 +15,7 @@ import structlog
 
 from fleetwarden.controllers.observation.collector import ObservationCollector
 from fleetwarden.controllers.rollouts.baselines import SignalBaselines
+from fleetwarden.controllers.rollouts.surroundings import Request, Surroundings
 from fleetwarden.controllers.runtime.worker import Step, retry_later
 from fleetwarden.controllers.state import releases
 from fleetwarden.controllers.state.desired import effective_configuration
@@ -29,6 +30,7 @@ from fleetwarden.domain.reconciliation.dependencies import RECONNECT, dependenci
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts import versions
 from fleetwarden.domain.rollouts.releases import Rollback
+from fleetwarden.domain.rollouts.surroundings import DEPENDANT_TOLERATED, Response
 from fleetwarden.domain.rollouts.watch import (
     DeployWatch,
     Findings,
@@ -42,6 +44,7 @@ from fleetwarden.domain.rollouts.watch import (
     verdict,
     with_crashes,
     with_probe,
+    with_pull_error,
 )
 from fleetwarden.domain.signals.model import Pair, Reading
 from fleetwarden.domain.specs.watch import WatchBlock
@@ -85,6 +88,7 @@ class DeployWatches:
         *,
         holder: str,
         lease_s: float,
+        request: Request = lambda _: {},
         terms: WatchDefaults | None = None,
     ) -> None:
         self._store = store
@@ -96,6 +100,7 @@ class DeployWatches:
         self._lease_us = int(lease_s * SECOND)
         self._terms = terms or WatchDefaults()
         self._baselines = SignalBaselines()
+        self._surroundings = Surroundings(observations, request)
         self._sample_at: Micros = 0
 
     def run(self, fence: LeaseFence) -> int:
@@ -122,12 +127,13 @@ class DeployWatches:
         return done
 
     def _sample(self, now: Micros) -> None:
-        """Read the checked signals of all services, since a deploy may begin at any time."""
+        """Read the checked signals, URLs and dependants of all services, since a deploy may begin at any time."""
         fleet = self._configuration.current().last_good_fleet
         blocks = [(service, service.watch) for name in fleet.index.watched if (service := fleet.services[name]).watch]
-        polls = [block.poll_s for _, block in blocks if block.checks and block.poll_s is not None]
+        polls = [block.poll_s for _, block in blocks if (block.checks or block.http) and block.poll_s is not None]
         self._sample_at = now + int(min([self._terms.poll_s, *polls]) * SECOND)
         self._baselines.record(self._values([service for service, _ in blocks], now))
+        self._surroundings.sample(fleet, now)
 
     def _batch(self, items: Sequence[WorkItem], fence: LeaseFence) -> None:
         if not items:
@@ -154,14 +160,19 @@ class DeployWatches:
         known = {seq for item in items if (seq := _watch_seq(item)) is not None}
         watches = self._store.read(lambda tx: tx.watches.these(sorted(known)))
         files, names = self._configuration.current(), [watch.service for watch in watches.values()]
+        names += [name for watch in watches.values() for name in watch.findings.dependants]
         fleet = self._store.read(lambda tx: effective_configuration(tx, files, names)).last_good_fleet
         running = [watch for watch in watches.values() if watch.status is WatchStatus.RUNNING]
         services = [
             fleet.services[name] for name in sorted({watch.service for watch in running} & fleet.services.keys())
         ]
+        dependants = {name for watch in running for name in watch.findings.dependants} & fleet.services.keys()
         needed = {
-            each.name: each for service in services for each in (service, *dependencies_of(service, fleet.services))
+            each.name: each
+            for service in (*services, *(fleet.services[name] for name in sorted(dependants)))
+            for each in (service, *dependencies_of(service, fleet.services))
         }
+        responses = self._surroundings.responses(running, fleet)
         taken = self._observations.look(list(needed.values())) if services else None
         seen: Mapping[str, ObservedService] = {} if taken is None else taken.seen
         values = self._values(services, None if taken is None else taken.at)
@@ -169,7 +180,7 @@ class DeployWatches:
         def run(tx: Tx) -> list[tuple[WorkItem, DeployWatch]]:
             tx.leases.check(fence)
             fresh = tx.watches.these(sorted(known))
-            batch = _Batch(tx, fleet, seen, values, self._terms, self._baselines)
+            batch = _Batch(tx, fleet, seen, values, responses, self._terms, self._baselines, self._surroundings)
             return batch.run(items, fresh)
 
         return self._store.transact("watch_steps", run)
@@ -252,8 +263,10 @@ class _Batch:
         fleet: Fleet,
         seen: Mapping[str, ObservedService],
         values: Values,
+        responses: Mapping[str, Response],
         terms: WatchDefaults,
         baselines: SignalBaselines,
+        surroundings: Surroundings,
     ) -> None:
         self._tx = tx
         self._now = tx.now()
@@ -262,6 +275,8 @@ class _Batch:
         self._values = values
         self._terms = terms
         self._baselines = baselines
+        self._responses = responses
+        self._surroundings = surroundings
         self._next: dict[Micros, dict[int, int]] = defaultdict(dict)
         self._same: dict[tuple[bool, bool], list[int]] = defaultdict(list)
 
@@ -287,7 +302,9 @@ class _Batch:
         """Step a running watch. Return it if it failed and needs a follow-up."""
         service = self._fleet.services.get(watch.service)
         now = self._now
-        adopted = watch if watch.poll else self._adopted(watch, service)
+        adopted = (
+            watch if watch.poll else self._surroundings.adopted(self._tx, self._adopted(watch, service), self._fleet)
+        )
         first = adopted is not watch
         checks = service.watch.checks if service is not None and service.watch is not None else ()
         checks = () if watch.findings.unchecked else checks
@@ -314,17 +331,19 @@ class _Batch:
             findings = adopted.findings
             probe = Probe(at=now, sight=Sight.AWAY, detail="the next action is stopping its replicas")
         last = adopted.probes[-1] if adopted.probes else None
-        new = last is None or not _same(last, probe) or findings != adopted.findings or bool(outage)
-        after = _counted(adopted, probe, findings, changed=last is None or not _same(last, probe))
+        changed = last is None or not _same(last, probe)
+        after = _counted(adopted, probe, findings, changed=changed)
+        after, ends = self._surroundings.judged(self._tx, after, self._fleet, self._seen, self._responses)
+        after = self._outlasting_doubt(after, service)
+        new = changed or (after.findings, after.deadline) != (adopted.findings, adopted.deadline) or bool(outage)
         earliest_end = now + PROBES_AFTER_ROLLOUT * after.poll
         undecided = now >= after.deadline and not (after.healthy and after.serves)
         if after.deadline < earliest_end and _progressing(service, self._seen.get(watch.service), undecided=undecided):
             after, new = self._extended(after, earliest_end), True
         if after.deadline < earliest_end and interrupted and after.changes_version:  # that action's watch takes it over
             after, new = msgspec.structs.replace(after, deadline=earliest_end), True
-        ends = verdict(after, now, checks)
-        if ends is not None:
-            ended = end_watch(self._tx, after, ends)
+        if (ends := ends or verdict(after, now, checks)) is not None:
+            ended = end_watch(self._tx, after, self._explained(after, ends, service))
             if ended.follow_up == PENDING:
                 return ended
             self._done(item, ended.status.value, ended.reason)
@@ -336,10 +355,28 @@ class _Batch:
         self._later(item, after)
         return None
 
+    def _explained(self, watch: DeployWatch, ends: WatchVerdict, service: Service | None) -> WatchVerdict:
+        unjudged = (
+            watch.changes_version and service and service.watch and service.watch.http and not watch.findings.http
+        )
+        if ends.status is WatchStatus.SUCCESS and unjudged:
+            return msgspec.structs.replace(ends, reason=f"{ends.reason}; watch.http never worked, and was ignored")
+        return with_pull_error(watch, ends, self._seen.get(watch.service))
+
+    def _outlasting_doubt(self, watch: DeployWatch, service: Service | None) -> DeployWatch:
+        """A URL or dependant that is failing at the end of the window gets a limited time to recover or to count."""
+        if self._now < watch.deadline or not watch.findings.in_doubt:
+            return watch
+        limit = watch.settled + int(self._window_s(service) * SECOND) + 2 * max(DEPENDANT_TOLERATED, watch.poll)
+        return msgspec.structs.replace(watch, deadline=max(watch.deadline, min(limit, self._now + watch.poll)))
+
+    def _window_s(self, service: Service | None) -> float:
+        return ((service and service.watch) or _AS_DECLARED).window_s or self._terms.window_s
+
     def _extended(self, watch: DeployWatch, deadline: Micros) -> DeployWatch:
         """The platform is still at work. A release that has no ready replica by the end of its window is reported."""
         service, observed = self._fleet.services[watch.service], self._seen[watch.service]
-        window_s = (service.watch or _AS_DECLARED).window_s or self._terms.window_s
+        window_s = self._window_s(service)
         overdue = watch.changes_version and self._now >= watch.settled + int(window_s * SECOND)
         if overdue and not watch.findings.overdue and not has_ready_replica(watch, observed):
             summary = (

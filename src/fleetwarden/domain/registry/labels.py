@@ -46,6 +46,8 @@ def settings_from(
             problems["health"] = "a label cannot set a command: use http or tcp, or declare the service in fleet.yml"
         elif "http" in health and not _OWN_ADDRESS.fullmatch(str(health["http"])):
             problems["health"] = "a label can name no other host: write a URL such as http://{address}:8080/health"
+    if isinstance(watch := values.get("watch"), dict) and "http" in watch:
+        problems["watch"] = "a label cannot set watch.http; set it in fleet.yml, for the service or its selector"
     if isinstance(rollout := values.get("rollout"), dict) and (problem := _beyond_labels(rollout, hooks=hooks)):
         problems["rollout"] = f"a label cannot set {problem}"
     return {name: value for name, value in values.items() if name not in problems}, problems

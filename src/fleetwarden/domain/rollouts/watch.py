@@ -20,12 +20,14 @@ from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollout_state import CheckState
 from fleetwarden.domain.rollouts.checks import Poll, polled, violation
 from fleetwarden.domain.rollouts.releases import FailureCause
+from fleetwarden.domain.rollouts.surroundings import Streak
 from fleetwarden.domain.rollouts.versions import running
 from fleetwarden.domain.signals.model import Reading
 from fleetwarden.domain.specs.watch import SignalCheck
 
 __all__ = [
     "CRASHES_MAX",
+    "DETAIL_MAX",
     "PROBES_MAX",
     "RECOVERY",
     "DeployWatch",
@@ -43,6 +45,7 @@ __all__ = [
     "verdict",
     "with_crashes",
     "with_probe",
+    "with_pull_error",
 ]
 
 RECOVERY = "recovery"  # the kind of a watch of a failed release that serves again
@@ -108,6 +111,13 @@ class Findings(Record, omit_defaults=True):
     partial: bool = False  # its version runs on some replicas only, so it can fail and cannot be verified
     restored: bool = False  # its signals may still show the errors of a release that has failed
     unchecked: bool = False  # a person has accepted the failure of its checks
+    http: Streak | None = None  # of `watch.http`, once that is known to have worked
+    dependants: Mapping[str, Streak] = {}  # those that were healthy before the release
+
+    @property
+    def in_doubt(self) -> bool:
+        """Whether its URL or a dependant is failing."""
+        return any(each is not None and each.since for each in (self.http, *self.dependants.values()))
 
 
 class DeployWatch(Record):
@@ -387,6 +397,19 @@ def checked(
         return replace(probe, sight=Sight.DOWN, detail=problem), after
     result = Sight.AWAY if failing.shared else Sight.EARLY if probe.at < watch.grace_until else Sight.DEGRADED
     return replace(probe, sight=result, detail=failing.problem), after
+
+
+def with_pull_error(watch: DeployWatch, ends: WatchVerdict, observed: ObservedService | None) -> WatchVerdict:
+    """A release that fails only because its image cannot be pulled gets no verdict on that image."""
+    if (
+        ends.status is not WatchStatus.FAILED
+        or not watch.changes_version
+        or observed is None
+        or not observed.pull_error
+    ):
+        return ends
+    reason = f"its image could not be pulled; {observed.pull_error}"
+    return replace(ends, reason=reason[:DETAIL_MAX], cause=FailureCause.NOT_PULLED)
 
 
 def verdict(watch: DeployWatch, now: Micros, checks: Sequence[SignalCheck] = ()) -> WatchVerdict | None:

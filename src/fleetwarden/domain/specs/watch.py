@@ -1,4 +1,4 @@
-"""A service's `watch:` block: watch duration, probe interval and signal checks.
+"""A service's `watch:` block: watch duration, probe interval, signal checks and a URL to request.
 
 Omitted fields default to the settings. The block configures probing only, not the response to a failure.
 """
@@ -6,6 +6,8 @@ Omitted fields default to the settings. The block configures probing only, not t
 from __future__ import annotations
 
 import re
+from contextlib import suppress
+from urllib.parse import urlsplit
 
 from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import described, number, quoted, text, whole
@@ -18,8 +20,9 @@ POLL_MAX_S = 3_600.0
 GRACE_MAX_S = 3_600.0
 CHECKS_MAX = 8
 BOUND_MAX = 1e12
-_KEYS = ("window_s", "poll_s", "grace_s", "checks")
+_KEYS = ("window_s", "poll_s", "grace_s", "checks", "http")
 _CHECK_KEYS = ("signal", "max", "min", "failure_limit", "compare")
+_URL = re.compile(r"https?://[!-z|~]{1,2000}")  # printable ASCII, without the braces of a placeholder
 _SIGNAL = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.:-]{0,127}")
 
 
@@ -58,6 +61,7 @@ class WatchBlock(Record):
     poll_s: float | None = None
     grace_s: float | None = None
     checks: tuple[SignalCheck, ...] = ()
+    http: str = ""  # it may contain credentials, so no message or record quotes it
 
 
 def read_watch(findings: Findings, node: Node) -> WatchBlock | None:
@@ -76,9 +80,20 @@ def read_watch(findings: Findings, node: Node) -> WatchBlock | None:
         if window is not None and span is not None and span >= window:
             findings.problem(keys[name], f"watch {name}: {span:g} s leave nothing of a window of {window:g} s")
     checks = _checks(findings, keys["checks"]) if "checks" in keys else ()
+    http = _url(findings, keys["http"]) if "http" in keys else ""
     if len(findings.problems) > before:
         return None
-    return WatchBlock(window_s=window, poll_s=poll, grace_s=grace, checks=checks)
+    return WatchBlock(window_s=window, poll_s=poll, grace_s=grace, checks=checks, http=http)
+
+
+def _url(findings: Findings, node: Node) -> str:
+    with suppress(ValueError):
+        url = node.value if isinstance(node.value, str) else ""
+        if _URL.fullmatch(url) and (parts := urlsplit(url)).hostname and parts.port != 0:
+            return url
+    expected = "expected one such as https://shop.example/health, in ASCII and without spaces or placeholders"
+    findings.problem(node, f"watch http: invalid URL; {expected}")
+    return ""
 
 
 def _checks(findings: Findings, node: Node) -> tuple[SignalCheck, ...]:

@@ -21,7 +21,7 @@ from concurrent.futures import Future
 from ipaddress import ip_address, ip_network
 from queue import SimpleQueue
 from threading import Lock, Thread
-from urllib.parse import urlsplit
+from urllib.parse import SplitResult, urlsplit
 
 import psutil
 
@@ -55,7 +55,7 @@ class _Deadline:
         return left
 
 
-def http_probe(url: str, timeout_s: float) -> ProbeResult:
+def http_probe(url: str, timeout_s: float, authorization: str = "") -> ProbeResult:
     """GET `url`. Healthy if the final status is 200 to 399; redirects are not followed."""
     deadline = _Deadline(timeout_s)
     try:
@@ -64,10 +64,10 @@ def http_probe(url: str, timeout_s: float) -> ProbeResult:
         port = parts.port or (443 if secure else 80)
         with _connected((host, port), deadline) as plain:
             if not secure:
-                return _http_status(_exchange(plain, parts.netloc, parts.path, parts.query, deadline))
+                return _http_status(_exchange(plain, parts, authorization, deadline))
             plain.settimeout(deadline.left())
             with ssl.create_default_context().wrap_socket(plain, server_hostname=host) as wrapped:
-                return _http_status(_exchange(wrapped, parts.netloc, parts.path, parts.query, deadline))
+                return _http_status(_exchange(wrapped, parts, authorization, deadline))
     except TimeoutError:
         return ProbeResult(False, f"no answer within {timeout_s:g} s")
     except (OSError, ValueError) as error:
@@ -182,12 +182,12 @@ def _connected(address: tuple[str, int], deadline: _Deadline) -> socket.socket:
     return connection
 
 
-def _exchange(connection: socket.socket, netloc: str, path: str, query: str, deadline: _Deadline) -> bytes:
+def _exchange(connection: socket.socket, url: SplitResult, authorization: str, deadline: _Deadline) -> bytes:
     """Send the request and read up to the final status line."""
-    target = (path or "/") + (f"?{query}" if query else "")
-    host = netloc.rpartition("@")[2]
+    target = (url.path or "/") + (f"?{url.query}" if url.query else "")
+    headers = f"Host: {url.netloc.rpartition('@')[2]}" + f"\r\nAuthorization: {authorization}" * bool(authorization)
     request = (
-        f"GET {target} HTTP/1.1\r\nHost: {host}\r\nUser-Agent: fleetwarden\r\nAccept: */*\r\nConnection: close\r\n\r\n"
+        f"GET {target} HTTP/1.1\r\n{headers}\r\nUser-Agent: fleetwarden\r\nAccept: */*\r\nConnection: close\r\n\r\n"
     )
     connection.settimeout(deadline.left())
     connection.sendall(request.encode("utf-8"))
