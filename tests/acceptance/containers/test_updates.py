@@ -186,7 +186,8 @@ def test_an_expired_login_on_swarm_quarantines_nothing_and_holds_the_next_update
     assert len(finished(world, "deploy_service")) == 1
     rig.docker("service", "update", "--detach", "--with-registry-auth", "web")
     wait_for(lambda: len(finished(world, "deploy_service")) == 2, lambda: check(world))
-    eventually(lambda: [rig.version(task) for task in rig.tasks("web")] == ["3"])
+    await_states(world, "current")
+    assert [rig.version(task) for task in rig.tasks("web")] == ["3"]
 
 
 def test_a_database_update_that_breaks_its_dependant_waits_for_the_approval_of_its_rollback(
@@ -201,7 +202,7 @@ def test_a_database_update_that_breaks_its_dependant_waits_for_the_approval_of_i
     rig.docker("compose", "-p", "shop", "-f", str(tmp_path / "compose.yml"), "up", "--wait")
     with (world.config / ".env").open("a") as settings:
         settings.write("DEPLOY_WATCH_POLL=1\n")
-    manage(world, selector="!ignored")
+    manage(world, selector="other!=false")
     check(world)
     update(world, registry, "2")
 

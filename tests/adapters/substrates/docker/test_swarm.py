@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from fleetwarden.adapters.substrates.docker.inventory import Inventory
-from fleetwarden.domain.actions import Kind, Revision
+from fleetwarden.domain.actions import Kind, Revision, Source
 from fleetwarden.domain.reconciliation.planner import converge
 from fleetwarden.domain.specs.follow import FollowBlock, Track
 from fleetwarden.domain.updates.candidates import follower_of
@@ -42,6 +42,20 @@ def test_the_same_change_by_someone_else_does_not_settle_our_action(bench, rig):
     call = bench.call(Kind.SCALE, swarm(bench), replicas=3)
     rig.docker("service", "scale", "--detach", "web=3")
     assert (bench.judge(call).done, bench.actuator.actuate(call).code) == (False, "target_changed")
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize(
+    ("option", "held"), [("--update-failure-action=rollback", True), ("--update-order=start-first", False)]
+)
+def test_a_failed_pull_is_reported_and_holds_only_an_update_that_stops_first(bench, rig, option, held):
+    service, absent = swarm(bench, option, replicas=1), "localhost/absent:1"
+    rig.docker("service", "update", "--detach", "--no-resolve-image", f"--image={absent}", "web")
+    eventually(lambda: bench.see(service).pull_error and bench.substrate.observer.swarm_services["web"].running)
+    assert "registry_auth: true" in bench.see(service).pull_error
+    update = replace(bench.call(Kind.DEPLOY, service, version=absent).request, source=Source.FOLLOW)
+    assert (bench.actuator.refusal(update, service) or "").startswith("cannot_pull") is held
+    assert bench.actuator.refusal(update, bench.service(docker={"swarm": "web", "registry_auth": True})) is None
 
 
 def test_a_rollback_after_a_scale_restores_the_recorded_image_and_keeps_the_count(bench, rig):
