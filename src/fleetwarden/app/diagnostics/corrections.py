@@ -212,7 +212,9 @@ CORRECTIONS = (
         release="0.4.0",
         wrong="a deploy or rollback changed one container of a pod, although others had the same image",
         right="they move together",
-        affects=lambda subject: subject.service.substrate == "kubernetes",
+        affects=lambda subject: (
+            subject.service.capabilities.runs_images and subject.service.capabilities.external_scaling
+        ),
     ),
     Correction(
         code="no_successor",

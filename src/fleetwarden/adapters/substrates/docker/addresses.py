@@ -82,7 +82,7 @@ def reserved(engine: Engine, wanted: Mapping[str, str], image_id: str, listed: S
 def _free_below(network: Json, wanted: IPv4Address) -> list[IPv4Address]:
     """Empty if there are too many, if the wanted one cannot be had, or if no other container could know it."""
     used = {each["IPv4Address"].partition("/")[0] for each in (network.get("Containers") or {}).values()}
-    if network["Driver"] != "bridge" or not used or str(wanted) in used:
+    if network.get("Driver") != "bridge" or not used or str(wanted) in used:
         return []
     for pool in network["IPAM"].get("Config") or ():
         if wanted in (dynamic := ip_network(pool.get("IPRange") or pool["Subnet"], strict=False)):

@@ -8,12 +8,12 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 
 from fleetwarden.adapters.substrates.docker import addresses, clone, hooks, labels
 from fleetwarden.adapters.substrates.docker.container import Container, ExitCause, platform_in
 from fleetwarden.adapters.substrates.docker.copied_files import read_files
-from fleetwarden.adapters.substrates.docker.engine import Json
+from fleetwarden.adapters.substrates.docker.engine import EngineError, Json
 from fleetwarden.adapters.substrates.docker.guards import removed_part
 from fleetwarden.adapters.substrates.docker.image_defaults import config_of
 from fleetwarden.adapters.substrates.docker.images import (
@@ -66,7 +66,9 @@ def _keeping(operation: Operation, body: Json, wanted: Mapping[str, str]) -> Ite
     with addresses.reserved(operation.engine, wanted, container.image_id, listed):
         yield
     if wanted and (dependants := addresses.dependants(container, listed)):
-        after = operation.engine.find(f"/containers/{container.id}/json") or body
+        after = body
+        with suppress(EngineError):  # the start has succeeded
+            after = _inspect(operation, container.id)
         if any(wanted.get(name, address) != address for name, address in addresses.assigned(after).items()):
             name = labels.replica_name(container.name)
             operation.note(f"{name} has another IP address: {addresses.cached_by(dependants)}")
