@@ -3,7 +3,9 @@
 import json
 import shutil
 import textwrap
-from contextlib import closing
+import threading
+from contextlib import ExitStack, closing
+from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
 import pytest
@@ -15,6 +17,7 @@ from tests.docker_rig import CONFIGURATION, IMAGE, ROOT
 from tests.registries import SERVES, login_file, real_registry
 from tests.trial.arms import proxied
 from tests.trial.load import Load
+from tests.trial.network import Network
 from tests.trial.shapes import COMPOSE, Service, Shape
 from tests.trial.sites import docker_site
 from tests.trial.waiting import wait_for
@@ -213,6 +216,33 @@ def test_a_database_update_that_breaks_its_dependant_waits_for_the_approval_of_i
     assert rig.version("shop-db-1") == "2"
     assert world.run("approvals", "grant", approval["id"]).code == 0
     eventually(lambda: world.ask("/services/shop-app")["status"] == "up")
+
+
+def test_a_proxy_that_has_cached_the_address_passes_a_good_update_and_fails_a_broken_one(
+    world, rig, registry, tmp_path
+):
+    class Proxy(BaseHTTPRequestHandler):
+        def do_GET(self):
+            self.send_response(200 if network.get(address, 8080, "/") else 502)
+            self.end_headers()
+
+    registry.push("shop", "latest", "1")
+    web = {"image": registry.shop, "depends_on": ["setup"], "labels": {"fleetwarden.follow": "digest"}}
+    services = {"setup": {"image": IMAGE}, "web": web, "other": {"image": IMAGE, "depends_on": ["web"]}}
+    (tmp_path / "compose.yml").write_text(json.dumps({"services": services}))
+    rig.docker("compose", "-p", "shop", "-f", str(tmp_path / "compose.yml"), "up", "-d")
+    rig.docker("rm", "--force", "shop-setup-1")  # its lower address is now free
+    [address] = rig.inspect(".NetworkSettings.Networks.shop_default.IPAddress", "shop-web-1")
+    with closing(Network(rig.folder)) as network, HTTPServer(("127.0.0.1", 0), Proxy) as proxy, ExitStack() as stack:
+        threading.Thread(target=proxy.serve_forever, daemon=True).start()
+        stack.callback(proxy.shutdown)
+        manage(world, watch=WATCH | {"http": f"http://127.0.0.1:{proxy.server_port}/"})
+        update(world, registry, "2")
+        await_states(world, "current")
+        update(world, registry, "3", command=SERVES.replace("8080", "8081"))
+        eventually(lambda: finished(world, "rollback_service") == ["succeeded"])
+        assert "watch.http failed 3 times" in str(world.ask("/journal?kind=notice"))
+        assert wait_for(lambda: network.get(address, 8080, "/"), rig.names).strip() == "2"
 
 
 def test_a_manual_deploy_of_a_moving_tag_asks_the_registry_and_spares_a_local_build(world, rig, registry, tmp_path):
