@@ -3,7 +3,9 @@
 import json
 import shutil
 import textwrap
-from contextlib import closing
+import threading
+from contextlib import ExitStack, closing
+from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
 import pytest
@@ -11,10 +13,11 @@ import yaml
 
 from tests.acceptance.cli.world import eventually
 from tests.acceptance.containers.test_revisions import finished
-from tests.docker_rig import CONFIGURATION, ROOT
+from tests.docker_rig import CONFIGURATION, IMAGE, ROOT
 from tests.registries import SERVES, login_file, real_registry
 from tests.trial.arms import proxied
 from tests.trial.load import Load
+from tests.trial.network import Network
 from tests.trial.shapes import COMPOSE, Service, Shape
 from tests.trial.sites import docker_site
 from tests.trial.waiting import wait_for
@@ -168,6 +171,79 @@ def test_a_swarm_service_is_updated_and_rolled_back(world, rig, registry):
     await_states(world, "failed")
     eventually(lambda: world.ask("/services/web")["status"] == "up")
     assert [rig.version(task) for task in rig.tasks("web")] == ["2"]
+
+
+def test_an_expired_login_on_swarm_quarantines_nothing_and_holds_the_next_update(world, rig, registry):
+    registry.push("shop", "latest", "1")
+    rig.docker("pull", registry.shop)  # the service stores no login, which fails like an expired one
+    rig.swarm("web", "--label=fleetwarden.follow=digest", "--no-resolve-image=false", replicas=1, image=registry.shop)
+    manage(world, source="swarm", watch=WATCH | {"window_s": 20})
+    update(world, registry, "2")
+    wait_for(lambda: finished(world, "rollback_service") == ["succeeded"], lambda: world.run("history", "web").out)
+    notices = str(world.ask("/journal?kind=notice"))
+    assert ("registry_auth: true" in notices, "quarantine" in notices) == (True, False), notices
+    eventually(lambda: world.ask("/services/web")["status"] == "up")
+    registry.push("shop", "latest", "3")
+    wait_for(
+        lambda: check(world) and "could not pull the last image" in str(world.ask("/updates")), lambda: check(world)
+    )
+    assert len(finished(world, "deploy_service")) == 1
+    rig.docker("service", "update", "--detach", "--with-registry-auth", "web")
+    wait_for(lambda: len(finished(world, "deploy_service")) == 2, lambda: check(world))
+    await_states(world, "current")
+    assert [rig.version(task) for task in rig.tasks("web")] == ["3"]
+
+
+def test_a_database_update_that_breaks_its_dependant_waits_for_the_approval_of_its_rollback(
+    world, rig, registry, tmp_path
+):
+    registry.push("shop", "latest", "1")
+    check_db = {"test": "timeout 5 wget -qO- http://db:8080/ | grep -qx 1", "interval": "1s", "retries": 2}
+    common = {"stop_grace_period": "1s", "labels": {"fleetwarden.follow": "digest"}}
+    app = {"image": IMAGE, "depends_on": ["db"], "healthcheck": check_db}
+    services = {"db": common | {"image": registry.shop}, "app": app | {"stop_grace_period": "1s"}}
+    (tmp_path / "compose.yml").write_text(json.dumps({"services": services}))
+    rig.docker("compose", "-p", "shop", "-f", str(tmp_path / "compose.yml"), "up", "--wait")
+    with (world.config / ".env").open("a") as settings:
+        settings.write("DEPLOY_WATCH_POLL=1\n")
+    manage(world, selector="other!=false")
+    check(world)
+    update(world, registry, "2")
+
+    def approvals():
+        return [each for each in world.ask("/approvals")["items"] if "its dependant shop-app" in str(each)]
+
+    [approval] = wait_for(approvals, lambda: world.run("history", "shop-db").out)
+    assert rig.version("shop-db-1") == "2"
+    assert world.run("approvals", "grant", approval["id"]).code == 0
+    eventually(lambda: world.ask("/services/shop-app")["status"] == "up")
+
+
+def test_a_proxy_that_has_cached_the_address_passes_a_good_update_and_fails_a_broken_one(
+    world, rig, registry, tmp_path
+):
+    class Proxy(BaseHTTPRequestHandler):
+        def do_GET(self):
+            self.send_response(200 if network.get(address, 8080, "/") else 502)
+            self.end_headers()
+
+    registry.push("shop", "latest", "1")
+    web = {"image": registry.shop, "depends_on": ["setup"], "labels": {"fleetwarden.follow": "digest"}}
+    services = {"setup": {"image": IMAGE}, "web": web, "other": {"image": IMAGE, "depends_on": ["web"]}}
+    (tmp_path / "compose.yml").write_text(json.dumps({"services": services}))
+    rig.docker("compose", "-p", "shop", "-f", str(tmp_path / "compose.yml"), "up", "-d")
+    rig.docker("rm", "--force", "shop-setup-1")  # its lower address is now free
+    [address] = rig.inspect(".NetworkSettings.Networks.shop_default.IPAddress", "shop-web-1")
+    with closing(Network(rig.folder)) as network, HTTPServer(("127.0.0.1", 0), Proxy) as proxy, ExitStack() as stack:
+        threading.Thread(target=proxy.serve_forever, daemon=True).start()
+        stack.callback(proxy.shutdown)
+        manage(world, watch=WATCH | {"http": f"http://127.0.0.1:{proxy.server_port}/"})
+        update(world, registry, "2")
+        await_states(world, "current")
+        update(world, registry, "3", command=SERVES.replace("8080", "8081"))
+        eventually(lambda: finished(world, "rollback_service") == ["succeeded"])
+        assert "watch.http failed 3 times" in str(world.ask("/journal?kind=notice"))
+        assert wait_for(lambda: network.get(address, 8080, "/"), rig.names).strip() == "2"
 
 
 def test_a_manual_deploy_of_a_moving_tag_asks_the_registry_and_spares_a_local_build(world, rig, registry, tmp_path):

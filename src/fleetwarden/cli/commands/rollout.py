@@ -120,5 +120,5 @@ def abort(call: Call, service: Service, reason: Reason = "") -> None:
 @rollout.command("accept")
 @connected
 def accept(call: Call, service: Service, reason: Reason = "") -> None:
-    """Close the incident of a rollback that was done in part, once you have restored the rest."""
+    """Close the incident of a rollback that was done in part or onto migrated data, once the service works."""
     _send(call, service, "accept", reason=reason)

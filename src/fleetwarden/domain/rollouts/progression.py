@@ -138,7 +138,8 @@ def action_ended(
 
 def _withheld(history: History, rollback: Release) -> tuple[str, ...]:
     """A person's rollback withholds all that it leaves, and an automatic one only what has failed."""
-    left = (each for each in history.releases if each.runs and (rollback.undoes is None or each.has_failed))
+    failed = (each for each in history.releases if each.has_failed or each.cause is FailureCause.NOT_PULLED)
+    left = (each for each in (history.releases if rollback.undoes is None else failed) if each.runs)
     names = dict.fromkeys((*(each.revision.version for each in left), *history.withheld))
     return tuple(name for name in names if name != rollback.revision.version)[:WITHHELD_MAX]
 
