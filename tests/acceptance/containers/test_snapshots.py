@@ -34,7 +34,7 @@ class Notes:
     def __init__(self, world, rig, images, file):
         self.world, self.rig, self.images, self.file = world, rig, images, file
 
-    def up(self, snapshot=("/data",), *, worker=False, command=OLD, mounts=()):
+    def up(self, snapshot=("/data",), *, worker=False, command=OLD, mounts=(), network=False):
         self.images.push("shop", "latest", "1", command)
         service = {"image": self.images.shop, "network_mode": "none", "stop_grace_period": "1s", "restart": "always"}
         service |= {"volumes": ["data:/data", *mounts], "labels": {"fleetwarden.follow": "digest"}}
@@ -42,6 +42,12 @@ class Notes:
         services = {"web": service | {"labels": labels, "healthcheck": HEALTH}} | (
             {"worker": service} if worker else {}
         )
+        if network:  # the first address becomes free
+            services = {name: each | {"depends_on": ["first"]} for name, each in services.items()}
+            services |= {"first": {"image": IMAGE}, "proxy": {"image": IMAGE, "depends_on": ["web"]}}
+            services = {
+                name: {key: each[key] for key in each if key != "network_mode"} for name, each in services.items()
+            }
         self.file.write_text(json.dumps({"services": services, "volumes": {"data": {}}}))
         self.rig.docker("compose", "-p", "shop", "-f", str(self.file), "up", "-d", "--wait")
         self.on_data("cd /data; mkdir db; seq 3 >db/rows; ln -s db/rows .link; chown -R 70:71 . db; chmod 2750 . db")
@@ -84,6 +90,20 @@ def test_a_release_that_converts_its_files_and_crashes_is_undone_unattended(worl
     assert (replaced["replaced"], notes.on_data("cat /data/1/db/rows", replaced["volume"])) == (True, "new")
     assert world.run("snapshots", "remove", "shop-web", replaced["id"]).code == 0
     assert [each["replaced"] for each in notes.copies()] == [False]
+
+
+def test_replicas_that_stop_for_a_snapshot_keep_their_addresses(world, rig, notes):
+    def addresses():
+        return rig.inspect(".NetworkSettings.Networks.shop_default.IPAddress", "shop-web-1", "shop-worker-1")
+
+    notes.up(worker=True, network=True)
+    rig.docker("rm", "--force", "shop-first-1")
+    before = addresses()
+    notes.push("exit 3")
+    assert (notes.ended("deploy", 2), addresses()) == (["failed"] * 2, before)
+    notes.images.push("shop", "latest", "3")
+    eventually(lambda: check(world) and finished(world, "deploy_service").count("succeeded") == 2)
+    assert addresses() == before
 
 
 def test_a_converted_sqlite_file_comes_back_with_every_row(world, rig, notes):

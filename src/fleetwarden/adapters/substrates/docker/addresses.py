@@ -17,9 +17,11 @@ from fleetwarden.adapters.substrates.docker import labels
 from fleetwarden.adapters.substrates.docker.container import Container
 from fleetwarden.adapters.substrates.docker.engine import READ_TIMEOUT_S, Engine, EngineError, Json
 from fleetwarden.adapters.substrates.docker.inventory import Listed
+from fleetwarden.domain.rollout_state import Rollout
 
-__all__ = ["assigned", "cached_by", "dependants", "inherited", "reserved", "to_keep"]
+__all__ = ["STOPPED", "assigned", "before_stop", "cached_by", "dependants", "inherited", "reserved", "to_keep"]
 
+STOPPED = "addresses"  # in a rollout's evidence
 PLACEHOLDERS_MAX = 8  # for one network; each delays the start
 IMAGES_MAX = 3  # that are tried for a `sleep` command
 _PLACEHOLDER: Json = {
@@ -44,6 +46,11 @@ def assigned(inspection: Json) -> dict[str, str]:
 def inherited(inspection: Json) -> dict[str, str]:
     """Those of the container that this one replaces."""
     return dict(json.loads((inspection["Config"].get("Labels") or {}).get(labels.ADDRESSES, "{}")))
+
+
+def before_stop(rollout: Rollout, container_id: str) -> dict[str, str]:
+    """Those of a replica that the rollout has stopped for a snapshot."""
+    return dict(rollout.evidence.get(STOPPED, {}).get(container_id, {}))
 
 
 def to_keep(inspection: Json, *, rollback: bool) -> dict[str, str]:

@@ -73,6 +73,7 @@ class Endpoint:
         self.last: dict[str, Sequence[Replica]] = {}
         self._kept_until: dict[str, float] = {}
         self._lock = Lock()
+        self.addressing = Lock()  # held while placeholders occupy addresses
         self._acting: list[set[str]] = []  # for each action in progress, the selectors of its containers
 
     def replicas(

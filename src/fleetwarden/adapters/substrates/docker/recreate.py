@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager, nullcontext, suppress
 
 from fleetwarden.adapters.substrates.docker import addresses, clone, hooks, labels
 from fleetwarden.adapters.substrates.docker.container import Container, ExitCause, platform_in
@@ -44,7 +44,8 @@ __all__ = [
 ]
 
 
-def start(operation: Operation, container_id: str) -> None:
+def start(operation: Operation, container_id: str, had: Mapping[str, str] = {}) -> None:
+    """`had` are the addresses of its last run."""
     body = _inspect(operation, container_id)
     if body["State"]["Status"] == "created":
         for name, settings in json.loads(body["Config"]["Labels"].get(labels.NETWORKS, "{}")).items():
@@ -55,7 +56,7 @@ def start(operation: Operation, container_id: str) -> None:
     if body["State"]["Paused"]:
         operation.write(f"/containers/{container_id}/unpause")
     elif not body["State"]["Running"]:
-        with _keeping(operation, body, addresses.inherited(body) if body["State"]["Status"] == "created" else {}):
+        with _keeping(operation, body, addresses.inherited(body) if body["State"]["Status"] == "created" else had):
             operation.write(f"/containers/{container_id}/start")
 
 
@@ -64,7 +65,8 @@ def _keeping(operation: Operation, body: Json, wanted: Mapping[str, str]) -> Ite
     """The container gets the wanted addresses within this block, or else the outcome names its dependants."""
     operation.check_deadline()
     listed, container = operation.endpoint.listed, Container.from_inspection(body)
-    with addresses.reserved(operation.engine, wanted, container.image_id, listed):
+    alone = operation.endpoint.addressing if wanted else nullcontext()
+    with alone, addresses.reserved(operation.engine, wanted, container.image_id, listed):
         yield
     if wanted and (dependants := addresses.dependants(container, listed)):
         after = body
@@ -107,14 +109,21 @@ def add_replica(operation: Operation, template: Container, number: int, policy_o
 
 
 def create_replacement(
-    operation: Operation, old: Container, version: str, image_id: str, *, hold_aliases: bool, job: bool = False
+    operation: Operation,
+    old: Container,
+    version: str,
+    image_id: str,
+    *,
+    hold_aliases: bool,
+    job: bool = False,
+    had: Mapping[str, str] = {},
 ) -> tuple[Container, list[str]]:
     """Returns the new container, and the settings that follow the new image although they might have been declared.
 
-    In a rollback, it gets the configuration of the revision if that is known.
+    In a rollback, it gets the configuration of the revision if that is known. `had` is as in `start`.
     """
     compose, source = operation.endpoint.compose, _inspect(operation, old.id)
-    kept = addresses.to_keep(source, rollback=operation.call.request.kind == Kind.ROLLBACK)
+    kept = dict(had) or addresses.to_keep(source, rollback=operation.call.request.kind == Kind.ROLLBACK)
     new_image = operation.engine.find(f"/images/{image_id}/json") or {}
     back_to = config_of(new_image) if operation.call.request.kind == Kind.ROLLBACK else None
     earlier = None if operation.served is None else operation.served.like(labels.replica_name(old.name))

@@ -14,7 +14,7 @@ from pathlib import PurePosixPath
 
 from msgspec.structs import replace
 
-from fleetwarden.adapters.substrates.docker import hooks, labels, recreate
+from fleetwarden.adapters.substrates.docker import addresses, hooks, labels, recreate
 from fleetwarden.adapters.substrates.docker.background import Background
 from fleetwarden.adapters.substrates.docker.container import Container, ExitCause
 from fleetwarden.adapters.substrates.docker.engine import Json
@@ -167,6 +167,7 @@ class Snapshots:
         assert step is not None
         try:
             if step.verb is Verb.STOP_ALL:
+                self._operation.evidence[addresses.STOPPED] = self._addresses()
                 in_background(STOP, self._stop)
             elif step.verb is Verb.START_ALL:
                 self._start()
@@ -178,6 +179,15 @@ class Snapshots:
             raise
         except Refused as error:
             raise Refused(f"a step of its snapshot has failed; {error}", code=SNAPSHOT_FAILED) from error
+
+    def _addresses(self) -> Json:
+        """The engine forgets them with the stop."""
+        found = filter(None, (self._operation.engine.find(f"/containers/{each.id}/json") for each in self._old))
+        return {
+            each["Id"]: addresses.to_keep(each, rollback=not self._deploys)
+            for each in found
+            if each["State"]["Running"]
+        }
 
     def _stop(self, operation: Operation) -> None:
         """A reboot would start a container under the policy `always`, also on half of a restore."""
@@ -193,7 +203,7 @@ class Snapshots:
         for container in stopped:
             recreate.reinstate(self._operation, container)
         for container in (each for each in stopped if not each.alive):
-            recreate.start(self._operation, container.id)
+            recreate.start(self._operation, container.id, addresses.before_stop(self._rollout, container.id))
             self._operation.note(hooks.post_start(self._operation, container))
 
     @property

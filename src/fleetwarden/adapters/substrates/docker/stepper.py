@@ -12,7 +12,7 @@ from contextlib import suppress
 
 from msgspec.structs import replace
 
-from fleetwarden.adapters.substrates.docker import guards, hooks, images, labels, order, recreate
+from fleetwarden.adapters.substrates.docker import addresses, guards, hooks, images, labels, order, recreate
 from fleetwarden.adapters.substrates.docker.background import Background
 from fleetwarden.adapters.substrates.docker.backup import Backups
 from fleetwarden.adapters.substrates.docker.configuration import differences
@@ -372,7 +372,10 @@ class _Steps:
         # Traefik reads a container's address when it starts, and would miss a change by the later reconnect.
         routed = any(label.startswith("traefik.") for label in old.labels)
         hold = others and bool(old.health) and not routed
-        created, changed = recreate.create_replacement(self.operation, old, version, image_id, hold_aliases=hold)
+        had = addresses.before_stop(self._rollout, old.id)
+        created, changed = recreate.create_replacement(
+            self.operation, old, version, image_id, hold_aliases=hold, had=had
+        )
         self.operation.evidence[DEFINITION] = created.revision.definition
         if changed and self.operation.served is None:
             self.operation.note(f"these settings followed the new image: {', '.join(changed)}")
