@@ -127,7 +127,8 @@ def _present(history: History, follower: Follower, digests: Collection[str]) -> 
 
 def _absent(history: History, follower: Follower, digests: Collection[str], requested_at: Micros) -> Attempt | None:
     """The last deploy brought the image, which no longer runs. Deploying it again would fight whoever removed it."""
-    deploys = [each for each in history.effective if each.is_deploy and each.action_seq is not None]
+    tried = (each for each in history.releases if each.phase is not Phase.CANCELLED or each.failure)
+    deploys = [each for each in tried if each.is_deploy and each.action_seq is not None]
     if not deploys or digest_in((last := deploys[0]).revision.version) not in digests:
         return None
     if follower.observed.observed_at <= last.at:

@@ -228,7 +228,8 @@ def may_be_collateral(service: Service, seen: Mapping[str, ObservedService]) -> 
 
 def _failed_alone(dependant: ObservedService, dependency: ObservedService) -> bool:
     """Whether its failed probes overlap with passed ones of the dependency, as far as the substrate reports both."""
-    failed = [each.probed for each in dependant.instances if each.probed and each.status is InstanceStatus.DOWN]
+    down = (each.probed for each in dependant.instances if each.probed and each.status is InstanceStatus.DOWN)
+    failed = list(filter(any, down))  # a replica that has exited may have no run of probes
     passed = [each.probed for each in dependency.instances if each.probed and each.status is InstanceStatus.UP]
     if not (failed and passed):
         return True

@@ -113,6 +113,9 @@ def action_ended(
     reverted = record.rollout is not None and record.rollout.replacing and not (outcome and outcome.ok)
     history = replace(history, at=now, unrecovered=history.unrecovered or reverted or release.is_rollback)
     if outcome is None or not (watched or outcome.code == "partial"):
+        if outcome is not None and reverted and release.in_outage:  # repeating it would only disturb its application
+            failure = Failure(cause=FailureCause.ALREADY_DOWN, at=now, text=outcome.detail[:TEXT_MAX])
+            release = replace(release, failure=failure)
         return _with(history, _moved(release, Phase.CANCELLED, runs=False, at=now))
     definition = str(outcome.evidence.get(revisions.DEFINITION, release.revision.definition))
     release = replace(

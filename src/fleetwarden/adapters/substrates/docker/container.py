@@ -134,7 +134,7 @@ class Container(Record):
             start_period_s=start_period_s(check) if health else 0,
             has_volume=any(each["RW"] and is_data_mount(each) for each in body.get("Mounts") or ()),
             probe_output=(health.get("Log") or [{}])[-1].get("Output", ""),
-            probed=_probed(health, check),
+            probed=(0, 0) if unpaused else _probed(health, check),
             start_error=" ".join(": ".join(state.get("Error", "").split(": ")[-2:]).split()),
             failing=bool(health.get("FailingStreak")),
             exit_code=state["ExitCode"],
