@@ -317,6 +317,9 @@ class Oracle:
             shape.name,
             "ends on another build",
         )
+        waits = [str(self.world.get(f"/services/{name}/rollout")) for name in names]
+        deadlock = all(any(f"waiting for {other} to" in each for other in names) for each in waits)
+        self._require(not deadlock, "split_application", shape.name, "and its members wait for each other")
         if kinds == {"release", "plane_outage"} and not self.story.shape(shape.image_of).pause_s:
             first = [{run.build: at for at, runs in reversed(self._states[name]) for run in runs} for name in names]
             slow = [each for each in first[0].keys() & first[1].keys() if abs(first[0][each] - first[1][each]) > 200]

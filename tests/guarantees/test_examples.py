@@ -568,7 +568,7 @@ def test_a_revert_after_a_job_keeps_its_incident_until_a_newer_release():
     db, web, migrate, _ = story.shapes
     result = outcome(replace(story, shapes=(db, replace(web, replicas=2), migrate)))
     [told, resolved] = [each["text"] for each in result.messages if "of 2 ready" in each["text"]]
-    assert "runs on migrated data" in told
+    assert "runs on data that its job may have changed" in told
     assert "fleetwarden rollout accept web" in told
     assert "has replaced it" in resolved
 

@@ -116,6 +116,7 @@ class Rollout(Record):
     stopped: tuple[str, ...] = ()  # the replicas that it has stopped for a snapshot, and has to leave running
     stopped_at: Micros = 0
     quiet_until: Micros = 0  # that stop is no outage until then
+    resumed: bool = False  # somebody has started one of them since the copy
     refused: str = ""  # why its last task or stop could not begin
     restoring: bool = False  # its data may be half restored
     replacing: bool = False  # it has begun its first replica
@@ -148,6 +149,11 @@ class Rollout(Record):
     blind: bool = False  # no health check reaches its new copy
     notes: tuple[str, ...] = ()
     evidence: Mapping[str, JsonValue] = {}
+
+    @property
+    def has_served(self) -> bool:
+        """Whether a replica may have written to its data since its snapshot."""
+        return bool(self.replaced) or self.resumed
 
     @property
     def is_at_work(self) -> bool:

@@ -32,7 +32,7 @@ class Shop:
     def __init__(self, world, rig, images, file):
         self.world, self.rig, self.images, self.file = world, rig, images, file
 
-    def up(self, *, job=True, jobs="run", **web):
+    def up(self, *, job=True, jobs="run", edit=dict, **web):
         self.images.push("shop", "latest", "1")
         follows = SERVICE | {"image": self.images.shop, "labels": {"fleetwarden.follow": "digest"}}
         follows["labels"] |= {"fleetwarden.rollout.jobs": jobs}
@@ -46,6 +46,7 @@ class Shop:
             AWAITS["depends_on"] if job else {}
         )
         services |= {"migrate": follows | {"command": ["sh", "-c", MIGRATES]}} if job else {}
+        edit(services)
         self.file.write_text(json.dumps({"services": services, "volumes": {"data": {}}}))
         self.compose("up", "-d")
         eventually(lambda: "worker 1" in self.log())
@@ -100,6 +101,7 @@ def test_a_failed_job_leaves_the_old_version_serving_and_the_next_image_arrives(
     shop.push("broken")
     shop.ended(2)
     await_states(world, "failed")
+    wait_for(lambda: "data that its job may have changed" in world.run("incidents").out, shop.log)
     assert "its job migrate exited with code 3; last output: no such column" in str(world.ask("/actions"))
     assert (rig.started("shop-web-1", "shop-worker-1", "shop-migrate-1"), len(rig.names())) == (started, 4)
     shop.push("3")
@@ -133,6 +135,76 @@ def test_a_job_runs_once_although_the_plane_is_killed(world, rig, shop, tmp_path
     assert shop.ended(2) == ["failed" if pruned else "succeeded"] * 2
     assert shop.log() == ["migrate 2", *["web 2", "worker 2"] * (not pruned)]
     assert ("its result is unknown" in str(world.ask("/actions"))) == pruned
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize("used", [False, True])
+def test_a_job_that_only_a_profile_awaits_is_not_run(world, shop, used):
+    def edit(services):
+        once = SERVICE | {"image": shop.images.shop, "profiles": ["test"]}
+        services["seed"] = once | {"command": ["sh", "-c", "echo seed >>/data/log"]}
+        services["e2e"] = once | {"command": ["true"], "depends_on": {"seed": AWAITS["depends_on"]["migrate"]}}
+
+    shop.up(edit=edit)
+    if used:
+        shop.compose("--profile=test", "up", "e2e")
+        shop.in_db("rm /data/log")
+    manage(world, hooks=True)
+    shop.push("2")
+    assert (shop.ended(2), shop.log()) == (["succeeded"] * 2, ["migrate 2", "web 2", "worker 2"])
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize("needed", [True, False])
+def test_a_one_shot_service_of_the_image_is_run_if_it_is_a_dependency_and_else_named(world, shop, needed):
+    def edit(services):
+        services["migrate"] |= {"restart": "on-failure", "labels": {}}
+        services["web"]["depends_on"], services["worker"]["depends_on"] = ["migrate"] * needed, ["web"]
+
+    shop.up(edit=edit)
+    manage(world, hooks=True)
+    shop.push("2")
+    if needed:
+        assert (shop.ended(2), shop.log()) == (["succeeded"] * 2, ["migrate 2", "web 2", "worker 2"])
+    else:
+        assert "migrate has its image and may be a migration" in str(shop.approval())
+
+
+@pytest.mark.deep
+def test_a_job_of_a_set_runs_from_its_own_new_image(world, registry, shop):  # noqa: F811
+    def edit(services):
+        for name in ("web", "worker", "migrate"):
+            follow = {"fleetwarden.follow": json.dumps({"track": "digest", "set": "shop"})}
+            services[name] = services[name] | {"labels": services[name]["labels"] | follow}
+        services["migrate"]["image"] = f"{registry.host}/migrations"
+
+    registry.push("migrations", "latest", "1")
+    shop.up(edit=edit)
+    manage(world, hooks=True)
+    registry.push("migrations", "latest", "2.0")
+    shop.push("2")
+    await_states(world, "current")
+    assert (shop.ended(2), shop.log()) == (["succeeded"] * 2, ["migrate 2.0", "web 2", "worker 2"])
+    shop.compose("down")
+    shop.compose("up", "-d")
+    assert "migrate 1" not in shop.log()
+
+
+@pytest.mark.deep
+def test_an_override_file_names_the_image_of_the_job_too(world, shop, tmp_path):
+    shop.up()
+    override = tmp_path / "override.yml"
+    docker = {"compose": {"project": "shop", "service": "web"}, "override_file": str(override)}
+    entry = {"name": "web", "docker": docker, "rollout": {"jobs": "run"}}
+    world.write("fleet.yml", json.dumps({"version": 1, "services": [entry]}))
+    world.write("policy.yml", json.dumps({"version": 1, "defaults": {"tier": "auto"}}))
+    world.up()
+    world.wait_until_up("web")
+    shop.images.push("shop", "2", "2")
+    assert world.run("deploy", "web", f"{shop.images.shop}:2", "--wait").code == 0
+    shop.compose("down")
+    shop.compose("-f", str(override), "up", "-d")
+    assert [each for each in shop.log() if "migrate" in each] == ["migrate 2"] * 2
 
 
 @pytest.mark.deep

@@ -21,6 +21,7 @@ pytestmark = [pytest.mark.needs("docker"), pytest.mark.needs("registry"), pytest
 OLD = f"test ! -e /data/converted || exit 4; {SERVES}"
 CONVERTS = "echo new >/data/db/rows; touch /data/converted; chmod 700 /data/db"
 FILES = "cd /data; find . | sort | xargs stat -c '%n %u:%g %a %F'; cat db/rows"
+AWAITS_GO = "test $$VERSION = 1 || { touch /data/began; until test -e /data/go; do sleep 0.2; done; }"
 HOST_PYTHON = [f"{path}:{path}:ro" for path in ("/usr", "/lib", "/lib64")]
 # It never closes the database, so its rows stay in the write-ahead log.
 SQLITE = """/usr/bin/python3 -c "import os, sqlite3, sys
@@ -34,7 +35,7 @@ class Notes:
     def __init__(self, world, rig, images, file):
         self.world, self.rig, self.images, self.file = world, rig, images, file
 
-    def up(self, snapshot=("/data",), *, worker=False, command=OLD, mounts=(), network=False):
+    def up(self, snapshot=("/data",), *, worker=False, command=OLD, mounts=(), network=False, job=""):
         self.images.push("shop", "latest", "1", command)
         service = {"image": self.images.shop, "network_mode": "none", "stop_grace_period": "1s", "restart": "always"}
         service |= {"volumes": ["data:/data", *mounts], "labels": {"fleetwarden.follow": "digest"}}
@@ -42,6 +43,10 @@ class Notes:
         services = {"web": service | {"labels": labels, "healthcheck": HEALTH}} | (
             {"worker": service} if worker else {}
         )
+        if job:
+            services["migrate"] = service | {"restart": "no", "labels": {}, "command": ["sh", "-c", job]}
+            services["web"] |= {"depends_on": {"migrate": {"condition": "service_completed_successfully"}}}
+            services["web"]["labels"]["fleetwarden.rollout"] = json.dumps({"snapshot": snapshot, "jobs": "run"})
         if network:  # the first address becomes free
             services = {name: each | {"depends_on": ["first"]} for name, each in services.items()}
             services |= {"first": {"image": IMAGE}, "proxy": {"image": IMAGE, "depends_on": ["web"]}}
@@ -106,6 +111,40 @@ def test_replicas_that_stop_for_a_snapshot_keep_their_addresses(world, rig, note
     assert addresses() == before
 
 
+def test_a_restore_takes_the_job_of_the_failed_release_away(rig, notes):
+    before = notes.up(job="test $$VERSION = 1 || touch /data/converted")
+    notes.push("exit 3")
+    assert (notes.ended("deploy"), notes.on_data(FILES), rig.names()) == (["failed"], before, ["shop-web-1"])
+
+
+def test_writes_of_an_old_replica_that_somebody_has_started_are_not_set_aside(world, rig, notes):
+    notes.up(job=f"{AWAITS_GO}; test $$VERSION = 1")
+    notes.push(SERVES)
+    eventually(lambda: "began" in notes.on_data("ls /data"))
+    rig.docker("start", "shop-web-1")
+    rig.docker("exec", "shop-web-1", "sh", "-c", "echo 4 >>/data/db/rows; touch /data/go")
+    assert (notes.ended("deploy"), notes.on_data("tail -1 /data/db/rows")) == (["failed"], "4")
+    assert "shop-web-1 was started after the copy" in str(world.ask("/actions"))
+
+
+def test_a_prune_of_the_stopped_replicas_pages_with_the_state_of_the_data(world, rig, notes):
+    notes.up(job=AWAITS_GO)
+    notes.push(SERVES)
+    eventually(lambda: "began" in notes.on_data("ls /data"))
+    rig.docker("container", "prune", "--force")
+    notes.ended("deploy")
+    [page] = [each for each in world.ask("/journal?kind=notice")["items"] if each["severity"] == "critical"]
+    assert "its data may be migrated" in page["summary"]
+
+
+def test_nested_bind_mounts_are_restored(notes, tmp_path):
+    (tmp_path / "files/inner").mkdir(parents=True)
+    (tmp_path / "files/inner/rows").write_text("old")
+    notes.up(["/files", "/files/inner"], mounts=[f"{tmp_path}/{each}:/{each}" for each in ("files", "files/inner")])
+    notes.push("echo new >/files/inner/rows; exit 3")
+    assert (notes.ended("deploy"), (tmp_path / "files/inner/rows").read_text()) == (["failed"], "old")
+
+
 def test_a_converted_sqlite_file_comes_back_with_every_row(world, rig, notes):
     table = "'pragma journal_mode=wal' 'create table if not exists notes(text)' 'select text from notes'"
     notes.up(command=f"{SQLITE} {table} || exit 4; {SERVES}", mounts=HOST_PYTHON)
@@ -128,6 +167,16 @@ def test_nothing_starts_while_a_full_disk_holds_the_restore(world, rig, notes):
         resize(128)
         assert notes.ended("deploy") == ["failed"]
         assert (notes.on_data(FILES), notes.running()) == (before, {"shop-web-1": "1"})
+
+
+def test_a_person_ends_a_restore_that_keeps_failing(world, rig, notes):
+    with rig.small_disk(32):
+        notes.up()
+        notes.push("cat /dev/zero >/data/large; exit 3")
+        wait_for(lambda: "rollout accept shop-web" in str(world.ask("/journal?kind=notice")), rig.names)
+        eventually(lambda: world.run("rollout", "accept", "shop-web").code == 0)
+        assert (notes.ended("deploy"), notes.running()) == (["failed"], {"shop-web-1": "1"})
+        assert "its restore was left to" in str(world.ask("/actions"))
 
 
 def test_a_release_that_has_served_goes_back_with_its_data_after_one_approval(world, rig, notes):

@@ -27,6 +27,7 @@ from fleetwarden.domain.policy.commands import (
 from fleetwarden.domain.rollout_state import Rollout
 from fleetwarden.domain.rollouts import steps
 from fleetwarden.domain.rollouts.releases import FailureCause
+from fleetwarden.domain.rollouts.snapshots import restore_accepted
 from fleetwarden.domain.rollouts.versions import ABORTED
 from fleetwarden.domain.rollouts.watch import OnFail, WatchStatus, WatchVerdict
 from fleetwarden.ports.configuration import ConfigurationSource
@@ -75,7 +76,11 @@ class RolloutControl:
         inputs = None if self._configuration is None else PolicyInputs(self._configuration)
 
         def run(tx: Tx) -> str:
-            if command == "accept":
+            if command == "accept" and (stuck := _stuck_in_restore(tx, name)) and stuck.rollout:
+                tx.outbox.roll(replace(stuck, rollout=restore_accepted(stuck.rollout, why)))
+                tx.after_commit(self._wakes.waker(EXECUTOR))
+                message = "goes on with the data as it is"
+            elif command == "accept":
                 message = _accept_rollback(tx, name)
             elif (running := tx.outbox.rollout_of(name)) is None:
                 require(caller, Role.OPERATOR, group)
@@ -145,6 +150,11 @@ def _approved(
         return replace(before, approvers=approvers, skippers=skippers), f"waits to be promoted, with {votes}"
     waives = {*before.waives, *ruling_on(context, record).queued_by}
     return replace(promoted, approvers={}, skippers=(), waives=tuple(sorted(waives)), unapproved=False), message
+
+
+def _stuck_in_restore(tx: Tx, name: str) -> OutboxRecord | None:
+    record = tx.outbox.get(running.seq) if (running := tx.outbox.rollout_of(name)) else None
+    return record if record and record.rollout and record.rollout.restoring and record.rollout.needs_person else None
 
 
 def _accept_rollback(tx: Tx, name: str) -> str:

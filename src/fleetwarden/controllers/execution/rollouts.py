@@ -349,12 +349,15 @@ def _notify_stalled(tx: Tx, record: OutboxRecord, rollout: Rollout) -> None:
         if rollout.is_at_work
         else f"{'approve' if rollout.unapproved else 'go on'}: fleetwarden rollout promote {name}; "
     )
+    way_out = f"{go_on}go back: fleetwarden rollout abort {name}"
+    if rollout.restoring:
+        way_out = f"remove the cause, or restore the data by hand and then run: fleetwarden rollout accept {name}"
     tx.journal.write(
         topic="notice",
         actor=record.request.asked_by,
         subject=name,
         severity="warning",
         summary=f"{name}: the rollout waits with {rollout.updated} of {rollout.total} updated, because "
-        f"{rollout.waiting}; {go_on}go back: fleetwarden rollout abort {name}",
+        f"{rollout.waiting}; {way_out}",
         detail={**NoticeKind.ROLLOUT.detail(), "action": record.id},
     )

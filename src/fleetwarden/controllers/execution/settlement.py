@@ -28,6 +28,7 @@ from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.notifications.wording import headline
 from fleetwarden.domain.rollout_state import Rollout
 from fleetwarden.domain.rollouts.revisions import releases_edit
+from fleetwarden.domain.rollouts.snapshots import left_removed
 from fleetwarden.domain.rollouts.steps import outcome_of
 from fleetwarden.domain.rollouts.versions import (
     ABORTED,
@@ -195,6 +196,8 @@ def _notify(tx: Tx, record: OutboxRecord, to: OutboxState, outcome: Outcome, set
     elif outcome.code == BACKUP_LATER:
         severity, label = "info", "was postponed"
     summary = f"{headline(request)} {label}" + (f": {outcome.detail}" if outcome.detail else "")
+    if left := record.rollout and to is OutboxState.FAILED and left_removed(record.rollout):
+        severity, summary = "critical", f"{request.target} is down: {left}. Cause: {outcome.detail}"
     unknown, kind = to is OutboxState.RECOVERY_PENDING, NoticeKind.ACTION.detail()
     if unknown:
         summary += "; it is not retried. Unless an observation settles it, check the service and record the outcome"

@@ -31,6 +31,8 @@ class Candidate:
     request: ActionRequest | None = None
     automatic: bool = False
     chosen: bool = False
+    group: tuple[Candidate, ...] = ()  # that it moves with, in their order and with itself
+    jobs: tuple[Candidate, ...] = ()  # of its set, with new images of their own
 
     @property
     def name(self) -> str:
@@ -63,4 +65,8 @@ class Candidate:
 
     @property
     def by_hand(self) -> str:
-        return f"fleetwarden deploy {self.name} {self.update.available} --reason …"
+        """A person's deploy moves one service."""
+        deploys = (
+            f"fleetwarden deploy {each.name} {each.update.available} --reason …" for each in self.group or [self]
+        )
+        return " --wait && ".join(deploys)

@@ -5,17 +5,21 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 
+from msgspec.structs import replace
+
 from fleetwarden.controllers.state import applications
 from fleetwarden.controllers.updates.candidate import Candidate
+from fleetwarden.domain.actions import ActionRequest
 from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.reconciliation.planner import identity
 from fleetwarden.domain.rollouts.applications import Application, Member, application_of, in_order
+from fleetwarden.domain.rollouts.versions import JOB_IMAGES
 from fleetwarden.domain.updates.model import UpdateState
 from fleetwarden.domain.updates.sets import lagging, target_of
 from fleetwarden.ports.stores import Tx
 
-__all__ = ["application_for", "grouped", "waits_for_set"]
+__all__ = ["application_for", "grouped", "waits_for_set", "with_jobs"]
 
 SET_PATIENCE: Micros = 86_400 * SECOND  # then people are notified
 
@@ -29,13 +33,32 @@ def grouped(offered: Sequence[Candidate], stays_behind: Callable[[Candidate], bo
         found[("set", name) if (name := member.follower.block.set or sets.get(own)) else own].append(member)
     separate = []
     for members in (each for each in found.values() if len(each) > 1):
+        jobs = []
         for member in list(filter(stays_behind, members)):
             members.remove(member)
             if member.follower.observed.job and members:
                 member.set(UpdateState.WAITING, f"it is a job, which the update of {members[0].name} may run")
             else:
                 separate.append([member])
+            if member.follower.observed.job:
+                jobs.append(member)
+        for member in members:
+            project, shared = member.follower.observed.application, {each.digest for each in members}
+            own = (each for each in jobs if each.follower.observed.application == project and each.digest not in shared)
+            member.jobs = tuple(each for each in own if each.follower.service.mode == "live")
     return [*filter(None, found.values()), *separate]
+
+
+def with_jobs(request: ActionRequest, member: Candidate) -> ActionRequest:
+    """The observation of a service knows only the jobs that have its own image."""
+    if not member.jobs:
+        return request
+    images = {str(identity(each.follower.service)["selector"]): each.update.available for each in member.jobs}
+    facts = {**request.evidence.facts, JOB_IMAGES: images}
+    if not member.follower.service.rollout.runs_jobs:
+        runs = f"it runs its job {member.jobs[0].name} (to do that unasked, set rollout.jobs: run)"
+        facts["unconfirmed"] = "; and ".join(filter(None, (runs, facts.get("unconfirmed"))))
+    return replace(request, evidence=replace(request.evidence, facts=facts))
 
 
 def application_for(members: Sequence[Candidate], fleet: Fleet, key: str) -> Application | None:

@@ -19,7 +19,7 @@ from fleetwarden.controllers.reconciler.backoff import ProposalFilter
 from fleetwarden.controllers.state import applications
 from fleetwarden.controllers.state.image_verdicts import quarantined_digests
 from fleetwarden.controllers.updates.candidate import RETRIED, Candidate
-from fleetwarden.controllers.updates.grouping import application_for, grouped, waits_for_set
+from fleetwarden.controllers.updates.grouping import application_for, grouped, waits_for_set, with_jobs
 from fleetwarden.controllers.updates.history import Attempt, Stage, attempt_of, change_in_progress, release_of_tag
 from fleetwarden.domain import rollout_state
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, Source, Verdict
@@ -194,6 +194,8 @@ class UpdatePlanner:
         """Whether nothing holds any of them. The first is then the one to propose, and has its request."""
         application = application_for(members, self._fleet, self._request(members[0], None).key)
         members.sort(key=lambda each: 0 if application is None else application.names.index(each.name))
+        for member in members:
+            member.group = tuple(members)
         first, fix = members[0], any(map(self._needs_fix, members))
         if (
             first.attempt.stage is Stage.APPROVAL
@@ -216,7 +218,7 @@ class UpdatePlanner:
         return not held
 
     def _request(self, member: Candidate, application: Application | None) -> ActionRequest:
-        request = self._request_of(member.follower, member.update)
+        request = with_jobs(self._request_of(member.follower, member.update), member)
         return request if application is None else with_application(request, application)
 
     def _waits_for_others(self, members: Sequence[Candidate]) -> bool:

@@ -274,7 +274,7 @@ def _unrestored(situation: Situation, observed: ObservedService) -> str:
 
 
 def _is_on_migrated_data(situation: Situation) -> bool:
-    """Whether a deploy has put the old revision back after a job. Its health check may not touch the changed data."""
+    """Whether a failed deploy has left the old revision behind a job. Its health check may not touch the data."""
     release = situation.release
     unchecked = release is not None and release.unrestored and not (situation.superseded or situation.rollback)
     return bool(unchecked) and situation.service.rollout.reversible is not True
@@ -442,7 +442,9 @@ def _title(
         state = f"{watched} is failing" if watched else "has a failing release"
     elif restored:
         state = f"{abbreviated(fault.failed_version or 'had a release that')} failed"
-        state += ", and its earlier revision runs on migrated data" * _is_on_migrated_data(situation)
+        state += ", and its earlier revision runs on data that its job may have changed" * _is_on_migrated_data(
+            situation
+        )
     elif fault.failed_version is not None:
         state = (
             f"{abbreviated(fault.failed_version or 'had a release that')} failed, and its earlier revision fails too"
@@ -590,7 +592,9 @@ def _of_rollout(situation: Situation, observed: ObservedService) -> tuple[str, l
     if rest := _unrestored(situation, observed):
         return f"It was rolled back in part: {rest}", [remedies.restore_rest(name), remedies.inspect(name)]
     if _is_on_migrated_data(situation) and not has_failed(observed):
-        return "Its health check may pass although it does not work", [remedies.confirm(name), remedies.inspect(name)]
+        again = remedies.clear_quarantine(name, situation.release.revision.version if situation.release else "")
+        steps = [remedies.confirm(name), *[again] * bool(situation.service.aside), remedies.inspect(name)]
+        return "Its health check may pass although it does not work", steps
     if rollback is not None and _is_restoring(situation) and observed.template:  # its platform is at work
         return f"It is being rolled back to {abbreviated(rollback.revision.version)}", [remedies.inspect(name)]
     return None

@@ -60,7 +60,7 @@ class Others(Record):
     jobs: tuple[str, ...] = ()  # that they have run
     changed: bool = False  # one has begun a job or a replica
     stopped: bool = False  # one has stopped for a snapshot
-    served: bool = False  # one has replaced a replica
+    served: bool = False  # see `Rollout.has_served`
     failed: str = ""  # the name of one
     cancelled: str = ""
     absent: str = ""  # one that should have begun
@@ -72,13 +72,18 @@ def others_of(application: Application, name: str, progress: Mapping[str, Progre
     others = {each: progress[each.name] for each in application.members if each is not own}
     rollouts = [each.rollout for each in others.values() if each.rollout is not None]
     jobs = tuple(job for each in rollouts for job, state in each.jobs.items() if state is JobProgress.DONE)
-    migrated = bool(jobs or ((mine := progress[name].rollout) is not None and mine.jobs))
-    stopped, served = any(each.stopped_at for each in rollouts), any(each.replaced for each in rollouts)
+    mine = progress[name].rollout
+    migrated = bool(jobs or (mine is not None and mine.jobs))
+    stopped, served = any(each.stopped_at for each in rollouts), any(each.has_served for each in rollouts)
     earlier = application.members[: application.members.index(own)]
 
     def hold(stage: Stage) -> str:
         for member, its in others.items():
-            if stage is Stage.RESUME and served and not (its.rollout and its.rollout.restoring):
+            if (
+                stage is Stage.RESUME
+                and (served or (mine and mine.has_served))
+                and not (its.rollout and its.rollout.restoring)
+            ):
                 continue
             in_turn = its.stage == stage and stage in _IN_TURN and member in earlier
             awaited = its.is_rolling or (its.release is None and stage < Stage.UNDO)

@@ -125,7 +125,7 @@ def action_ended(
     if (rollout := record.rollout) is not None:
         snapshot = str(rollout.evidence.get(versions.SNAPSHOT, ""))
         release = replace(release, migrated=bool(rollout.jobs), stopped_at=rollout.stopped_at, snapshot=snapshot)
-        if reverted and release.migrated and not release.stopped_at:
+        if release.migrated and not (outcome.ok or rollout.replaced) and (rollout.resumed or not rollout.stopped_at):
             release = replace(release, unrestored=versions.DATA_STAYS)
     if not watched:
         release = _moved(release, Phase.UNVERIFIED, due=True)

@@ -21,7 +21,17 @@ from fleetwarden.domain.rollouts.jobs import JobState
 from fleetwarden.domain.rollouts.members import Others
 from fleetwarden.domain.rollouts.versions import SNAPSHOT, SNAPSHOT_FAILED
 
-__all__ = ["Data", "Run", "Snapshot", "after_halt", "before_jobs", "snapshot_id"]
+__all__ = [
+    "Data",
+    "Run",
+    "Snapshot",
+    "after_halt",
+    "before_jobs",
+    "left_removed",
+    "restore_accepted",
+    "snapshot_id",
+    "with_writes",
+]
 
 RETRY_AFTER: Micros = 15 * SECOND
 _Next = tuple[Rollout, Step | None]
@@ -58,12 +68,43 @@ class Data(Record):
     obstacle: str = ""
     active: bool = False  # a replica runs, or would after a reboot
     stopping: bool = False
+    started: str = ""  # an old replica that has run since the last stop
     writer: str = ""  # a running container that can write to it
     tidy: bool = True  # no task has left anything behind
 
 
 def snapshot_id(key: str, task: Task) -> str:
     return digest([key, task])[-10:]
+
+
+def with_writes(rollout: Rollout, data: Data) -> Rollout:
+    """Note that somebody has started an old replica after the copy. Its writes are then not set aside unasked."""
+    copied = Task.COPY in rollout.tasks or not data.runs
+    if not (data.started and rollout.release and rollout.stopped and copied) or rollout.resumed or rollout.restoring:
+        return rollout
+    note = f"{data.started} was started after the copy, so its data is not restored unasked"
+    return replace(rollout, resumed=True, notes=(*rollout.notes, note))
+
+
+def restore_accepted(rollout: Rollout, why: str) -> Rollout:
+    """A person has dealt with a restore that keeps failing."""
+    note = f"its restore was left to {why}"
+    done = replace(rollout, tasks=(*rollout.tasks, Task.RESTORE), notes=(*rollout.notes, note))
+    return replace(done, restoring=False, waiting="", needs_person=False)
+
+
+def left_removed(rollout: Rollout) -> str:
+    """The state and the remedy if an ended rollout has lost its stopped replicas, as to a prune. Else ""."""
+    if not set(rollout.stopped) - set(rollout.replaced) or rollout.halt is None:
+        return ""
+    lost, copy = "it was removed or undeclared while it was stopped for a snapshot", rollout.evidence.get(SNAPSHOT)
+    if rollout.restoring:
+        return f"{lost}, and its data may be half restored. Restore it from its snapshot before you start it"
+    if rollout.jobs or rollout.replacing:
+        kept = f" (the snapshot {copy} has the earlier data)" * bool(copy)
+        step = "Start the new version: docker compose pull && docker compose up -d"
+        return f"{lost}, and its data may be migrated{kept}. {step}"
+    return f"{lost}, before its data was changed. Start it: docker compose up -d"
 
 
 def before_jobs(rollout: Rollout, data: Data, others: Others, now: Micros) -> _Next | None:
@@ -86,7 +127,7 @@ def before_jobs(rollout: Rollout, data: Data, others: Others, now: Micros) -> _N
 def after_halt(rollout: Rollout, data: Data, others: Others, now: Micros) -> _Next:
     """Without a step or a wait, its old replicas run again."""
     touched = rollout.jobs or rollout.replacing or others.changed
-    undoes = rollout.release and rollout.stopped and touched and not (rollout.replaced or others.served)
+    undoes = rollout.release and rollout.stopped and touched and not (rollout.has_served or others.served)
     if (undoes and rollout.stage < Stage.RESUME) or rollout.restoring:
         if data.active:
             return _stop(rollout, data)

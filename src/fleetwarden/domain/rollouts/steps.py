@@ -26,7 +26,7 @@ from fleetwarden.domain.rollouts.backup import Backup, next_of_backup
 from fleetwarden.domain.rollouts.jobs import Job, next_of_job, open_job
 from fleetwarden.domain.rollouts.members import Others
 from fleetwarden.domain.rollouts.revisions import releases_edit
-from fleetwarden.domain.rollouts.snapshots import Data, after_halt, before_jobs
+from fleetwarden.domain.rollouts.snapshots import Data, after_halt, before_jobs, with_writes
 from fleetwarden.domain.rollouts.versions import DATA_STAYS, NOT_UP, ROLLOUTS, SHARED_OUTAGE, SUPERSEDED
 from fleetwarden.domain.specs.rollout import RolloutBlock
 
@@ -166,6 +166,7 @@ def next_step(kind: str, rollout: Rollout, view: View, situation: Situation) -> 
         situation = replace(situation, held="", unapproved="", outage="")
     pending = [each for each in view.replicas if _is_pending(rollout, each)]
     rollout = replace(rollout, total=len(view.replicas), updated=len(view.replicas) - len(pending))
+    rollout = rollout if view.data is None else with_writes(rollout, view.data)
     if view.failure is not None:
         rollout = halted(rollout, view.failure.code, view.failure.reason)
     if kind != Kind.ROLLBACK:  # there is nothing better to return to
@@ -365,7 +366,7 @@ class _Replacement:
         # The old copy of such a release runs again only by an approved rollback.
         gated = situation.block.reversible is False or (situation.rollback_forbidden and bool(self._allowance_s))
         # So does one whose data a replica has served from, or a rollback has restored.
-        served = rollout.stopped and (rollout.replaced or situation.others.served or not rollout.release)
+        served = rollout.stopped and (rollout.has_served or situation.others.served or not rollout.release)
         self._irreversible = bool(served) or (gated and rollout.release and not rollout.start_first)
         others = (each for each in view.replicas if each is not replica and _is_pending(rollout, each))
         # A restart is done once its last replica is started. The watch judges that one.

@@ -21,6 +21,7 @@ __all__ = [
     "IMAGE_MISSING",
     "INCOMPLETE",
     "JOB_FAILED",
+    "JOB_IMAGES",
     "JOB_UNAVAILABLE",
     "MEMBER_FAILED",
     "NOT_UP",
@@ -48,6 +49,7 @@ ROLLOUTS = frozenset({Kind.DEPLOY, Kind.ROLLBACK})
 NOT_UP, CHECK_FAILED, ABORTED, JOB_FAILED = "not_up", "check_failed", "aborted", "job_failed"
 MEMBER_FAILED = "member_failed"  # another service of its application
 SUPERSEDED, SHARED_OUTAGE, FORBIDDEN = "superseded", "shared_outage", "forbidden"
+JOB_IMAGES = "job_images"  # in the evidence of an update: the new images of the jobs of its set, by workload
 UNRESTORED = "unrestored"  # in a rollback's evidence: a part of the release that a person has to take back
 DATA_STAYS = "its data is not restored"
 IMAGE_MISSING = "image_missing"  # the code of a rollout that could not pull its image, and so changed nothing

@@ -19,6 +19,8 @@ from pathlib import Path, PurePosixPath
 from threading import Event, Thread
 from typing import Any
 
+from msgspec.structs import replace
+
 from fleetwarden.adapters.substrates.docker.connection import Connection
 from fleetwarden.adapters.substrates.docker.container import Container
 from fleetwarden.adapters.substrates.docker.labels import COMPLETED, COMPOSE, CONFIG_HASH, NUMBER, config_hash
@@ -40,7 +42,7 @@ _UNHASHED = [  # by ever older versions
 _GO_ESCAPES = {ord(each): f"\\u{ord(each):04x}" for each in "<>&\u2028\u2029"}
 _INHERITED = ("PATH", "HOME", "DOCKER_CONFIG")  # the plane's other variables may be secrets
 _EXTRAS = re.compile(rb"post_start|pre_stop|secrets|configs|include|extends")
-_JOBS = re.compile(rb"service_completed_successfully|include|extends")
+_JOBS = re.compile(rb"service_completed_successfully|include|extends|profiles|restart\W*(no|on-failure)")
 _KEYS = {"user": "User", "working_dir": "WorkingDir", "stop_signal": "StopSignal", "entrypoint": "Entrypoint"}
 _KEYS |= {"command": "Cmd", "platform": "Platform"}
 
@@ -75,6 +77,9 @@ class Declared(Record):
     pre_start: tuple[Hook, ...] = ()
     image: str = ""
     jobs: Mapping[str, str] = {}  # in their order, the image of each service whose completion another one awaits
+    followed: frozenset[str] = frozenset()  # those of them that follow a registry
+    one_shots: Mapping[str, str] = {}  # the same for the others that may run to their end
+    inactive: frozenset[str] = frozenset()  # the services that run only with a profile
     overlay: Mapping[str, Any] = {}  # what Compose replaces in the service before it computes the hash
 
 
@@ -175,7 +180,7 @@ class ComposeFiles:
             overlay = _overlay(container, service)
             same = self._method(container, overlay, RESOLVE_S) is not None
             problem = "" if same else "its Compose files or their variables have changed since it was created"
-            return _declared(project, service, overlay, problem, _jobs(self._whole(container) or project))
+            return _with_jobs(_declared(project, service, overlay, problem), self._whole(container) or project, name)
         except _Unresolved as error:
             return Declared(problem=str(error))
         except (ValueError, KeyError, TypeError, AttributeError):
@@ -308,16 +313,35 @@ def _overlay(container: Container, service: Mapping[str, Any]) -> dict[str, Any]
     return {key: value for key, value in shared.items() if str(service.get(key, "")).startswith("service:")}
 
 
-def _jobs(project: Mapping[str, Any]) -> dict[str, str]:
+def _with_jobs(declared: Declared, project: Mapping[str, Any], own: str) -> Declared:
+    """A job with a profile counts only if this service, or one without a profile, depends on it."""
     services = project["services"]
-    needs = (need for each in services.values() for need in (each.get("depends_on") or {}).items())
-    awaited = {name for name, need in needs if need.get("condition") == COMPLETED and name in services}
-    order = TopologicalSorter({name: each.get("depends_on") or () for name, each in services.items()}).static_order()
-    return {name: services[name].get("image", "") for name in order if name in awaited}
+    needs = {name: each.get("depends_on") or {} for name, each in services.items()}
+    profiles = set(services[own].get("profiles") or ())
+    active = [name for name, each in services.items() if name == own or not each.get("profiles")]
+    for name in active:  # grows while it is walked
+        active += [each for each in needs[name] if each in services and each not in active]
+    awaited = {job for name in active for job, need in needs[name].items() if need.get("condition") == COMPLETED}
+    ordered = (name for name in TopologicalSorter(needs).static_order() if name in active and name != own)
+    images = {name: services[name].get("image", "") for name in ordered}
+
+    def may_end(name: str) -> bool:
+        restart = services[name].get("restart", "no" * (name in needs[own]))
+        return str(restart).startswith(("no", "on-failure")) and services[name].get("scale") != 0
+
+    return replace(
+        declared,
+        jobs={name: image for name, image in images.items() if name in awaited},
+        followed=frozenset(name for name in images if "fleetwarden.follow" in str(services[name].get("labels"))),
+        one_shots={name: image for name, image in images.items() if name not in awaited and may_end(name)},
+        inactive=frozenset(
+            name for name in services.keys() - active if profiles.isdisjoint(services[name]["profiles"])
+        ),
+    )
 
 
 def _declared(
-    project: Mapping[str, Any], service: Mapping[str, Any], overlay: dict[str, Any], problem: str, jobs: dict[str, str]
+    project: Mapping[str, Any], service: Mapping[str, Any], overlay: dict[str, Any], problem: str
 ) -> Declared:
     files = [
         (kind, str(PurePosixPath(folder, use.get("target") or use["source"])), project[kind][use["source"]])
@@ -346,7 +370,6 @@ def _declared(
         if problem
         else tuple(_hook(each, service.get("image", "")) for each in service.get("pre_start") or ()),
         image=service.get("image", ""),
-        jobs=jobs,
         overlay=overlay,
     )
 

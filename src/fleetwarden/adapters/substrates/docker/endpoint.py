@@ -334,15 +334,15 @@ class Endpoint:
         server = container.restarts or container.health or container.labels.get(labels.JOB) == "false"
         return not (declared or server) and self._others_restart(container)
 
-    def awaited_jobs(self, container: Container) -> dict[str, tuple[Sequence[Container], Sequence[Container]]]:
-        """By service, the jobs of its project: their containers, if any are left, and those that await them."""
-        key, waiters = f"{labels.COMPOSE}project", defaultdict[DockerSpec, list[Container]](list)
-        for entry in self.listed if key in container.labels else ():
-            if entry.labels and entry.labels.get(key) == container.labels[key]:
-                for spec, condition in labels.dependencies(entry.labels).items():
-                    if condition == labels.COMPLETED:
-                        waiters[spec] += filter(None, [self.inventory.details(entry)])
-        return {spec.service: (self.containers_of(spec), found) for spec, found in waiters.items()}
+    def project_of(self, container: Container) -> dict[str, list[Container]]:
+        """The containers of its Compose project, by service."""
+        project, found = container.labels.get(f"{labels.COMPOSE}project"), defaultdict[str, list[Container]](list)
+        for entry in self.listed if project else ():
+            if (entry.labels or {}).get(f"{labels.COMPOSE}project") == project:
+                spec = labels.specs_of(entry.name, entry.labels or {})[-1]
+                if spec.service and (details := self.inventory.details(entry)):
+                    found[spec.service].append(details)
+        return dict(found)
 
     def containers_of(self, spec: DockerSpec) -> list[Container]:
         service = f"{labels.COMPOSE}service"

@@ -20,10 +20,11 @@ from fleetwarden.adapters.substrates.docker.evidence import Capture
 from fleetwarden.adapters.substrates.docker.operation import Operation
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec
 from fleetwarden.domain.errors import NotCalled, Refused
+from fleetwarden.domain.images import parse_reference
 from fleetwarden.domain.redaction import LAST_OUTPUT
 from fleetwarden.domain.rollout_state import JobProgress, Rollout, Verb
 from fleetwarden.domain.rollouts.jobs import Job, JobState
-from fleetwarden.domain.rollouts.versions import JOB_FAILED, JOB_UNAVAILABLE
+from fleetwarden.domain.rollouts.versions import JOB_FAILED, JOB_IMAGES, JOB_UNAVAILABLE
 
 __all__ = ["Jobs"]
 
@@ -41,12 +42,20 @@ class Jobs:
         self._declared = self._endpoint.compose.declared(own)
         self._project, service = (own.labels.get(labels.COMPOSE + each, "") for each in ("project", "service"))
         self._hooks = {f"{service} pre_start {at}": each for at, each in enumerate(self._declared.pre_start, 1)}
+        brought = operation.call.request.evidence.facts.get(JOB_IMAGES, {})
+        self._images = {selector.rpartition("/")[2]: str(image) for selector, image in brought.items()}
 
     def view(self) -> tuple[Job, ...]:
         """A job that has been started stays in view, whatever has happened to its container or its files."""
         started = (name for name, state in self._rollout.jobs.items() if state is JobProgress.STARTED)
-        names = (*started, *awaited_jobs(self._own, self._declared, self._endpoint).runnable, *self._hooks)
-        return tuple(map(self._job, dict.fromkeys(names)))
+        return tuple(map(self._job, dict.fromkeys((*started, *self._awaited(), *self._hooks))))
+
+    def _awaited(self) -> tuple[str, ...]:
+        return awaited_jobs(self._own, self._declared, self._endpoint, self._images).runnable
+
+    def images(self, own: str) -> dict[str, str]:
+        """What each job has to run beside this image of the service."""
+        return {name: self._images.get(name, own) for name in self._awaited()}
 
     def _job(self, name: str) -> Job:
         new, others = self._containers(name)
@@ -96,10 +105,10 @@ class Jobs:
         try:
             if step.verb is Verb.CREATE_JOB and new is None:
                 deadline = self._endpoint.clock.monotonic() + CREATE_S
-                operation, wanted = (
-                    Operation(self._endpoint, replace(self._operation.call, deadline=deadline)),
-                    image_id(),
-                )
+                call, wanted = replace(self._operation.call, deadline=deadline), image_id()
+                if image := self._images.get(step.job):
+                    call = replace(call, request=replace(call.request, params={"version": image}, revision=None))
+                operation = Operation(self._endpoint, call)
                 self._operation.wrote = True
                 self._background.begin(self._key, step.job, lambda: self._create(operation, step.job, others, wanted))
             elif step.verb is Verb.START_JOB and new is not None and new.state == "created":
@@ -121,6 +130,10 @@ class Jobs:
         if name in self._hooks:
             self._create_hook(operation, name, self._hooks[name], image_id)
             return ""
+        if name in self._images:
+            failure = images.pull(operation, like=self._own)
+            if not (image_id := images.container_image(operation)):
+                return f"its image cannot be pulled: {failure}"
         if not (others := [each for each in others if each not in left]):
             image = "" if images.local_id(operation.engine, self._declared.jobs.get(name, "")) else image_id
             if failure := self._endpoint.compose.create(self._own, name, operation.engine.connection, image):
@@ -159,6 +172,8 @@ class Jobs:
     def _end(self, name: str, new: Container, others: list[Container]) -> None:
         operation = self._operation
         if name not in self._hooks and self._rollout.jobs.get(name) is JobProgress.DONE and not new.alive:
+            if (reference := parse_reference(self._images.get(name, ""))) and reference.tag:  # for `docker compose up`
+                operation.write(f"/images/{new.image_id}/tag", repo=reference.name, tag=reference.tag)
             recreate.complete(
                 operation, new, next((each for each in others if each.id == new.labels[labels.REPLACES]), None)
             )

@@ -2,26 +2,28 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from pathlib import Path
 from threading import Lock
 
 import yaml
 
-__all__ = ["record_image"]
+__all__ = ["record_images"]
 
 HEADER = "# Written by fleetwarden: the images that it has deployed. Edits are overwritten.\n"
 _LOCK = Lock()  # the services of a project share one file
 
 
-def record_image(file: str, service: str, image: str) -> str:
-    """Returns why the file was not updated, or ""."""
+def record_images(file: str, images: Mapping[str, str]) -> str:
+    """`images` is by service. Returns why the file was not updated, or ""."""
     path = Path(file)
     with _LOCK:
         try:
             text = path.read_text(encoding="utf-8") if path.exists() else HEADER
             if not text.startswith(HEADER):
                 return f"{file} was not updated, because fleetwarden did not write it; name another override_file"
-            services = dict((yaml.safe_load(text) or {}).get("services") or {}) | {service: {"image": image}}
+            services = dict((yaml.safe_load(text) or {}).get("services") or {})
+            services |= {service: {"image": image} for service, image in images.items()}
             fresh = path.with_name(f".{path.name}.new")
             fresh.write_text(HEADER + yaml.safe_dump({"services": services}), encoding="utf-8")
             fresh.replace(path)

@@ -201,8 +201,8 @@ def admit(operation: Operation, container_id: str) -> None:
             continue
         if attached is not None:
             operation.write(f"/networks/{name}/disconnect", {"Container": container_id})
-        kept = addresses.inherited(body).items() & {(name, (attached or {}).get("IPAddress"))}
-        with _keeping(operation, body, dict(kept)):
+        own = addresses.assigned(body)  # with another, its open connections would hang
+        with _keeping(operation, body, {name: own[name]} if name in own else {}):
             operation.write(f"/networks/{name}/connect", {"Container": container_id, "EndpointConfig": settings})
     operation.endpoint.inventory.invalidate(container_id)
 

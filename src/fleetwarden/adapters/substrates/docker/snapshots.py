@@ -24,6 +24,7 @@ from fleetwarden.adapters.substrates.docker.replicas import Replica
 from fleetwarden.adapters.substrates.docker.snapshot_volumes import description, snapshots, volume_name
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import NotCalled, Refused
+from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.rollout_state import Rollout, Task, Verb
 from fleetwarden.domain.rollouts.applications import application_of
 from fleetwarden.domain.rollouts.jobs import JobState
@@ -34,6 +35,7 @@ from fleetwarden.domain.specs.rollout import SnapshotBlock
 __all__ = ["Snapshots"]
 
 STOP = " stop all"
+RUNS = "stopped_runs"  # in a rollout's evidence: when the run of each container that it has stopped had begun
 GONE = 44  # the exit code of a script that finds no complete copy to restore
 _START = """set -e; cd /fleetwarden
 flush() { sync -f "$@" 2>/dev/null || sync; }
@@ -91,8 +93,11 @@ class Snapshots:
         return next((each.paths for each in stored if each.id == self._source), ())
 
     def view(self) -> Data:
+        runs = self._rollout.evidence.get(RUNS, {})
+        others = (each for each in self._old if runs and each.labels.get(labels.ACTION) != self._key)
         data = Data(
             key=self._key,
+            started=next((each.name for each in others if each.started_at > runs.get(each.id, 0)), ""),
             active=any(each.alive or each.restarts for each in self._old),
             stopping=self._background.running(self._key, STOP),
             refusal=str(self._background.refusal(self._key, STOP) or ""),
@@ -168,6 +173,7 @@ class Snapshots:
         try:
             if step.verb is Verb.STOP_ALL:
                 self._operation.evidence[addresses.STOPPED] = self._addresses()
+                self._operation.evidence[RUNS] = {each.id: each.started_at for each in self._old}
                 in_background(STOP, self._stop)
             elif step.verb is Verb.START_ALL:
                 self._start()
@@ -226,13 +232,14 @@ class Snapshots:
         )
         if helper is not None:
             operation.write(f"/containers/{helper.id}", method="DELETE", v=1)
-        mounts = [_mounted(own, path, f"data/{at}", task is Task.RESTORE) for at, path in enumerate(self._paths)]
+        paths = _outermost(own, self._paths)
+        mounts = [_mounted(own, path, f"data/{at}", task is Task.RESTORE) for at, path in enumerate(paths)]
         mounts.append({"Type": "volume", "Source": volume_name(target), "Target": "/fleetwarden/to"})
         if replaced and operation.engine.find(f"/volumes/{volume_name(self._source)}"):
             source = {"Type": "volume", "Source": volume_name(self._source), "Target": "/fleetwarden/from"}
             mounts.append(source | {"ReadOnly": True})
         variables = {"COPIES": 1 + self._deploys, "MAX_KB": self._block.max_mb * 1024 * self._deploys}
-        folders = [f"data/{at}/{_below_mount(own, path)}" for at, path in enumerate(self._paths)]
+        folders = [f"data/{at}/{_below_mount(own, path)}" for at, path in enumerate(paths)]
         body = {
             "Image": self._block.image or own.image_id,
             "Entrypoint": ["sh", "-c", _START + _SCRIPTS.get(task, _SOURCE * replaced + _CHECK), "sh", *folders],
@@ -252,12 +259,20 @@ class Snapshots:
         for helper in filter(None, map(self._helper, Task)):
             operation.write(f"/containers/{helper.id}", method="DELETE", v=1, force=1)
         stored = snapshots(operation.engine, operation.spec)
+        for restored in (each for each in stored if each.id == self._source and Task.RESTORE in self._rollout.tasks):
+            self._remove_jobs(restored.at)
         surplus = [each.volume for each in stored if each.volume == self._unfinished]
         for task in {Task.COPY, Task.RESTORE}.intersection(self._rollout.tasks):
             same = [each for each in stored if each.replaced == (task is Task.RESTORE)]
             surplus += [each.volume for each in same[self._block.keep :] if each.id != self._source]
         for volume in surplus:
             operation.write(f"/volumes/{volume}", method="DELETE")
+
+    def _remove_jobs(self, since: Micros) -> None:
+        """`docker compose restart` would migrate the restored data again."""
+        for job in (each for found in self._endpoint.project_of(self._own).values() for each in found):
+            if labels.AWAITED_BY in job.labels and job.created_at > since and not job.alive:
+                self._operation.write(f"/containers/{job.id}", method="DELETE")
 
 
 def _writable(container: Container) -> list[Json]:
@@ -281,6 +296,12 @@ def _below_mount(container: Container, path: str) -> PurePosixPath:
 def _location(container: Container, path: str) -> str:
     """On the engine's host."""
     return "" if (mount := _mount_of(container, path)) is None else str(mount["Source"] / _below_mount(container, path))
+
+
+def _outermost(container: Container, paths: Sequence[str]) -> list[str]:
+    """Without those that lie within another on the host, whose restore would remove them."""
+    places = {_location(container, path) or path: path for path in paths}
+    return [path for place, path in places.items() if not any(_within(place, each) for each in places.keys() - {place})]
 
 
 def _mounted(container: Container, path: str, target: str, writable: bool) -> Json:

@@ -25,7 +25,7 @@ from fleetwarden.adapters.substrates.docker.image_defaults import config_of
 from fleetwarden.adapters.substrates.docker.jobs import Jobs
 from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver
 from fleetwarden.adapters.substrates.docker.operation import NoResponse, Operation
-from fleetwarden.adapters.substrates.docker.override_file import record_image
+from fleetwarden.adapters.substrates.docker.override_file import record_images
 from fleetwarden.adapters.substrates.docker.replicas import Replica as Found
 from fleetwarden.adapters.substrates.docker.self_target import check_not_self
 from fleetwarden.adapters.substrates.docker.snapshots import Snapshots
@@ -38,7 +38,8 @@ from fleetwarden.domain.redaction import LAST_OUTPUT
 from fleetwarden.domain.rollout_state import SNAPSHOT_VERBS, Halt, Rollout, Step, Verb
 from fleetwarden.domain.rollouts.revisions import DEFINITION
 from fleetwarden.domain.rollouts.steps import Copy, Life, Replica, View
-from fleetwarden.domain.rollouts.versions import NOT_UP, ROLLOUTS, SUPERSEDED, UNRESTORED
+from fleetwarden.domain.rollouts.versions import NOT_UP, ROLLOUTS, SNAPSHOT, SUPERSEDED, UNRESTORED
+from fleetwarden.domain.specs.follow import Track
 from fleetwarden.ports.actuation import ActuationCall
 
 __all__ = ["DockerStepper"]
@@ -443,7 +444,8 @@ class _Steps:
         if new.labels.get(labels.ACTION) == self._key:
             recreate.complete(self.operation, new, old)
         named = images.local_id(self._endpoint.engine, new.version) if self._kind == Kind.ROLLBACK else ""
-        if named not in ("", new.image_id) and self._rollout.halt is None:
+        retagged = (follow := self._call.service.follow) is not None and follow.track is Track.DIGEST
+        if named not in ("", new.image_id) and self._rollout.halt is None and not retagged:
             command = f"docker tag {new.image_id.removeprefix('sha256:')[:12]} {new.version}"
             self.operation.note(
                 f"{new.version} names another image, which a recreate would run; to prevent that: {command}"
@@ -452,7 +454,12 @@ class _Steps:
             pinned = (
                 new.version if images.local_id(self._endpoint.engine, new.version) == new.image_id else new.image_id
             )
-            self.operation.note(record_image(self._spec.override_file, self._spec.service, pinned))
+            # A job goes back only with the data, since an earlier one may fail on a later schema.
+            moves = self._kind == Kind.DEPLOY and self._rollout.jobs
+            known = new if self._kind == Kind.DEPLOY else old or new
+            jobs = Jobs(self.operation, self._background, self._rollout, known).images(pinned)
+            moved = jobs if moves or SNAPSHOT in self.operation.params else {}
+            self.operation.note(record_images(self._spec.override_file, moved | {self._spec.service: pinned}))
 
     def _restore(self, replica: Found, old: Container | None, new: Container | None) -> None:
         halt = self._rollout.halt
