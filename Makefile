@@ -9,7 +9,7 @@ BIN := .venv/bin
 UV ?= uv
 
 .DEFAULT_GOAL := help
-.PHONY: help up down test test-integration test-deep trial soak lint format types contracts docs bench bench-deps lock clean venv venv-dev
+.PHONY: help up down test test-integration test-deep trial soak year lint format types contracts docs bench bench-deps lock clean venv venv-dev
 
 help: ## this list
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 18
@@ -36,6 +36,10 @@ trial: venv-dev ## faults on real Docker and Kubernetes, with and without the pl
 soak: venv-dev ## generated histories on a real substrate, in real time (ARGS="compose --seed 1 --minutes 40")
 	@$(BIN)/python scripts/components.py ensure
 	@exec env -u PYTHONDONTWRITEBYTECODE $(BIN)/python -m tests.guarantees.soak $(ARGS)
+
+year: venv-dev ## a year of releases of a real Compose stack, beside `compose up` (ARGS="--seed 1 --releases 50")
+	@$(BIN)/python scripts/components.py ensure
+	@exec env -u PYTHONDONTWRITEBYTECODE $(BIN)/python -m tests.guarantees.year $(ARGS)
 
 lint: venv-dev ## ruff: rules and format
 	@$(BIN)/ruff check --quiet .

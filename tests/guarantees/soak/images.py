@@ -46,6 +46,10 @@ def _archive(files, texts):
     return packed.getvalue()
 
 
+def folder_layer(folder):
+    return _archive(_tree(folder, "/app"), {})
+
+
 def python_layer():
     return _archive(_tree(PYTHON) | _tree(sysconfig.get_path("stdlib")) | _tree(APP, "/app"), ACCOUNTS)
 
@@ -72,12 +76,16 @@ class Images:
     """All images share their layers, and differ in their command and label."""
 
     def __init__(self, http, *, shop):
-        self.http, archives = http, [busybox_layer(), python_layer(), *([shop_layer()] if shop else [])]
+        self.http, self.layers, self.rootfs = http, [], {"type": "layers", "diff_ids": []}
         self.path = f"/bin:{postgresql_binaries()}" if shop else "/bin"
-        self.rootfs = {"type": "layers", "diff_ids": list(map(sha256, archives))}
-        self.layers = [self._upload("layers", "layer.v1.tar+gzip", gzip.compress(each, 1)) for each in archives]
+        for archive in (busybox_layer(), python_layer(), *([shop_layer()] if shop else [])):
+            self.add_layer(archive)
         self.architecture = subprocess.check_output(["dpkg", "--print-architecture"], text=True).strip()
         self.created = {}  # a build that is pushed again keeps its digest
+
+    def add_layer(self, archive):
+        self.rootfs["diff_ids"].append(sha256(archive))
+        self.layers.append(self._upload("layers", "layer.v1.tar+gzip", gzip.compress(archive, 1)))
 
     def _upload(self, repository, kind, content):
         descriptor, data = described(kind, content)
@@ -86,17 +94,20 @@ class Images:
         return descriptor
 
     def push(self, fleet, service, tag, build):
-        repository = f"{fleet}/{service}"
         settings = {
             "Env": [f"PATH={self.path}", f"SERVICE={service}", "CONTROL=/soak/control.sock", "PGDATA=/data/pg"],
             "Cmd": [str(PYTHON), "-BS", "/app/replica.py", build.tag, str(PORT)],
             "Labels": {"soak": fleet},
         }
+        self.publish(f"{fleet}/{service}", tag, settings)
+
+    def publish(self, repository, tag, settings):
         config = {"os": "linux", "architecture": self.architecture, "config": settings, "rootfs": self.rootfs}
-        config["created"] = self.created.setdefault((repository, build), datetime.now(UTC).isoformat())
+        config["created"] = self.created.setdefault((repository, repr(settings)), datetime.now(UTC).isoformat())
         for layer in self.layers:
             self.http.post(f"/v2/{repository}/blobs/uploads/?mount={layer['digest']}&from=layers").raise_for_status()
         parts = {"config": self._upload(repository, "config.v1+json", config), "layers": self.layers}
         descriptor, data = described("manifest.v1+json", {"schemaVersion": 2, **parts})
         headers = {"Content-Type": descriptor["mediaType"]}
         self.http.put(f"/v2/{repository}/manifests/{tag}", content=data, headers=headers).raise_for_status()
+        return descriptor["digest"]
