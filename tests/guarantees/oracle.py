@@ -14,9 +14,10 @@ from datetime import datetime
 from itertools import pairwise
 
 from tests.guarantees.configuration import JOBS_PER_REPLICA, OBSERVATION_S
-from tests.guarantees.story import COMPOSE, KUBERNETES, PROCESS, SWARM
+from tests.guarantees.story import COMPOSE, KUBERNETES, MIGRATION_S, PROCESS, SWARM
 
 PAGE_S, FROZEN_PAGE_S, ALLOWANCE_S, WATCH_S = 60, 300, 900, 300
+SNAPSHOT_S = 600
 PROBES_S = 20  # the plane's own check fails at the second probe
 BACK_WITHIN_S = {20: 60, 3: 360}  # after a fault of a minute, by the restarts allowed in an hour
 DELIBERATE = {"stop", "pause", "remove"}
@@ -31,6 +32,7 @@ RULES = {
     "killed_serving": 2,
     "undone_stop": 2,
     "wrong_migration": 2,
+    "damaged_data": 2,
     "worse_than_twin": 2,
     "unsettled": 3,
     "slow_recovery": 3,
@@ -167,6 +169,10 @@ class Oracle:
             known = (run for _, each in self._states[shape.name] for run in each if run.started_at == newest)
             outage.started = not any(run.ready for run in known)  # else its restart is the first start
             outage.due = max(outage.due, newest + shape.start_period_s)
+        if self._stops_for_snapshot(shape) and not runs and self._kinds(shape.name, 0) & {"release"}:
+            outage.due = (
+                max(outage.due, min(now + PAGE_S, outage.since + SNAPSHOT_S)) if self._is_copying() else outage.due
+            )
         if "freeze" in kinds:
             outage.due = max(outage.due, min(now, outage.since + FROZEN_PAGE_S))
         own_probes = shape.probed_by == "plane" or self.story.platform == PROCESS
@@ -174,6 +180,15 @@ class Oracle:
             outage.judged = True
             missing = self._missing_page(shape)
             self._require(not missing, "silent_outage", shape.name, f"is out for {now - outage.since:.0f} s, {missing}")
+
+    def _stops_for_snapshot(self, shape):
+        return any("snapshot" in dict(self.story.shape(name).rollout) for name in self.story.application(shape.name))
+
+    def _is_copying(self):
+        return any(
+            each["kind"] in ("deploy_service", "rollback_service")
+            for each in self.world.get("/actions?state=running")["items"]
+        )
 
     def _missing_page(self, shape):
         if self._was_warned_of_guess(shape):
@@ -261,6 +276,11 @@ class Oracle:
         for incident in incidents:
             self._check_step(incident)
 
+    def _is_undeclared(self, shape):
+        """Whether its file has named another build since the registry went down."""
+        since = min(first for each, (first, _) in self._periods.items() if each.kind == "registry_outage") - WATCH_S
+        return shape.released_by == "file" and bool(self._kinds(shape.name, since) & RELEASES)
+
     def _is_split(self, name):
         return (
             len({run.build for each in self.story.application(name) for run in self.world.runs(each)})
@@ -306,6 +326,7 @@ class Oracle:
     def _check_interruptions(self, actions):
         for stop in (each for each in self.world.interruptions if each.service in self._states):
             shape, age_s = self.story.shape(stop.service), stop.at - stop.started_at
+            self._require(stop.phase != "on damaged data", "damaged_data", shape.name, "was started in a restore")
             recent = [
                 each
                 for each in actions
@@ -385,7 +406,12 @@ class Oracle:
         kinds |= self._kinds_needed(shape.name, 0, at)
         events = [each for each in self.story.events_of(shape.name) if self._periods.get(each, (at,))[0] < at]
         migrates = any(each.job and each.image_of in self.story.application(shape.name) for each in self.story.shapes)
-        asks = self.story.needs_approval or ("reversible", False) in shape.rollout or migrates
+        asks = (
+            self.story.needs_approval
+            or ("reversible", False) in shape.rollout
+            or migrates
+            or self._stops_for_snapshot(shape)
+        )
         if asks or not (len(events) == 1 and kinds == {"release"}):
             drift = shape.autoscaled and "pause" in kinds  # the plane owns its count
             return drift or bool(kinds - HARMLESS) or "pause" in self._kinds_needed(shape.name, 0, at)
@@ -441,7 +467,7 @@ class Oracle:
         return event.kind == "prune" or (good and shape.pause_s and not self.story.needs_approval)
 
     def _check_load(self, shape):
-        events = self.story.events_of(shape.name)
+        events = [each for each in self.story.events_of(shape.name) if each.kind != "load" or shape.autoscaled]
         harmless = all(each.kind == "load" or each.value in ("good", "pause", "promote") for each in events)
         for event in [each for each in events if each.kind == "load"][-1:] if harmless else ():
             due, needed = self._periods[event][0] + WATCH_S, event.value // JOBS_PER_REPLICA
@@ -534,7 +560,10 @@ class Oracle:
                 if not (aborted and (each["kind"] == "failed_release" or " failed, " in each["title"]))
             ]
             self._require(
-                not stale or self._is_split(name), "stale_incident", name, f"serves, and has the incident {stale}"
+                not stale or self._is_split(name) or ("registry_outage" in kinds and self._is_undeclared(shape)),
+                "stale_incident",
+                name,
+                f"serves, and has the incident {stale}",
             )
 
     def _compare_with_twin(self, shape, twin, actions):
@@ -552,7 +581,24 @@ class Oracle:
         chance = self.story.platform == SWARM and not behind
         chance = chance and all(each["source"] == "operator" for each in actions if each["target"] in names)
         text = f"is down beside {_shown(twin)}" + ", which has a newer release" * behind
-        self._require(held or chance, "worse_than_twin", shape.name, text + "".join(map(self._went_back, names)))
+        text += "".join(map(self._went_back, names))
+        paged = "older schema" in text and any(shape.name in _members(each) for each in self._open_incidents())
+        self._require(held or chance or (paged and self._kept_failing(names)), "worse_than_twin", shape.name, text)
+
+    def _kept_failing(self, names):
+        """Whether a release that migrated then failed in a way that policy rolls back. One restarted crash does not."""
+        names = {member for name in names for member in self.story.application(name)}
+        events = [each for each in self.story.events if each.service in names]
+        for release in (each for each in events if each.value == "migrates"):
+            shape, own = self.story.shape(release.service), self.story.application(release.service)
+            later = [each for each in events if each.service in own and each.at + each.lasts_s >= release.at]
+            crashes = sum(each.kind in ("crash", "crash_all") for each in later)
+            killed = self.story.platform == SWARM and shape.start_period_s < MIGRATION_S  # by Swarm itself
+            inherited = any(each.at > release.at and each.value in ("crash", "late", "quits") for each in later)
+            faults = any(each.kind in ("failing_starts", "recovery", "hang") for each in later)
+            if killed or inherited or faults or crashes > shape.restart_policy:
+                return True
+        return False
 
     def _is_behind_twin(self, name):
         ran = {run.build for _, runs in self._states[name] for run in runs}
