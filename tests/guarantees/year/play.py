@@ -172,7 +172,7 @@ class Year(ExitStack):
             return True
         period.answered[self.managed.name], keys = time.time(), pages()
         incidents = self.plane.ask("/incidents?state=open")["items"]
-        paged = (each for each in incidents if any(key.endswith(each["id"]) for key in keys))
+        paged = (each for each in incidents if each["key"] in keys)
         steps = {step["command"] for incident in paged for step in incident["next_steps"][:1]}
         for step in sorted(steps):
             say(f"a person runs `{step}`")

@@ -15,7 +15,8 @@ from tests.guarantees.soak.sites import REGISTRY
 RATE, TIMEOUT_S, STEADY_S = 10, 2, 2  # requests a second
 MEMBERS = ("web", "worker")
 POSTGRESQL = """
-test -d $$PGDATA || { initdb --no-sync --auth=trust --encoding=UTF8 && echo host all all all trust >$$PGDATA/pg_hba.conf; }
+test -d $$PGDATA || initdb --no-sync --auth=trust --encoding=UTF8
+echo host all all all trust >$$PGDATA/pg_hba.conf
 exec postgres -h '*' -k '' -c jit=off
 """
 
