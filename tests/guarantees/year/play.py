@@ -35,6 +35,7 @@ SETTINGS = {
     "FLEET_DATA_DIR": "data",
     "FLEET_HTTP_PORT": 0,
 }
+RECOMMENDED = {"jobs": "run", "order": "start-first"}
 BACKUP = {"service": "db", "command": ["sh", "-c", "pg_dump >/tmp/backup-$(date +%s).sql"]}
 
 
@@ -75,7 +76,7 @@ class Year(ExitStack):
 
         def member(name, **rollout):
             fields = {"follow": {"track": "digest", "interval_s": 1}, "watch": {"grace_s": 15 / SCALE}}
-            return entry(name, "db", "cache", rollout={"jobs": "run"} | rollout | self.rollout, **fields)
+            return entry(name, "db", "cache", rollout=RECOMMENDED | rollout | self.rollout, **fields)
 
         services = [entry("db"), entry("cache"), member("web", before=BACKUP), member("worker"), entry("nginx", "web")]
         # Releases are a week apart, so none spends the budget of the next.
