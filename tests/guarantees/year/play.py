@@ -202,6 +202,8 @@ class Year(ExitStack):
                 rig.script("start-engine")
                 self._start_plane()
             self._require(until(self._both_serve), f"it does not serve after a {event}")
+            # A container that was paused is unhealthy until its next probe, and `compose up` then fails.
+            self._require(until(lambda: "unhealthy" not in rig.docker("ps")), f"it is unhealthy after a {event}")
 
     def audit(self):
         """Stop the clients, and compare their orders with the databases."""
@@ -212,14 +214,16 @@ class Year(ExitStack):
             queue = ("exec", f"{stack.name}-cache-1", "sh", "-c", "printf 'llen orders\\r\\n' | nc 127.0.0.1 6379")
             assert until(lambda queue=queue: self.site.rig.docker(*queue) == ":0"), "jobs are left in the queue"
             self.shipped[stack.name] = stack.shipped()
-            acknowledged = {order.key for order in stack.client.orders if order.release}
-            lost = acknowledged - set(self.shipped[stack.name])
-            say(f"{stack.name}: {len(lost)} of {len(acknowledged)} acknowledged orders are lost")
+            lost = self.lost(stack)
+            say(f"{stack.name} has {len(self.shipped[stack.name])} orders, and has lost {len(lost)}")
             self._require(not lost, f"{stack.name} has lost {len(lost)} acknowledged orders")
         backups = self.managed.in_database("sh", "-c", "grep -l 'dump complete' /tmp/backup-*; true").split()
         self._require(len(backups) >= self.deploys, f"{self.deploys} deploys have left {len(backups)} backups")
         logs = [(self.plane.data / "plane.log").read_text(), *(each.text for each in self.plane.planes)]
         self._require(not any("Traceback" in log for log in logs), "the plane's log has a traceback")
+
+    def lost(self, stack):
+        return {order.key for order in stack.client.orders if order.release} - set(self.shipped[stack.name])
 
     def save_messages(self):
         lines = (f"{clock(at)} [{each['severity']}] {each['text']}\n" for at, each in self.webhook.received)
@@ -251,8 +255,11 @@ def play(releases, folder, rollout):
     """`rollout` has further settings for web and worker."""
     with site_for(COMPOSE) as site, Year(site, folder, rollout) as year:
         year.start()
-        for release in releases:
-            year.play(release)
-            year.save_messages()
+        try:
+            for release in releases:
+                year.play(release)
+                year.save_messages()
+        except (AssertionError, InterruptedError) as error:
+            year.findings.append(f"the year ended at release {year.release.name}: {error}")
         year.audit()
         return year

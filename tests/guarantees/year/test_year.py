@@ -9,6 +9,7 @@ from tests.guarantees.story import COMPOSE
 from tests.guarantees.year.play import play
 from tests.guarantees.year.releases import BAD, KINDS, generate, releases_of
 from tests.guarantees.year.report import figures, report
+from tests.guarantees.year.stack import Order
 
 pytestmark = pytest.mark.deep
 STEPS = [
@@ -33,3 +34,5 @@ def test_good_releases_arrive_and_bad_ones_end_serving_with_every_acknowledged_o
     assert year.findings == []
     assert [figures(year, stack, ["failing_migration"]).people for stack in year.stacks] == [0, 1]
     assert figures(year, year.managed, BAD).downtime_s < figures(year, year.twin, BAD).downtime_s
+    year.managed.client.orders.append(Order("never_placed", 0, "1"))
+    assert year.lost(year.managed) == {"never_placed"}
