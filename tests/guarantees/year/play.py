@@ -164,9 +164,10 @@ class Year(ExitStack):
             return judged and self.managed.serves(self.good)
 
         def pages():
-            """Those since the first failed request."""
+            """Those that name this release, or follow its first failed request."""
             failed = [each.sent_at for each in self.managed.client.between(period.start, inf) if not each.release]
-            messages = (each for at, each in self.webhook.received.copy() if at > min(failed, default=inf))
+            since, short = min(failed, default=inf), digest.removeprefix("sha256:")[:12]
+            messages = (each for at, each in self.webhook.received.copy() if at > since or short in each["text"])
             return {each["key"] for each in messages if each["severity"] in PAGES and not each["resolved"]}
 
         if until(lambda: recovered() or pages()) and until(recovered, PLAYED_S):
