@@ -549,6 +549,18 @@ def test_a_queue_takes_an_image_right_after_the_migration(job, pages):
     assert (result.serving, result.actions, len(result.pages)) == (["migrates"], ["deploy"] * 2, pages)
 
 
+def test_a_freeze_between_a_migration_and_its_replicas_pages():
+    result = outcome(application((3, "release", "web", 0, "migrates"), (60, "freeze", "", 400), job=True))
+    assert "its old replicas may fail on the migrated data" in result.pages[0]
+    assert result.builds == [2]
+
+
+def test_members_that_have_stopped_for_a_snapshot_do_not_wait_for_each_other():
+    story = application((3, "release", "web", 0, "quits"), snapshot=True)
+    shapes = tuple(replace(each, replicas=2) if each.name == "web" else each for each in story.shapes)
+    assert any("Approve the rollback" in each["text"] for each in outcome(replace(story, shapes=shapes)).messages)
+
+
 def test_one_approval_takes_back_every_member_after_a_job():
     result = outcome(
         application(

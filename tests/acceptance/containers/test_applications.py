@@ -171,6 +171,30 @@ def test_a_one_shot_service_of_the_image_is_run_if_it_is_a_dependency_and_else_n
 
 
 @pytest.mark.deep
+@pytest.mark.parametrize("unseen", [False, True])
+def test_a_job_that_exits_with_0_because_it_is_stopped_has_not_succeeded(world, rig, shop, unseen):
+    def edit(services):
+        services["migrate"]["command"] = ["sh", "-c", f"trap 'exit 0' TERM; {MIGRATES}"]
+        for name in ("web", "worker", "db"):
+            services[name] = services[name] | {"restart": "always"}
+
+    shop.up(edit=edit)
+    manage(world, hooks=True)
+    shop.in_db("touch /data/hold")
+    shop.push("2")
+    eventually(shop.log)
+    if unseen:
+        world.planes[-1].ends(signal.SIGKILL)
+        rig.script("stop-engine")
+        rig.script("start-engine")
+        world.up()
+    else:
+        rig.docker("stop", "shop-migrate-1_fleetwarden-new")
+    assert shop.ended(2) == ["failed"] * 2
+    assert "was stopped, so its result is unknown" in str(world.ask("/actions"))
+
+
+@pytest.mark.deep
 def test_a_job_of_a_set_runs_from_its_own_new_image(world, registry, shop):  # noqa: F811
     def edit(services):
         for name in ("web", "worker", "migrate"):

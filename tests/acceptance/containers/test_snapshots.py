@@ -21,7 +21,7 @@ pytestmark = [pytest.mark.needs("docker"), pytest.mark.needs("registry"), pytest
 OLD = f"test ! -e /data/converted || exit 4; {SERVES}"
 CONVERTS = "echo new >/data/db/rows; touch /data/converted; chmod 700 /data/db"
 FILES = "cd /data; find . | sort | xargs stat -c '%n %u:%g %a %F'; cat db/rows"
-AWAITS_GO = "test $$VERSION = 1 || { touch /data/began; until test -e /data/go; do sleep 0.2; done; }"
+AWAITS_GO = "test $$VERSION = 1 || { until test -e /data/go; do sleep 0.2; done; }"
 HOST_PYTHON = [f"{path}:{path}:ro" for path in ("/usr", "/lib", "/lib64")]
 # It never closes the database, so its rows stay in the write-ahead log.
 SQLITE = """/usr/bin/python3 -c "import os, sqlite3, sys
@@ -120,7 +120,7 @@ def test_a_restore_takes_the_job_of_the_failed_release_away(rig, notes):
 def test_writes_of_an_old_replica_that_somebody_has_started_are_not_set_aside(world, rig, notes):
     notes.up(job=f"{AWAITS_GO}; test $$VERSION = 1")
     notes.push(SERVES)
-    eventually(lambda: "began" in notes.on_data("ls /data"))
+    eventually(lambda: rig.docker("ps", "--quiet", "--filter=name=shop-migrate"))
     rig.docker("start", "shop-web-1")
     rig.docker("exec", "shop-web-1", "sh", "-c", "echo 4 >>/data/db/rows; touch /data/go")
     assert (notes.ended("deploy"), notes.on_data("tail -1 /data/db/rows")) == (["failed"], "4")
@@ -130,7 +130,7 @@ def test_writes_of_an_old_replica_that_somebody_has_started_are_not_set_aside(wo
 def test_a_prune_of_the_stopped_replicas_pages_with_the_state_of_the_data(world, rig, notes):
     notes.up(job=AWAITS_GO)
     notes.push(SERVES)
-    eventually(lambda: "began" in notes.on_data("ls /data"))
+    eventually(lambda: rig.docker("ps", "--quiet", "--filter=name=shop-migrate"))
     rig.docker("container", "prune", "--force")
     notes.ended("deploy")
     [page] = [each for each in world.ask("/journal?kind=notice")["items"] if each["severity"] == "critical"]

@@ -350,13 +350,16 @@ def _notify_stalled(tx: Tx, record: OutboxRecord, rollout: Rollout) -> None:
         else f"{'approve' if rollout.unapproved else 'go on'}: fleetwarden rollout promote {name}; "
     )
     way_out = f"{go_on}go back: fleetwarden rollout abort {name}"
-    if rollout.restoring:
+    held_after_job = rollout.jobs and not (rollout.is_at_work or rollout.unapproved or rollout.replaced)
+    if held_after_job:
+        way_out = f"end what holds it: fleetwarden explain {name}"
+    elif rollout.restoring:
         way_out = f"remove the cause, or restore the data by hand and then run: fleetwarden rollout accept {name}"
     tx.journal.write(
         topic="notice",
         actor=record.request.asked_by,
         subject=name,
-        severity="warning",
+        severity="critical" if held_after_job else "warning",
         summary=f"{name}: the rollout waits with {rollout.updated} of {rollout.total} updated, because "
         f"{rollout.waiting}; {way_out}",
         detail={**NoticeKind.ROLLOUT.detail(), "action": record.id},

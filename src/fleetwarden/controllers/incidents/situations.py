@@ -128,7 +128,8 @@ def _is_first_start(history: History, observed: ObservedService) -> bool:
 
 def _in_progress(record: OutboxRecord, observed: ObservedService | None) -> bool:
     """A rollout that waits between two replicas explains no failure, and holds no repair."""
-    if (rollout := record.rollout) and rollout.waiting and not rollout.replica and record.request.kind != Kind.ROLLBACK:
+    rollout = None if record.request.kind == Kind.ROLLBACK else record.rollout
+    if rollout and rollout.waiting and not (rollout.replica or rollout.restoring):
         return observed is not None and observed.observed_at <= rollout.replaced_at
     return record.state is not OutboxState.RECOVERY_PENDING and not record.request.dry_run
 

@@ -19,7 +19,7 @@ from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollout_state import Halt, Rollout, Stage, Step, Task, Verb
 from fleetwarden.domain.rollouts.jobs import JobState
 from fleetwarden.domain.rollouts.members import Others
-from fleetwarden.domain.rollouts.versions import SNAPSHOT, SNAPSHOT_FAILED
+from fleetwarden.domain.rollouts.versions import INCOMPLETE, SNAPSHOT, SNAPSHOT_FAILED
 
 __all__ = [
     "Data",
@@ -55,6 +55,7 @@ class Run(Record):
     state: JobState = JobState.ABSENT
     failure: str = ""
     final: bool = False
+    interrupted: bool = False
 
 
 class Data(Record):
@@ -149,8 +150,8 @@ def _held(rollout: Rollout, stage: Stage, others: Others) -> _Next | None:
     return (replace(rollout, stage=stage, waiting=others.holds[stage]), None) if stage in others.holds else None
 
 
-def _halted(rollout: Rollout, reason: str) -> _Next:
-    halt = Halt(code=SNAPSHOT_FAILED, reason=f"nothing was replaced, since {reason}"[:1000])
+def _halted(rollout: Rollout, reason: str, code: str = SNAPSHOT_FAILED) -> _Next:
+    halt = Halt(code=code, reason=f"nothing was replaced, since {reason}"[:1000])
     return replace(rollout, halt=rollout.halt or halt), Step(verb=Verb.TIDY)
 
 
@@ -176,7 +177,8 @@ def _run(rollout: Rollout, task: Task, data: Data, now: Micros) -> _Next:
     if run.state is JobState.ENDED and not run.failure:
         return _done(rollout, task, data), Step(verb=Verb.TIDY)
     if run.state is JobState.ENDED and task is not Task.RESTORE:
-        return _halted(rollout, f"its data cannot be {'copied' if rollout.release else 'restored'}; {run.failure}")
+        reason = f"its data cannot be {'copied' if rollout.release else 'restored'}; {run.failure}"
+        return _halted(rollout, reason, INCOMPLETE if run.interrupted else SNAPSHOT_FAILED)
     if run.final:
         reason = f"its data cannot be restored; {run.failure}"
         rollout = replace(rollout, restoring=False, tasks=(*rollout.tasks, task), notes=(*rollout.notes, reason))
@@ -194,7 +196,9 @@ def _done(rollout: Rollout, task: Task, data: Data) -> Rollout:
     notes = {
         Task.CHECK: (),
         Task.COPY: (f"copied its data to the snapshot {made}",),
-        Task.RESTORE: (f"restored its data, and kept what that replaced as the snapshot {made}",),
+        Task.RESTORE: (
+            f"restored its data, and set the newer files aside as the snapshot {made}, with any writes since the copy",
+        ),
     }
     evidence = {**rollout.evidence, SNAPSHOT: made} if task is Task.COPY else rollout.evidence
     rollout = replace(rollout, tasks=(*rollout.tasks, task), restoring=False)

@@ -304,6 +304,9 @@ def _after_failures(rollout: Rollout, view: View, situation: Situation) -> Rollo
 def _wait_between_replicas(
     kind: str, rollout: Rollout, pending: list[Replica], view: View, situation: Situation
 ) -> Rollout | None:
+    if situation.held and rollout.jobs:
+        waiting = f"{situation.held}, although its job has run: its old replicas may fail on the migrated data"
+        return replace(rollout, waiting=waiting, needs_person=True)
     if situation.held or (rollout.paused_by and not (rollout.stopped or situation.others.stopped)):
         return replace(rollout, waiting=situation.held or f"paused by {rollout.paused_by}")
     if not view.prepared:

@@ -15,11 +15,12 @@ from fleetwarden.adapters.substrates.docker import images, labels, recreate
 from fleetwarden.adapters.substrates.docker.awaited_jobs import awaited_jobs
 from fleetwarden.adapters.substrates.docker.background import Background
 from fleetwarden.adapters.substrates.docker.compose_files import Hook
-from fleetwarden.adapters.substrates.docker.container import Container
+from fleetwarden.adapters.substrates.docker.container import Container, ExitCause
 from fleetwarden.adapters.substrates.docker.evidence import Capture
 from fleetwarden.adapters.substrates.docker.operation import Operation
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec
 from fleetwarden.domain.errors import NotCalled, Refused
+from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.images import parse_reference
 from fleetwarden.domain.redaction import LAST_OUTPUT
 from fleetwarden.domain.rollout_state import JobProgress, Rollout, Verb
@@ -29,6 +30,7 @@ from fleetwarden.domain.rollouts.versions import JOB_FAILED, JOB_IMAGES, JOB_UNA
 __all__ = ["Jobs"]
 
 CREATE_S = 600.0  # it may pull the image of a hook
+SHUTDOWN: Micros = 15 * SECOND  # in which an engine stops its containers
 RESTARTS_MAX = 3  # under a restart policy without a limit
 LINES_MAX, BYTES_MAX = 3, 400
 
@@ -77,10 +79,20 @@ class Jobs:
         return Job(name=name, state=JobState.ENDED, failure=self._failure(new), tidy=tidy)
 
     def _failure(self, job: Container) -> str:
-        if job.start_error or not job.exit_code:
-            return job.start_error and f"could not start; {job.start_error}"
+        if job.start_error:
+            return f"could not start; {job.start_error}"
+        if not job.exit_code:
+            return "was stopped, so its result is unknown" * self._was_stopped(job)
         lines = Capture(self._endpoint, None, LINES_MAX, BYTES_MAX).tail(job).lines
         return job.exit_description + f"; {LAST_OUTPUT}{' | '.join(lines)}" * bool(lines)
+
+    def _was_stopped(self, job: Container) -> bool:
+        """A job may exit with 0 on SIGTERM. Without the engine's events, a shutdown shows in the other containers."""
+        if (cause := self._endpoint.state.exit_cause(job, self._endpoint.clock.now())) is not ExitCause.UNKNOWN:
+            return cause is not ExitCause.EXITED
+        others = (each for found in self._endpoint.project_of(self._own).values() for each in found)
+        ends = (each.finished_at for each in others if each.id != job.id and each.finished_at > job.started_at)
+        return any(abs(at - job.finished_at) < SHUTDOWN for at in ends)
 
     def _spec(self, name: str) -> DockerSpec:
         return DockerSpec(project=self._project, service=name)

@@ -37,6 +37,7 @@ __all__ = ["Snapshots"]
 STOP = " stop all"
 RUNS = "stopped_runs"  # in a rollout's evidence: when the run of each container that it has stopped had begun
 GONE = 44  # the exit code of a script that finds no complete copy to restore
+_KILLED = (137, 143, 255)  # the last one after a power cut
 _START = """set -e; cd /fleetwarden
 flush() { sync -f "$@" 2>/dev/null || sync; }
 empty() { set -- "$1"/* "$1"/.[!.]* "$1"/..?*; rm -rf "$@" 2>/dev/null || for each; do rm -rf "$each"; done; }
@@ -132,7 +133,8 @@ class Snapshots:
             return Run(state=JobState.RUNNING if helper.alive else JobState.ENDED)
         output = " | ".join(Capture(self._endpoint, None, 2, 300).tail(helper).lines)
         failure = _NO_TOOLS if helper.exit_code in (126, 127) else helper.start_error or output
-        return Run(state=JobState.ENDED, failure=failure or helper.exit_description, final=helper.exit_code == GONE)
+        final, killed = helper.exit_code == GONE, helper.exit_code in _KILLED and not helper.oom_killed
+        return Run(state=JobState.ENDED, failure=failure or helper.exit_description, final=final, interrupted=killed)
 
     def _obstacle(self, writers: Sequence[Container]) -> str:
         if not self._paths:
@@ -152,7 +154,7 @@ class Snapshots:
         outside = (
             each for each in writers if own.isdisjoint(one.selector for one in labels.specs_of(each.name, each.labels))
         )
-        remedy = "stop it, mount the data read-only there, or put it into the same follow.set"
+        remedy = "stop it" + ", mount the data read-only there, or put it into the same follow.set" * self._deploys
         return next((f"{each.name} can write to its data too: {remedy}" for each in outside), "")
 
     def _writers(self) -> Iterator[Container]:
