@@ -33,6 +33,7 @@ from fleetwarden.domain.reconciliation.backoff import (
 )
 from fleetwarden.domain.reconciliation.dependencies import dependants_to_stop, holds_up, repairs
 from fleetwarden.domain.records import Record
+from fleetwarden.domain.rollouts.revisions import DEFINITION
 from fleetwarden.domain.rollouts.watch import WatchStatus
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Page, Store, Tx
@@ -189,9 +190,11 @@ class ProposalFilter:
         return _block(request, Cause.REJECTED, reason, at, refused.id)
 
     def _failing(self, request: ActionRequest, known: _Known) -> Block | None:
-        if (streak := known.streaks.get(request.key)) is None:
-            return None
         budget = known.budgets.get(request.key)
+        if (streak := known.streaks.get(request.key)) is None:  # as after a new version, which no restart applies
+            until = 0 if budget is None or DEFINITION in request.params else rationed_until(budget, 0)
+            reason = f"its last attempt waits until {rfc3339(until)}, so that its rate limit lasts"
+            return _block(request, Cause.BACKOFF, reason, until) if known.now < until else None
         rationed = 0 if budget is None else rationed_until(budget, backoff_s(streak.count, self._interval_s))
         if known.now >= (until := max(rationed, next_try_at(streak, self._interval_s))):
             return None
