@@ -42,7 +42,7 @@ def with_impact(request: ActionRequest, service: Service, observed: ObservedServ
             f"every replica stops, and its data is replaced by the snapshot {params[SNAPSHOT]} and kept as another"
         )
         notes = [*(each for each in notes if each != DATA_STAYS), restores]
-    elif kind == Kind.ROLLBACK and request.application.get("stops_for_s"):
+    elif kind == Kind.ROLLBACK and (request.application or {}).get("stops_for_s"):
         notes = [*(each for each in notes if each != DATA_STAYS), "its application stops while its data is restored"]
     if kind in (Kind.START, Kind.SCALE):
         count = given if type(given := params.get("replicas")) is int else service.replicas
