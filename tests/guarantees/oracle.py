@@ -364,7 +364,10 @@ class Oracle:
             }
             release = not any(run.ready for run in earlier)
             replicas = max(len(earlier.intersection(runs)) for runs in self._runs_between(shape.name, 0, stop.at))
-            keeps_crashing = release and sum(run.started_at < stop.started_at for run in earlier) > replicas
+            on_trial = release or {each["kind"] for each in recent} == {
+                "rollback_service"
+            }  # also once it has been ready
+            keeps_crashing = on_trial and sum(run.started_at < stop.started_at for run in earlier) > replicas
             keeps_crashing = keeps_crashing and age_s < 2 * self._longest_run_s(stop) + self._lag_s
             protected = (shape.volume or (release and self.story.may_hold_data(shape))) and not keeps_crashing
             visible = any(_time(each["finished_at"]) > stop.started_at for each in recent)  # else Swarm acted late

@@ -12,8 +12,8 @@ from fleetwarden.adapters.substrates.docker import compose_files, observer
 from tests.guarantees import configuration
 from tests.guarantees.history import History
 from tests.guarantees.simulated.compose import Compose
-from tests.guarantees.simulated.world import SimulatedWorld
-from tests.guarantees.story import COMPOSE, FOREVER, PROCESS, SWARM, Event, Shape, Story, single
+from tests.guarantees.simulated.world import SimulatedWorld, play
+from tests.guarantees.story import COMPOSE, FOREVER, PROCESS, SWARM, Event, Shape, Story, generate, single
 from tests.guarantees.world import Build
 
 pytestmark = pytest.mark.deep
@@ -532,6 +532,11 @@ def test_at_most_four_swarm_services_are_updated_at_once():
             counts.append(sum(each.update_state == "updating" for each in world.managed.services.values()))
         assert max(counts) == 4
         assert {run.build for shape in shapes for run in world.runs(shape.name)} == {Build(2)}
+
+
+@pytest.mark.parametrize("seed", [64646, 65306, 66036])
+def test_a_restart_is_not_wasted_on_a_new_version_or_on_outdated_probes_of_a_dependency(seed):
+    assert play(generate(seed))[0] == []
 
 
 def application(*events, job=False, snapshot=False, **policy):
