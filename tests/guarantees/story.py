@@ -264,7 +264,7 @@ def generate_application(seed):
     present = (
         each
         for each in events
-        if not any(0 <= each.at - one.at <= one.lasts_s for one in absent) or each.kind != "release"
+        if not any(0 <= each.at - gap.at <= gap.lasts_s for gap in absent) or each.kind != "release"
     )
     return replace(story, events=tuple(sorted(present, key=lambda event: event.at)))
 

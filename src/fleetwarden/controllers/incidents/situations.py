@@ -56,17 +56,14 @@ def situations(
     approvals, executions = tx.approvals.open_of_each(names), tx.executions.latest_by_target(names)
     records = {record.request.target: record for record in tx.outbox.rollouts()} | dict(tx.outbox.open_of_each(names))
     histories = tx.releases.these(names)
-    troubled = {
-        incident.subject
-        for incident in tx.incidents.list(Page(since=tx.now() - RECURS_WITHIN, limit=100))
-        if any(each.name == incident.subject for each in incident.services)  # its dependants may have failed first
-    }
+    troubled = _recently_failed(tx)
     for name in names:
         service, observed, fault, row = services[name], seen.get(name), known.get(name), escalated.get(name)
         pending = tuple(each for each in approvals.get(name, ()) if each.status is ApprovalState.PENDING)
         granted = next((each.request for each in approvals.get(name, ()) if _is_granted(each)), None)
         record, last, block = records.get(name), executions.get(name), blocks[name]
         running = record.request if record is not None and _in_progress(record, observed) else None
+        rollout = None if record is None else record.rollout
         outdated = observed is not None and last is not None and last.ok and last.at > observed.observed_at
         if outdated and last is not None and last.kind == Kind.ROLLBACK and not (running or last.dry_run):
             running = tx.outbox.get(last.action_seq).request  # its effect has not been observed yet
@@ -97,7 +94,8 @@ def situations(
             superseded=release is not None and history.latest is not None and _supersedes(history.latest, release),
             shared=_shared_approval(tx, release),
             application=next((each.application for each in (history.rolling, history.watched) if each), ""),
-            unconfirmed=() if record is None or record.rollout is None else record.rollout.unconfirmed,
+            unconfirmed=() if rollout is None else rollout.unconfirmed,
+            restore_stalled=rollout is not None and rollout.restoring and rollout.needs_person,
             watched=_watched(history, observed) if watched and observed is not None else None,
             verified_at=_verified_at(tx, name) if fault is not None and fault.healthy_since is not None else 0,
             recurs=name in troubled,
@@ -107,6 +105,12 @@ def situations(
             shortage=shortages.get(name),
             first_start=name in shortages and observed is not None and _is_first_start(history, observed),
         )
+
+
+def _recently_failed(tx: Tx) -> set[str]:
+    """A subject may not have failed itself, if its dependants did first."""
+    recent = tx.incidents.list(Page(since=tx.now() - RECURS_WITHIN, limit=100))
+    return {each.subject for each in recent if any(service.name == each.subject for service in each.services)}
 
 
 def _shared_approval(tx: Tx, release: Release | None) -> ActionApproval | None:

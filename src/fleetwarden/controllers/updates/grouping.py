@@ -74,7 +74,9 @@ def application_for(members: Sequence[Candidate], fleet: Fleet, key: str) -> App
         )
         for each in members
     ]
-    checked = {each.name for each in members if any(one.start_period_s for one in each.follower.observed.instances)}
+    checked = {
+        each.name for each in members if any(replica.start_period_s for replica in each.follower.observed.instances)
+    }
     stops_for_s = sum(block.timeout_s for each in members if (block := each.follower.service.rollout.snapshot))
     ordered = in_order(parts, fleet.services, checked, one_first=bool(stops_for_s))
     return Application(id=key, members=ordered, stops_for_s=stops_for_s)

@@ -115,6 +115,7 @@ class Situation(Record):
     shared: ActionApproval | None = None
     application: str = ""
     unconfirmed: tuple[str, ...] = ()
+    restore_stalled: bool = False
     watched: str | None = None
     verified_at: Micros = 0
     recurs: bool = False
@@ -585,6 +586,8 @@ def _against_rollback(
 
 def _of_rollout(situation: Situation, observed: ObservedService) -> tuple[str, list[NextStep]] | None:
     name, rollback = situation.service.name, situation.rollback
+    if situation.restore_stalled:
+        return "The restore of its data has stalled", [remedies.unblock(name), remedies.restore_by_hand(name)]
     if situation.unconfirmed:
         return f"Its deploy waits, because {situation.unconfirmed[0]}", [remedies.promote(name), remedies.inspect(name)]
     if situation.running is not None or _approvals(situation):

@@ -21,8 +21,10 @@ __all__ = [
     "inspect",
     "promote",
     "restart",
+    "restore_by_hand",
     "restore_rest",
     "roll_back",
+    "unblock",
 ]
 
 _PREVIOUS = "its previous revision"
@@ -106,6 +108,15 @@ def restore_rest(service: str) -> NextStep:
 def confirm(service: str) -> NextStep:
     label = "Try it. If it fails, release a fix or restore the backup; if it works, close this incident"
     return replace(restore_rest(service), label=label)
+
+
+def unblock(service: str) -> NextStep:
+    step = inspect(service, "Remove the cause, such as a full disk, and it goes on")
+    return replace(step, command=f"fleetwarden rollout status {service}")
+
+
+def restore_by_hand(service: str) -> NextStep:
+    return replace(restore_rest(service), label="Or restore the data by hand, and let it start")
 
 
 def promote(service: str) -> NextStep:

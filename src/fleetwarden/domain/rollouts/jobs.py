@@ -24,7 +24,7 @@ class JobState(StrEnum):
     CREATED = auto()
     RUNNING = auto()
     ENDED = auto()
-    BUSY = auto()  # it is being created, or an earlier run of it goes on
+    BUSY = auto()  # it is being created, or another run of it is active
     UNAVAILABLE = auto()  # it cannot be created
 
 

@@ -165,9 +165,9 @@ def _stop(rollout: Rollout, data: Data) -> _Next:
 
 def _run(rollout: Rollout, task: Task, data: Data, now: Micros) -> _Next:
     run, age = data.runs[task], now - rollout.done_at.get(Verb.RUN_TASK, now)
-    late = age > data.timeout_s * SECOND
+    late, repeated = age > data.timeout_s * SECOND, rollout.restoring and rollout.retries > 0
     if run.state is JobState.RUNNING and (task is Task.RESTORE or not late):
-        return replace(rollout, waiting=f"waiting for the {task} of its data", needs_person=late), None
+        return replace(rollout, waiting=f"waiting for the {task} of its data", needs_person=late or repeated), None
     if run.state is JobState.RUNNING:
         return _halted(rollout, f"the {task} of its data has not ended after {data.timeout_s:g} s")
     if data.writer and task is Task.COPY:
@@ -185,6 +185,8 @@ def _run(rollout: Rollout, task: Task, data: Data, now: Micros) -> _Next:
         return _halted(rollout, reason)
     if rollout.restoring and (failure := run.failure or rollout.refused) and age < RETRY_AFTER:
         return replace(rollout, waiting=f"its restore has failed, and is retried; {failure}", needs_person=True), None
+    if rollout.restoring:  # it stays stalled, so that people are notified once
+        rollout = replace(rollout, retries=rollout.retries + 1, needs_person=True)
     rollout = replace(
         rollout, refused="", done_at={**rollout.done_at, Verb.RUN_TASK: now}, restoring=task is Task.RESTORE
     )
@@ -201,5 +203,5 @@ def _done(rollout: Rollout, task: Task, data: Data) -> Rollout:
         ),
     }
     evidence = {**rollout.evidence, SNAPSHOT: made} if task is Task.COPY else rollout.evidence
-    rollout = replace(rollout, tasks=(*rollout.tasks, task), restoring=False)
+    rollout = replace(rollout, tasks=(*rollout.tasks, task), restoring=False, retries=0)
     return replace(rollout, notes=(*rollout.notes, *notes[task]), evidence=evidence)

@@ -17,7 +17,7 @@ _NUMBERS = re.compile(r"\d+(\.\d+)+|^v?\d+$")
 
 
 class Target(Record):
-    """What a service would run after the update. `version` is empty if its image does not say."""
+    """The version of a service after the update. `version` is empty if its image does not say."""
 
     service: str
     version: tuple[int, ...]

@@ -56,7 +56,7 @@ class Jobs:
         return awaited_jobs(self._own, self._declared, self._endpoint, self._images).runnable
 
     def images(self, own: str) -> dict[str, str]:
-        """What each job has to run beside this image of the service."""
+        """The image of each job, given that of the service."""
         return {name: self._images.get(name, own) for name in self._awaited()}
 
     def _job(self, name: str) -> Job:

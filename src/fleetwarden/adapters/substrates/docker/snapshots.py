@@ -152,7 +152,9 @@ class Snapshots:
         members = () if self._application is None else self._application.members
         own = {self._operation.spec.selector, *(each.workload for each in members if each.stepped)}
         outside = (
-            each for each in writers if own.isdisjoint(one.selector for one in labels.specs_of(each.name, each.labels))
+            each
+            for each in writers
+            if own.isdisjoint(spec.selector for spec in labels.specs_of(each.name, each.labels))
         )
         remedy = "stop it" + ", mount the data read-only there, or put it into the same follow.set" * self._deploys
         return next((f"{each.name} can write to its data too: {remedy}" for each in outside), "")
