@@ -119,7 +119,8 @@ class Stack:
             return False
         filters = json.dumps({"label": [f"stack={self.name}"], "status": ["running"]})
         labels = [each["Labels"] for each in self.site.api.get("/containers/json", params={"filters": filters}).json()]
-        running = [(each["com.docker.compose.service"], each["release"]) for each in labels if "release" in each]
+        replicas = (each for each in labels if {"release", "com.docker.compose.service"} <= each.keys())
+        running = [(each["com.docker.compose.service"], each["release"]) for each in replicas]
         return sorted(running) == [(member, release.name) for member in MEMBERS]
 
     def shipped(self):
