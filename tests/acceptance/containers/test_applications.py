@@ -195,6 +195,20 @@ def test_a_job_that_exits_with_0_because_it_is_stopped_has_not_succeeded(world, 
 
 
 @pytest.mark.deep
+def test_the_command_for_a_rejected_application_updates_every_member_and_migrates_once(world, shop):
+    shop.up()
+    manage(world, tier="approval_required", hooks=True)
+    shop.push("2")
+    assert world.run("approvals", "reject", shop.approval()["id"], "--reason", "later").code == 0
+    wait_for(lambda: "was rejected" in world.run("updates").out, shop.log)
+    [command] = {each["command"] for each in world.ask("/updates")["items"]} - {""}
+    world.write("policy.yml", json.dumps({"version": 1, "defaults": {"tier": "auto"}}))
+    world.shell(command.replace("…", "now"))
+    eventually(lambda: "worker 2" in shop.log())
+    assert shop.log() == ["migrate 2", "web 2", "worker 2"]
+
+
+@pytest.mark.deep
 def test_a_job_of_a_set_runs_from_its_own_new_image(world, registry, shop):  # noqa: F811
     def edit(services):
         for name in ("web", "worker", "migrate"):
@@ -203,10 +217,13 @@ def test_a_job_of_a_set_runs_from_its_own_new_image(world, registry, shop):  # n
         services["migrate"]["image"] = f"{registry.host}/migrations"
 
     registry.push("migrations", "latest", "1")
-    shop.up(edit=edit)
+    shop.up(edit=edit, jobs="ask")
     manage(world, hooks=True)
     registry.push("migrations", "latest", "2.0")
     shop.push("2")
+    assert "it runs its job shop-migrate" in str(approval := shop.approval())
+    assert world.run("approvals", "grant", approval["id"]).code == 0
+    shop.ended(2)
     await_states(world, "current")
     assert (shop.ended(2), shop.log()) == (["succeeded"] * 2, ["migrate 2.0", "web 2", "worker 2"])
     shop.compose("down")

@@ -34,6 +34,7 @@ from fleetwarden.domain.contract.records import RollbackPolicy
 from fleetwarden.domain.fleet import InstanceStatus, Mode, ObservedInstance, ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, Micros, digest, rfc3339, seconds
 from fleetwarden.domain.lifecycles import OPEN_APPROVALS
+from fleetwarden.domain.reconciliation.impact import with_impact
 from fleetwarden.domain.reconciliation.planner import PlannedAction
 from fleetwarden.domain.rollouts.applications import Application, Member, application_of, with_application
 from fleetwarden.domain.rollouts.progression import ATTEMPTS_MAX
@@ -144,6 +145,7 @@ class WatchFollowUp:
         why, provisional = _needs_approval(history, release, service, seen, has_data=has_data), False
         if release.application:
             request = with_application(request, self._store.read(lambda tx: _application(tx, release)))
+            request = with_impact(request, service, seen)
             why = why or self._store.read(lambda tx: _went_first(tx, release, seen, has_data=has_data))
         if has_data and not why and crashed_once(release, seen) and not self._is_queued(request):
             if provisional := is_healthy(seen):

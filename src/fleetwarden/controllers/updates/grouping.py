@@ -14,6 +14,7 @@ from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.reconciliation.planner import identity
 from fleetwarden.domain.rollouts.applications import Application, Member, application_of, in_order
+from fleetwarden.domain.rollouts.releases import APPROVAL
 from fleetwarden.domain.rollouts.versions import JOB_IMAGES
 from fleetwarden.domain.updates.model import UpdateState
 from fleetwarden.domain.updates.sets import lagging, target_of
@@ -57,7 +58,7 @@ def with_jobs(request: ActionRequest, member: Candidate) -> ActionRequest:
     facts = {**request.evidence.facts, JOB_IMAGES: images}
     if not member.follower.service.rollout.runs_jobs:
         runs = f"it runs its job {member.jobs[0].name} (to do that unasked, set rollout.jobs: run)"
-        facts["unconfirmed"] = "; and ".join(filter(None, (runs, facts.get("unconfirmed"))))
+        facts[APPROVAL] = "; and ".join(filter(None, (runs, facts.get("unconfirmed"))))
     return replace(request, evidence=replace(request.evidence, facts=facts))
 
 

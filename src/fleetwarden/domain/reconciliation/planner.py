@@ -53,7 +53,14 @@ __all__ = [
 ]
 
 LISTED_MAX = 20
-_KEPT = ("scaling", impact.FACT, releases.APPROVAL, releases.REPLACES, APPLICATION)  # by every observation
+_KEPT = (
+    versions.JOB_IMAGES,
+    "scaling",
+    impact.FACT,
+    releases.APPROVAL,
+    releases.REPLACES,
+    APPLICATION,
+)  # by every observation
 DETAIL_MAX = 300  # limit on observer detail in evidence
 
 

@@ -101,7 +101,7 @@ def left_removed(rollout: Rollout) -> str:
     lost, copy = "it was removed or undeclared while it was stopped for a snapshot", rollout.evidence.get(SNAPSHOT)
     if rollout.restoring:
         return f"{lost}, and its data may be half restored. Restore it from its snapshot before you start it"
-    if rollout.jobs or rollout.replacing:
+    if rollout.jobs or rollout.replacing or not rollout.paths:  # then another member has the data
         kept = f" (the snapshot {copy} has the earlier data)" * bool(copy)
         step = "Start the new version: docker compose pull && docker compose up -d"
         return f"{lost}, and its data may be migrated{kept}. {step}"

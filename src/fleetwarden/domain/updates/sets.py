@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
+from itertools import zip_longest
 
 from fleetwarden.domain.images import parse_reference
 from fleetwarden.domain.records import Record
@@ -41,5 +42,6 @@ def lagging(targets: Sequence[Target]) -> str:
     if all(each.version for each in targets):
         newest = max(each.version for each in targets)
         version = ".".join(map(str, newest))
-        return next((f"{each.service} has no version {version} yet" for each in targets if each.version != newest), "")
+        behind = (each for each in targets if any(a != b for a, b in zip_longest(each.version, newest, fillvalue=0)))
+        return next((f"{each.service} has no version {version} yet" for each in behind), "")
     return next((f"{each.service} has no new image yet" for each in targets if not each.new), "")

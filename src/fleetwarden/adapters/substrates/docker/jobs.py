@@ -47,10 +47,20 @@ class Jobs:
         brought = operation.call.request.evidence.facts.get(JOB_IMAGES, {})
         self._images = {selector.rpartition("/")[2]: str(image) for selector, image in brought.items()}
 
-    def view(self) -> tuple[Job, ...]:
+    def view(self, image_id: str) -> tuple[Job, ...]:
         """A job that has been started stays in view, whatever has happened to its container or its files."""
         started = (name for name, state in self._rollout.jobs.items() if state is JobProgress.STARTED)
-        return tuple(map(self._job, dict.fromkeys((*started, *self._awaited(), *self._hooks))))
+        due = (name for name in self._awaited() if not self._has_run_for(name, image_id))
+        return tuple(map(self._job, dict.fromkeys((*started, *due, *self._hooks))))
+
+    def _has_run_for(self, name: str, image_id: str) -> bool:
+        """Whether it has succeeded in the deploy of another service, which still runs this image."""
+        project = self._endpoint.project_of(self._own)
+        everyone = (each for found in project.values() for each in found)
+        ahead = {each.labels.get(labels.ACTION) for each in everyone if each.alive and each.image_id == image_id}
+        ended = (each for each in project.get(name, ()) if each.state == "exited" and not each.exit_code)
+        done = (each.labels.get(labels.AWAITED_BY, "") for each in ended if each.name == labels.replica_name(each.name))
+        return any(key and key != self._key and key in ahead for key in done)
 
     def _awaited(self) -> tuple[str, ...]:
         return awaited_jobs(self._own, self._declared, self._endpoint, self._images).runnable
@@ -73,6 +83,10 @@ class Jobs:
         looping = new.state == "restarting" and not new.retries_max
         if new.alive and not (looping and (new.restart_count >= RESTARTS_MAX or not new.exit_code)):
             return Job(name=name, state=JobState.RUNNING)
+        now = self._endpoint.clock.now()
+        unseen = self._endpoint.state.exit_cause(new, now) is ExitCause.UNKNOWN
+        if unseen and not (new.exit_code or new.start_error) and abs(now - new.finished_at) < SHUTDOWN:
+            return Job(name=name, state=JobState.RUNNING)  # the event of a signal may be on its way
         tidy = new.name == labels.replica_name(new.name) and all(
             each.id != new.labels[labels.REPLACES] for each in others
         )

@@ -124,7 +124,7 @@ class _Steps:
             replicas=replicas,
             risks=tuple(filter(None, (moved, backups.risk(found) if ahead else ""))),
             backup=backups.view() if ahead else None,
-            jobs=jobs.view() if ahead or (rollout.jobs and not rollout.replacing) else (),
+            jobs=jobs.view(image_id) if ahead or (rollout.jobs and not rollout.replacing) else (),
             data=snapshots.view() if snapshots.applies and self._kind in ROLLOUTS else None,
             failure=failure or self._failure(targets),
             prepared=bool(image_id) or self._kind == Kind.RESTART,
