@@ -19,11 +19,11 @@ from fleetwarden.controllers.state.watch_finish import end_watch
 from fleetwarden.controllers.state.watch_start import GRACE_S, follow_up_again, open_watch
 from fleetwarden.domain.actions import Kind, LeaseFence, Source
 from fleetwarden.domain.availability.judgement import has_failed, is_healthy
+from fleetwarden.domain.availability.outages import outage_among
 from fleetwarden.domain.fleet import Fleet, ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.lifecycles import ApprovalState, Phase
 from fleetwarden.domain.notifications.kinds import NoticeKind
-from fleetwarden.domain.reconciliation.dependencies import outage_among
 from fleetwarden.domain.rollouts.progression import Running
 from fleetwarden.domain.rollouts.releases import EXTERNAL, FailureCause, History, Origin, Release
 from fleetwarden.domain.rollouts.rollback import as_observed

@@ -11,9 +11,10 @@ from fleetwarden.controllers.observation.collector import ObservationCollector
 from fleetwarden.controllers.state.watch_start import GRACE_S
 from fleetwarden.domain.actions import OutboxRecord
 from fleetwarden.domain.availability.allowance import CRASHES_TOLERATED
+from fleetwarden.domain.availability.outages import outage_among
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import SECOND, Micros
-from fleetwarden.domain.reconciliation.dependencies import dependencies_of, outage_among
+from fleetwarden.domain.reconciliation.dependencies import dependencies_of
 from fleetwarden.domain.rollout_state import CheckState, Rollout
 from fleetwarden.domain.rollouts import checks, steps
 from fleetwarden.domain.rollouts.revisions import known_from

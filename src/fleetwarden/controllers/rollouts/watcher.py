@@ -22,11 +22,12 @@ from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.watch_finish import PENDING, FollowUpResult, end_watch, notify_watch
 from fleetwarden.controllers.state.watch_start import WORK_KIND, had_no_effect, retry_follow_up
 from fleetwarden.domain.actions import Kind, LeaseFence
+from fleetwarden.domain.availability.outages import RECONNECT, outage_among
 from fleetwarden.domain.errors import FleetError, StoreUnavailable
 from fleetwarden.domain.fleet import Fleet, InstanceStatus, ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.lifecycles import OutboxState
-from fleetwarden.domain.reconciliation.dependencies import RECONNECT, dependencies_of, outage_among
+from fleetwarden.domain.reconciliation.dependencies import dependencies_of
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts import versions
 from fleetwarden.domain.rollouts.releases import Rollback

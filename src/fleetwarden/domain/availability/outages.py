@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from msgspec.structs import replace
 
-from fleetwarden.domain.availability.judgement import Availability
+from fleetwarden.domain.availability.judgement import Availability, is_stopping, judge
 from fleetwarden.domain.fleet import InstanceStatus, ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.records import Record
 
-__all__ = ["OUTAGE_MIN", "Shortage", "continued", "is_overdue"]
+__all__ = ["OUTAGE_MIN", "RECONNECT", "Shortage", "continued", "is_overdue", "outage_among"]
 
 OUTAGE_MIN: Micros = 60 * SECOND  # a start, or a restart of an engine or a plane, may take this long
+RECONNECT: Micros = 60 * SECOND  # twice the default interval of a Docker health check
 
 
 class Shortage(Record):
@@ -49,3 +52,13 @@ def is_overdue(shortage: Shortage, service: Service, observed: ObservedService |
         if each.starting_since is not None and each.status is not InstanceStatus.UNKNOWN and not each.recovering
     ]
     return shortage.seen_at >= max([due, *ends])
+
+
+def outage_among(service: Service, seen: Mapping[str, ObservedService]) -> str:
+    """Names a dependency that has replicas and none ready, which would explain a failure of the service, or ""."""
+    for observed in (seen[name] for name in service.depends_on if name in seen):
+        availability, doubtful = judge(None, observed), any(each.check_unproven for each in observed.instances)
+        down = availability.is_outage and (availability.is_known or is_stopping(observed))
+        if observed.total and down and not (observed.ready or doubtful):
+            return f"its dependency {observed.name} is down"
+    return ""

@@ -10,7 +10,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 
 from fleetwarden.domain.actions import ActionRequest, Kind, OutboxRecord
-from fleetwarden.domain.availability.judgement import Availability, is_stopping, judge
+from fleetwarden.domain.availability.judgement import Availability, judge
+from fleetwarden.domain.availability.outages import RECONNECT
 from fleetwarden.domain.blocks import Block, Cause
 from fleetwarden.domain.fleet import (
     DesiredState,
@@ -30,7 +31,6 @@ __all__ = [
     "dependencies_of",
     "holds_up",
     "may_be_collateral",
-    "outage_among",
     "read_depends_on",
     "refuse_cycles",
     "refuse_unknown",
@@ -39,7 +39,6 @@ __all__ = [
 
 DEPENDENCIES_MAX = 64
 ATTRIBUTION_MAX: Micros = 300 * SECOND  # a dependency that is probed less often delays a repair no longer
-RECONNECT: Micros = 60 * SECOND  # twice the default interval of a Docker health check
 START_MAX: Micros = 1800 * SECOND  # a later recovery is not that of a slow start
 _HELD = frozenset({Kind.START, Kind.RESTART, Kind.DEPLOY})
 _REPAIRS = frozenset({Kind.START, Kind.RESTART, Kind.DEPLOY, Kind.ROLLBACK, Kind.STOP})
@@ -174,16 +173,6 @@ def repairs(records: Iterable[OutboxRecord]) -> dict[str, OutboxRecord]:
 def dependencies_of(service: Service, fleet: Mapping[str, Service]) -> list[Service]:
     """The service's declared direct dependencies."""
     return [fleet[name] for name in service.depends_on if name in fleet]
-
-
-def outage_among(service: Service, seen: Mapping[str, ObservedService]) -> str:
-    """Names a dependency that has replicas and none ready, which would explain a failure of the service, or ""."""
-    for observed in (seen[name] for name in service.depends_on if name in seen):
-        availability, doubtful = judge(None, observed), any(each.check_unproven for each in observed.instances)
-        down = availability.is_outage and (availability.is_known or is_stopping(observed))
-        if observed.total and down and not (observed.ready or doubtful):
-            return f"its dependency {observed.name} is down"
-    return ""
 
 
 def holds_up(

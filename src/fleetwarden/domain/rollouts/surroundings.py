@@ -10,10 +10,10 @@ from collections.abc import Mapping
 from msgspec.structs import replace
 
 from fleetwarden.domain.availability.judgement import Availability, judge
+from fleetwarden.domain.availability.outages import RECONNECT, outage_among
 from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.lifecycles import Phase
-from fleetwarden.domain.reconciliation.dependencies import RECONNECT, outage_among
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts.releases import History, Origin
 
