@@ -30,7 +30,9 @@ class SnapshotOperations:
 
     def list(self, caller: Caller, name: str) -> responses.Snapshots:
         service = self._service(caller, name, Role.VIEWER)
-        return {"service": name, "items": [_item(each) for each in self._keeper(service).snapshots(service)]}
+        is_container = service.capabilities.stepped and service.capabilities.adopts
+        stored = self._keeper(service).snapshots(service) if is_container else ()
+        return {"service": name, "items": [_item(each) for each in stored]}
 
     def remove(self, caller: Caller, name: str, snapshot: str) -> responses.Snapshots:
         """It is recorded first, so that a crash cannot hide it."""

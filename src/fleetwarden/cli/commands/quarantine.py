@@ -24,6 +24,6 @@ def _clear(
     reason: Annotated[str, typer.Option("--reason", metavar="TEXT", help="Reason, for the audit log.")] = "",
 ) -> None:
     """Allow a service's quarantined versions to be deployed again."""
-    body = call.plane().post(f"/services/{quoted(service)}/quarantine/clear", {"reason": reason or "no reason given"})
+    body = call.plane().post(f"/services/{quoted(service)}/quarantine/clear", {"reason": reason})
     named = ", ".join(item["version"] for item in body["items"])
     call.answer(body, f"Version {named} of {service} may be deployed again.")

@@ -33,7 +33,7 @@ def status(call: Call) -> None:
 @connected
 def clear(call: Call, reason: ReasonOption = "") -> None:
     """Close all circuit breakers and resume automatic repairs."""
-    body = call.plane().post("/storm/clear", {"reason": reason or "no reason given"})
+    body = call.plane().post("/storm/clear", {"reason": reason})
     if call.as_json:
         call.show_json(body)
         return
