@@ -72,7 +72,7 @@ def test_a_process_that_was_made_and_never_written_down_is_found_by_its_marker(y
     service = yard.service(version="1.0")
     dies(yard, "after spawn", Kind.START, service, key="lost")
     assert yard.slot(service).state == "spawning"
-    (pid,) = yard.pids()
+    (pid,) = eventually(yard.pids)  # a process has no environment in the middle of its exec
     seen = yard.see(service)
     assert (seen.status, seen.presence, seen.total) == (ServiceStatus.UP, Presence.STARTED, 1)
     assert (seen.instances[0].pid, seen.instances[0].key, seen.version) == (pid, "lost", "1.0")
