@@ -5,7 +5,7 @@ import shutil
 import ssl
 import subprocess
 import sys
-from contextlib import closing
+from contextlib import closing, contextmanager
 from types import SimpleNamespace
 
 import pytest
@@ -31,6 +31,13 @@ def heals(bench, **connection):
     eventually(lambda: bench.rig.answers("app"))
 
 
+@contextmanager
+def tls_proxy(bench, tls):
+    """The bench ends first, since it reconnects: Python 3.11 leaks a TLS socket that is reset before its handshake."""
+    with proxy_to(bench.rig, tls) as secure, closing(bench):
+        yield secure
+
+
 def certificates(folder):
     folder.mkdir()
     request = "openssl req -x509 -newkey ed25519 -nodes -subj /CN=rig -addext subjectAltName=IP:127.0.0.1"
@@ -39,13 +46,13 @@ def certificates(folder):
     return folder
 
 
-def test_mutual_tls(bench, rig, tmp_path, monkeypatch):
+def test_mutual_tls(bench, tmp_path, monkeypatch):
     trusted, other = certificates(tmp_path / "certs"), certificates(tmp_path / "other")
     monkeypatch.setenv("REQUESTS_CA_BUNDLE", str(other / "ca.pem"))
     tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=trusted / "ca.pem")
     tls.load_cert_chain(trusted / "cert.pem", trusted / "key.pem")
     tls.verify_mode = ssl.CERT_REQUIRED
-    with proxy_to(rig, tls) as secure:
+    with tls_proxy(bench, tls) as secure:
         heals(bench, endpoint=secure.address, tls="certs")
         with pytest.raises(Retryable, match="certificate verify failed"):
             bench.see(bench.service(docker={"container": "app", "endpoint": secure.address, "tls": "other"}))
@@ -67,10 +74,10 @@ def issued(folder):
     return tls
 
 
-def test_a_named_ca_without_a_key_usage_is_accepted_and_the_host_name_is_checked(bench, rig, tmp_path, monkeypatch):
+def test_a_named_ca_without_a_key_usage_is_accepted_and_the_host_name_is_checked(bench, tmp_path, monkeypatch):
     monkeypatch.setattr("urllib3.util.ssl_.sys", SimpleNamespace(version_info=(3, 13)))  # selects strict verification
     container(bench)
-    with proxy_to(rig, issued(tmp_path / "certs")) as secure:
+    with tls_proxy(bench, issued(tmp_path / "certs")) as secure:
         block = {"container": "app", "endpoint": secure.address, "tls": "certs"}
         assert bench.see(bench.service(docker=block)).ready == 1
         with pytest.raises(Retryable, match="mismatch"):
