@@ -36,7 +36,9 @@ class Client(Engine):
         return msgspec.json.encode(self._engine.request("GET", path, None, query))
 
     def write(self, method, path, body, query, *_):
+        self._transport.at_write(path)
         response = self._engine.request(method, path, msgspec.json.decode(msgspec.json.encode(body)), query)
+        self._transport.at_write(path)
         self._transport.deliver()
         return response or {}
 
@@ -74,6 +76,7 @@ class Stream(EventWatcher):
 class Transport:
     def __init__(self, engine):
         self.engine, self._stream = engine, None
+        self.at_write = lambda path: None  # before a write reaches the engine, and before its response returns
 
     def patches(self):
         return (

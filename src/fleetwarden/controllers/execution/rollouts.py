@@ -359,7 +359,7 @@ def _notify_stalled(tx: Tx, record: OutboxRecord, rollout: Rollout) -> None:
         topic="notice",
         actor=record.request.asked_by,
         subject=name,
-        severity="critical" if held_after_job else "warning",
+        severity="critical" if held_after_job else "error" if rollout.unconfirmed else "warning",
         summary=f"{name}: the rollout waits with {rollout.updated} of {rollout.total} updated, because "
         f"{rollout.waiting}; {way_out}",
         detail={**NoticeKind.ROLLOUT.detail(), "action": record.id},

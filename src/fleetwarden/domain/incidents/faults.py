@@ -419,8 +419,8 @@ def _failing(
 
 
 def _is_on_probation(release: Release | None, observed: ObservedService) -> bool:
-    """Whether it serves after one crash, and only its data keeps it from being rolled back."""
-    return bool(release and release.rollback and release.rollback.provisional) and is_healthy(observed)
+    """Whether it has crashed once, and only its data keeps it from being rolled back."""
+    return bool(release and release.rollback and release.rollback.provisional) and not has_failed(observed)
 
 
 def _title(
@@ -569,7 +569,8 @@ def _against_rollback(
         return "It goes back only with the other services of its release", [remedies.inspect(name)]
     if _is_on_probation(release, observed):
         first = remedies.inspect(name, "It is kept if it passes another watch. Read its logs")
-        return "It serves again after one crash, and the earlier revision may not work with its data", [first, *steps]
+        state = "serves" if observed.ready else "is starting"
+        return f"It {state} again after one crash, and the earlier revision may not work with its data", [first, *steps]
     if steps[0].action is Remedy.ROLL_BACK and last is not None and last.failure is not None:
         return "Its last rollback has failed", [remedies.inspect(name), *steps[1:]]
     if steps[0].action is Remedy.ROLL_BACK and last is not None:  # a second one has to name its version

@@ -81,7 +81,8 @@ def snapshot_id(key: str, task: Task) -> str:
 def with_writes(rollout: Rollout, data: Data) -> Rollout:
     """Note that somebody has started an old replica after the copy. Its writes are then not set aside unasked."""
     copied = Task.COPY in rollout.tasks or not data.runs
-    if not (data.started and rollout.release and rollout.stopped and copied) or rollout.resumed or rollout.restoring:
+    known = rollout.resumed or rollout.restoring or Verb.START_ALL in rollout.done_at
+    if known or not (data.started and rollout.release and rollout.stopped and copied):
         return rollout
     note = f"{data.started} was started after the copy, so its data is not restored unasked"
     return replace(rollout, resumed=True, notes=(*rollout.notes, note))
@@ -139,7 +140,8 @@ def after_halt(rollout: Rollout, data: Data, others: Others, now: Micros) -> _Ne
         return tidied or (rollout, None)
     if data.stopping:
         return _stop(rollout, data)
-    return _held(rollout, Stage.RESUME, others) or (replace(rollout, stage=Stage.RESUME), Step(verb=Verb.START_ALL))
+    resuming = replace(rollout, stage=Stage.RESUME, done_at={**rollout.done_at, Verb.START_ALL: now})
+    return _held(rollout, Stage.RESUME, others) or (resuming, Step(verb=Verb.START_ALL))
 
 
 def _tidied(rollout: Rollout, data: Data) -> _Next | None:

@@ -115,6 +115,8 @@ class Container(Record):
         settings, check = configuration.setting_digests(body), config.get("Healthcheck") or {}
         passes = (micros(each["Start"]) for each in health.get("Log") or () if not each["ExitCode"])
         was_healthy, unpaused = max(passes, default=-1) >= micros(state["StartedAt"]), _is_unpaused(state, check)
+        failing = bool(health.get("FailingStreak"))
+        presumed = "healthy" if was_healthy and not failing else "starting"
         return cls(
             id=body["Id"],
             name=body["Name"].removeprefix("/"),
@@ -126,7 +128,7 @@ class Container(Record):
             settings=settings,
             number=int(number) if number.isdecimal() else 0,
             state=state["Status"],
-            health=("healthy" if was_healthy else "starting") if unpaused else health.get("Status", ""),
+            health=presumed if unpaused else health.get("Status", ""),
             was_healthy=was_healthy,
             unpaused=unpaused,
             interactive=bool(config.get("AttachStdin")),
@@ -136,7 +138,7 @@ class Container(Record):
             probe_output=(health.get("Log") or [{}])[-1].get("Output", ""),
             probed=(0, 0) if unpaused else _probed(health, check),
             start_error=" ".join(": ".join(state.get("Error", "").split(": ")[-2:]).split()),
-            failing=bool(health.get("FailingStreak")),
+            failing=failing,
             exit_code=state["ExitCode"],
             oom_killed=state["OOMKilled"],
             created_at=micros(body.get("Created", state["StartedAt"])),
@@ -322,7 +324,7 @@ def is_data_mount(mount: Mapping[str, Any]) -> bool:
 
 
 def _is_unpaused(state: Mapping[str, Any], check: Mapping[str, Any]) -> bool:
-    """After a pause the engine says unhealthy until a probe passes, although none has failed."""
+    """After a pause the engine says unhealthy until a probe passes, although too few have failed."""
     health = state.get("Health") or {}
     unproven = state["Status"] == "running" and health.get("FailingStreak", 0) < (check.get("Retries") or 3)
     return bool(unproven and health.get("Status") == "unhealthy")

@@ -9,23 +9,32 @@ from typing import Any
 
 from fleetwarden.adapters.substrates.docker.compose_files import Declared
 from fleetwarden.adapters.substrates.docker.container import Container, environment_of, is_data_mount
-from fleetwarden.adapters.substrates.docker.image_defaults import Defaults
+from fleetwarden.adapters.substrates.docker.image_defaults import Defaults, defaults_of
 
 __all__ = ["moved_data"]
 
 CHANGES_MAX = 4
+UNKNOWN = "the new image may not find its data: the engine does not show {} volumes and variables"
 
 
-def moved_data(old: Container, defaults: Defaults | None, declared: Declared, image: Mapping[str, Any]) -> str:
-    """The changes in words, or "". `defaults` are the old image's, and `image` is the new one's configuration."""
+def moved_data(old: Container, defaults: Defaults | None, declared: Declared, image: Mapping[str, Any] | None) -> str:
+    """The changes in words, or "". `defaults` are the old image's, and `image` is the new one's configuration.
+
+    Either may be unknown. Without the former, any setting of the container may have come from its image.
+    """
     body = json.loads(old.inspection)
     mounts = {each["Destination"].rstrip("/") for each in body["Mounts"] or () if each["RW"] and is_data_mount(each)}
-    if defaults is None or not mounts:
+    if not mounts:
         return ""
+    if image is None:
+        return UNKNOWN.format("its")
+    inherited = defaults_of(body["Config"]) if defaults is None else defaults
     changes = [
-        *_volumes(body["Config"], defaults, image, mounts),
-        *_variables(body["Config"], defaults, declared, image, mounts),
+        *_volumes(body["Config"], inherited, image, mounts),
+        *_variables(body["Config"], inherited, declared, image, mounts),
     ]
+    if changes and defaults is None:
+        return UNKNOWN.format("the old image's")
     return f"the new image may not find its data: it {', and '.join(changes[:CHANGES_MAX])}" if changes else ""
 
 

@@ -150,7 +150,7 @@ class _Steps:
             return ""
         config = config_of(endpoint.engine.find(f"/images/{image_id}/json"))
         defaults, declared = images.defaults(endpoint, old.image_id), endpoint.compose.declared(old)
-        return "" if config is None else moved_data(old, defaults, declared, config)
+        return moved_data(old, defaults, declared, config)
 
     def _with_latest_probes(self, found: Sequence[Found]) -> list[Found]:
         """They tell a failure of the release from an outage that is reaching all replicas."""
