@@ -24,9 +24,10 @@ SERVICE = {"network_mode": "none", "stop_grace_period": "1s", "volumes": ["data:
 
 @pytest.fixture
 def shop(rig, registry, tmp_path):  # noqa: F811
-    def up(**labels):
+    def up(pre_stop=None, **labels):
         registry.push("shop", "latest", "1")
         web = SERVICE | {"image": registry.shop, "labels": {"fleetwarden.follow": "digest", **labels}}
+        web |= {"pre_stop": [{"command": ["sh", "-c", pre_stop]}]} if pre_stop else {}
         services = {"web": web | {"environment": {"DB_PASSWORD": "hunter2-hunter2"}}, "db": SERVICE | {"image": IMAGE}}
         (tmp_path / "compose.yml").write_text(json.dumps({"services": services, "volumes": {"data": {}}}))
         rig.docker("compose", "-p", "shop", "-f", str(tmp_path / "compose.yml"), "up", "-d")
@@ -57,6 +58,23 @@ def test_a_failed_backup_holds_the_update_with_its_output_until_a_check_finds_it
     check(world)
     await_states(world, "current")
     assert (rig.version("shop-web-1"), in_db(rig, "cat /data/backup")) == ("2", ["1"])
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize("delay_s", [0, 2])
+def test_a_failed_pre_stop_hook_holds_the_update_before_the_stop(world, rig, shop, delay_s):
+    images = shop(pre_stop=f"sleep {delay_s}; test -e /data/space")
+    manage(world)
+    started = rig.started("shop-web-1")
+    update(world, images, "2")
+    await_states(world, "held")
+    assert "pre_stop hook of shop-web-1 exited with code 1, so nothing was replaced" in str(world.ask("/updates"))
+    assert (rig.started("shop-web-1"), world.ask("/quarantines")["items"]) == (started, [])
+    assert sorted(rig.names()) == ["shop-db-1", "shop-web-1"]
+    in_db(rig, "touch /data/space")
+    check(world)
+    await_states(world, "current")
+    assert rig.version("shop-web-1") == "2"
 
 
 @pytest.mark.deep

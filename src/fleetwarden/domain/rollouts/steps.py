@@ -27,7 +27,7 @@ from fleetwarden.domain.rollouts.jobs import Job, next_of_job, open_job
 from fleetwarden.domain.rollouts.members import Others
 from fleetwarden.domain.rollouts.revisions import releases_edit
 from fleetwarden.domain.rollouts.snapshots import Data, after_halt, before_jobs, with_writes
-from fleetwarden.domain.rollouts.versions import DATA_STAYS, NOT_UP, ROLLOUTS, SHARED_OUTAGE, SUPERSEDED
+from fleetwarden.domain.rollouts.versions import BACKUP_FAILED, DATA_STAYS, NOT_UP, ROLLOUTS, SHARED_OUTAGE, SUPERSEDED
 from fleetwarden.domain.specs.rollout import RolloutBlock
 
 __all__ = [
@@ -342,7 +342,8 @@ def _wait_between_replicas(
 
 
 def _old_is_leaving(rollout: Rollout) -> bool:
-    return rollout.drained_old or rollout.stopped_old
+    refused = rollout.halt is not None and rollout.halt.code == BACKUP_FAILED  # by the hook that drains it
+    return (rollout.drained_old and not refused) or rollout.stopped_old
 
 
 def _released(rollout: Rollout) -> Rollout:

@@ -9,6 +9,7 @@ from fleetwarden.adapters.substrates.docker.compose_files import Declared, Hook
 from fleetwarden.adapters.substrates.docker.container import Container
 from fleetwarden.adapters.substrates.docker.operation import Operation
 from fleetwarden.domain.errors import Refused
+from fleetwarden.domain.rollouts.versions import BACKUP_FAILED
 
 __all__ = ["HOOK_S", "post_start", "pre_stop"]
 
@@ -21,11 +22,11 @@ def post_start(operation: Operation, container: Container) -> str:
     return _run(operation, container, "post_start", _declared(operation, container).post_start, HOOK_S)
 
 
-def pre_stop(operation: Operation, container: Container) -> str:
-    """Returns why a hook failed, or ""."""
+def pre_stop(operation: Operation, container: Container, *, may_refuse: bool = False) -> str:
+    """Returns why a hook failed, or "". With `may_refuse`, one that exits with an error raises Refused."""
     hooks = _declared(operation, container).pre_stop if container.state == "running" else ()
     within_s = HOOK_S if container.health != "unhealthy" else max(1, container.stop_timeout_s)
-    return _run(operation, container, "pre_stop", hooks, within_s)
+    return _run(operation, container, "pre_stop", hooks, within_s, may_refuse=may_refuse)
 
 
 def _declared(operation: Operation, container: Container) -> Declared:
@@ -35,7 +36,15 @@ def _declared(operation: Operation, container: Container) -> Declared:
     return declared
 
 
-def _run(operation: Operation, container: Container, kind: str, hooks: Sequence[Hook], within_s: float) -> str:
+def _run(
+    operation: Operation,
+    container: Container,
+    kind: str,
+    hooks: Sequence[Hook],
+    within_s: float,
+    *,
+    may_refuse: bool = False,
+) -> str:
     clock, failed = operation.endpoint.clock, f"the {kind} hook of {container.name}"
     until = clock.monotonic() + min(within_s, operation.left_s / 2)
     for hook in hooks:
@@ -52,5 +61,8 @@ def _run(operation: Operation, container: Container, kind: str, hooks: Sequence[
                 return f"{failed} did not end in time"
             clock.wait(Event(), POLL_S)
         if state["ExitCode"]:
-            return f"{failed} exited with code {state['ExitCode']}"
+            reason = f"{failed} exited with code {state['ExitCode']}"
+            if may_refuse:
+                raise Refused(f"{reason}, so nothing was replaced", code=BACKUP_FAILED)
+            return reason
     return ""

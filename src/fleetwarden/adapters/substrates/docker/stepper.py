@@ -37,6 +37,7 @@ from fleetwarden.domain.errors import NotCalled, Refused, Retryable
 from fleetwarden.domain.redaction import LAST_OUTPUT
 from fleetwarden.domain.rollout_state import SNAPSHOT_VERBS, Halt, Rollout, Step, Verb
 from fleetwarden.domain.rollouts.revisions import DEFINITION
+from fleetwarden.domain.rollouts.applications import application_of
 from fleetwarden.domain.rollouts.steps import Copy, Life, Replica, View
 from fleetwarden.domain.rollouts.versions import NOT_UP, ROLLOUTS, SNAPSHOT, SUPERSEDED, UNRESTORED
 from fleetwarden.domain.specs.follow import Track
@@ -352,9 +353,16 @@ class _Steps:
         elif step.verb is Verb.DRAIN and chosen is not None:
             if new is not None and not step.new and new.serving:
                 recreate.admit(self.operation, new.id)
-            self._in_background(chosen.id, lambda operation: hooks.pre_stop(operation, chosen))
+            may_refuse = chosen.serving and not step.new and self._can_be_held()
+            self._in_background(chosen.id, lambda operation: hooks.pre_stop(operation, chosen, may_refuse=may_refuse))
         elif step.verb in (Verb.STOP, Verb.KILL) and chosen is not None:
             self._stop(chosen, in_place=new is None, at_once=step.verb is Verb.KILL)
+
+    def _can_be_held(self) -> bool:
+        """Whether it is a deploy of which nothing has run. After that, stopping halfway is the greater risk."""
+        rollout, application = self._rollout, application_of(self._call.request)
+        first = application is None or application.names[0] == self._call.request.target
+        return self._kind == Kind.DEPLOY and first and not (rollout.jobs or rollout.replaced or rollout.start_first)
 
     def _in_background(self, name: str, call: Callable[[Operation], str | None]) -> None:
         deadline = self._endpoint.clock.monotonic() + BACKGROUND_S
