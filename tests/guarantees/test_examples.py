@@ -628,3 +628,29 @@ def test_a_start_after_one_crash_does_not_advise_the_rollback_of_a_migration():
     result = outcome(single(COMPOSE, replace(APP, released_by="follow"), *events))
     assert result.builds == [2]
     assert not [each["text"] for each in result.messages if "Approve the rollback" in each["text"]]
+
+
+def test_a_queue_that_has_started_after_a_job_goes_back_with_a_member_that_never_serves():
+    story = application((3, "release", "web", 0, "mute"), job=True)
+    db, web, *others = story.shapes
+    web = replace(web, rollout=(*web.rollout, ("order", "start-first")))
+    with SimulatedWorld(story := replace(story, shapes=(db, web, *others))) as world:
+        history = History(story, world.start())
+        assert history.play() == [], history.oracle.trace()
+        assert [run.build.number for name in ("web", "queue") for run in world.runs(name)] == [1, 1]
+
+
+def test_an_image_that_swarm_has_failed_to_pull_twice_waits_for_a_person():
+    def deploys():
+        return sum(each["kind"] == "deploy_service" for each in world.get("/actions")["items"])
+
+    shape = replace(WEB, released_by="follow")
+    with SimulatedWorld(single(SWARM, shape)) as world:
+        world.start().managed.has_layers = False
+        world.begin(Event(0, "release", "web"), Build(2))
+        world.wait(4000)
+        assert (deploys(), "then run fleetwarden updates check" in str(world.get("/updates"))) == (2, True)
+        world.managed.has_layers = True
+        world.command("updates", "check")
+        world.wait(120)
+        assert [run.build.number for run in world.runs("web") if run.ready] == [2]

@@ -98,6 +98,7 @@ class Engine:
         self.now, self.applications, self.registry = now, applications, registry
         self.images, self.tags, self.events, self.reachable = set(), {}, [], True
         self.powered, self.loses_power_at_stop = True, False
+        self.has_layers = True  # else its registry serves only manifests
         self.serial, self.declared = count(1), dict.fromkeys(applications, Build())
 
     def request(self, method, path, body, query):
@@ -107,6 +108,10 @@ class Engine:
         collection, name, verb = re.fullmatch(rf"/(\w+)(?:/(.+?))??(?:/({verbs}))?", path).groups()
         handler = getattr(self, "_".join(filter(None, (method.lower(), collection, verb))))
         return handler(name, body, query)
+
+    @property
+    def can_pull(self):
+        return self.registry.available and self.has_layers
 
     def pull(self, reference):
         self.images.add(image := self.registry.resolve(reference))
@@ -133,6 +138,9 @@ class Engine:
     def end_edit(self, shape):
         if not self.applications[shape.name].faults & {"stop", "pause", "remove"}:
             self.begin_edit(shape)
+
+    def get_distribution_json(self, name, *_):
+        return {"Descriptor": {"digest": self.registry.resolve(name)}}
 
     def get_images_json(self, name, *_):
         image = self.image_id(name)

@@ -34,10 +34,8 @@ class Task:
             self.state, self.error = "pending", "no suitable node (1 node not available for new tasks)"
         elif now < self.starts_at:
             return
-        elif engine.registry.available or container["Image"].partition("@")[2] in engine.images:
-            image = (
-                engine.pull(container["Image"]) if engine.registry.available else engine.image_id(container["Image"])
-            )
+        elif (pulls := engine.can_pull) or container["Image"].partition("@")[2] in engine.images:
+            image = engine.pull(container["Image"]) if pulls else engine.image_id(container["Image"])
             self.state, self.error = "starting", ""
             self.process = engine.launch(self.service.application.shape.name, image, container["Env"])
             self.changed_at = now

@@ -154,7 +154,7 @@ CORRECTIONS = (
     Correction(
         code="skipped_safeguard",
         release="0.4.0",
-        wrong="a deploy could skip a pruned migration job or Watchtower's hook, ignore a failed hook, or leave its data behind",
+        wrong="a deploy could skip a pruned migration job or a hook, ignore a failed hook, or leave its data behind",
         right="it waits for a person",
         affects=_runs_containers,
     ),

@@ -142,7 +142,12 @@ def _absent(history: History, follower: Follower, digests: Collection[str], requ
         return None if follower.observed.status is ServiceStatus.UP else Attempt(stage=Stage.UNDONE, reason=reason)
     if last.failure is not None and last.cause is FailureCause.NOT_PULLED:
         reason, until = f"{history.service} could not pull it: {last.failure.text[:300]}", last.failure.at + PULL_AGAIN
-        waits = requested_at < last.failure.at and follower.observed.observed_at < until
+        if requested_at >= last.failure.at:
+            return None
+        if sum(each.revision.version == last.revision.version for each in deploys if each.cause is last.cause) > 1:
+            again = "each try may stop its replicas, so fix that and then run fleetwarden updates check"
+            return Attempt(stage=Stage.NOT_PULLED, reason=f"{reason}; {again}")
+        waits = follower.observed.observed_at < until
         return Attempt(stage=Stage.NOT_PULLED, reason=reason, until=until) if waits else None
     if last.phase is Phase.WATCHING and follower.observed.reverted:  # its watch is about to fail
         return Attempt(stage=Stage.IN_PROGRESS, reason="it is being watched")

@@ -49,6 +49,11 @@ class Progress(Record):
         return self.release.phase is not Phase.CANCELLED if self.rollout is None else self.rollout.halt is None
 
     @property
+    def has_passed(self) -> bool:
+        """Whether a new replica has been ready."""
+        return self.is_complete or (self.rollout is not None and any(self.rollout.replaced.values()))
+
+    @property
     def has_failed(self) -> bool:
         return self.release is not None and self.release.failure is not None and self.release.phase is not Phase.KEPT
 
@@ -61,6 +66,7 @@ class Others(Record):
     changed: bool = False  # one has begun a job or a replica
     stopped: bool = False  # one has stopped for a snapshot
     served: bool = False  # see `Rollout.has_served`
+    unproven: str = ""  # after a job, one whose health check has yet to pass for this one, which has none
     failed: str = ""  # the name of one
     cancelled: str = ""
     absent: str = ""  # one that should have begun
@@ -76,6 +82,7 @@ def others_of(application: Application, name: str, progress: Mapping[str, Progre
     migrated = bool(jobs or (mine is not None and mine.jobs))
     stopped, served = any(each.stopped_at for each in rollouts), any(each.has_served for each in rollouts)
     earlier = application.members[: application.members.index(own)]
+    beside = own.behind if migrated and not application.stops_for_s else ()  # its old code may fail on the new schema
 
     def hold(stage: Stage) -> str:
         for member, its in others.items():
@@ -90,8 +97,7 @@ def others_of(application: Application, name: str, progress: Mapping[str, Progre
             idle = stage > Stage.REPLACE and its.rollout is not None and not its.rollout.stopped
             if member.stepped and awaited and not idle and (its.stage < stage or in_turn):
                 return f"waiting for {member.name} to {_TASKS[its.stage]}"
-        behind = own.behind if application.stops_for_s or not migrated else ()
-        first = {*own.after, *behind} if stage is Stage.REPLACE else set()
+        first = {*own.after, *(() if beside else own.behind)} if stage is Stage.REPLACE else set()
         left = {
             each: its for each, its in others.items() if not (stopped and served and its.release and not its.is_rolling)
         }
@@ -106,6 +112,7 @@ def others_of(application: Application, name: str, progress: Mapping[str, Progre
         holds={stage: reason for stage in Stage if stage is not Stage.PULL and (reason := hold(stage))},
         jobs=jobs,
         changed=any(each.jobs or each.replacing for each in rollouts),
+        unproven=next((each.name for each, its in others.items() if each.name in beside and not its.has_passed), ""),
         failed=next((each.name for each, its in others.items() if its.has_failed), ""),
         cancelled=next(ended, "") or next(halting, ""),
         stopped=stopped,

@@ -401,7 +401,8 @@ class _Replacement:
         leaving = _old_is_leaving(self._rollout) or (started and not self._rollout.start_first)
         halt = self._rollout.halt
         old_failed = not _is(old, Life.READY, Life.STARTING) and (halt is None or halt.code != TARGET_CHANGED)
-        serves_alone = self._is_ready() and (leaving or old_failed)
+        unproven = self._situation.others.unproven
+        serves_alone = self._is_ready() and (leaving or old_failed) and not unproven
         halts = halt is not None and not serves_alone
         held = self._situation.held and not (leaving or serves_alone or self._rollout.protected)
         stays = started and (self._irreversible or self._was_stopped_with_data())
@@ -419,8 +420,9 @@ class _Replacement:
             if new is not None and new.busy:
                 return self._wait("its start hook")
             return self._first(None if self._rollout.start_first or old is None else (old, False), then=Verb.START)
-        if self._awaits and not self._is_ready() and not halts:
-            return self._wait("it to become ready" + (f" ({new.detail})" if new and new.unreachable else ""))
+        if (unproven or (self._awaits and not self._is_ready())) and not halts:
+            doubt = f" ({new.detail})" if new and new.unreachable else ""
+            return self._wait(f"{unproven or 'it'} to become ready{doubt}")
         return self._first(None if old is None else (old, False), then=Verb.COMMIT)
 
     def _was_stopped_with_data(self) -> bool:
@@ -563,9 +565,8 @@ def settled(rollout: Rollout, outcome: Outcome | None, now: Micros) -> Rollout:
 def _settled_aside(rollout: Rollout, step: Step, outcome: Outcome) -> Rollout:
     """A step of a job or snapshot. What a failed cleanup leaves harms nobody, and a repair follows a failed start."""
     if step.verb is Verb.START_ALL:
-        return replace(
-            rollout, stopped=(), notes=(*rollout.notes, outcome.detail[:600] or "its old replicas run again")
-        )
+        note = outcome.detail[:600] or "its old replicas run again" * bool(set(rollout.stopped) - set(rollout.replaced))
+        return replace(rollout, stopped=(), notes=(*rollout.notes, *filter(None, [note])))
     if outcome.ok:
         return rollout
     if step.verb in (Verb.END_JOB, Verb.TIDY):

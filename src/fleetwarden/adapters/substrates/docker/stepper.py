@@ -36,8 +36,8 @@ from fleetwarden.domain.availability.crash_loops import outlasts
 from fleetwarden.domain.errors import NotCalled, Refused, Retryable
 from fleetwarden.domain.redaction import LAST_OUTPUT
 from fleetwarden.domain.rollout_state import SNAPSHOT_VERBS, Halt, Rollout, Step, Verb
-from fleetwarden.domain.rollouts.revisions import DEFINITION
 from fleetwarden.domain.rollouts.applications import application_of
+from fleetwarden.domain.rollouts.revisions import DEFINITION
 from fleetwarden.domain.rollouts.steps import Copy, Life, Replica, View
 from fleetwarden.domain.rollouts.versions import NOT_UP, ROLLOUTS, SNAPSHOT, SUPERSEDED, UNRESTORED
 from fleetwarden.domain.specs.follow import Track
