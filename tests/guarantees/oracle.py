@@ -317,8 +317,9 @@ class Oracle:
             shape.name,
             "ends on another build",
         )
-        waits = [str(self.world.get(f"/services/{name}/rollout")) for name in names]
-        deadlock = all(any(f"waiting for {other} to" in each for other in names) for each in waits)
+        valid = not any("invalid_entry" in self._kinds(name) for name in names)  # else the API has no such service
+        waits = [str(self.world.get(f"/services/{name}/rollout")) for name in names if valid]
+        deadlock = valid and all(any(f"waiting for {other} to" in each for other in names) for each in waits)
         self._require(not deadlock, "split_application", shape.name, "and its members wait for each other")
         if kinds == {"release", "plane_outage"} and not self.story.shape(shape.image_of).pause_s:
             first = [{run.build: at for at, runs in reversed(self._states[name]) for run in runs} for name in names]
@@ -339,7 +340,7 @@ class Oracle:
         own = [each for each in actions if each["target"] == owner.name and each["kind"] != "restart_service"]
         reverted = own and all("ran its job" in each["detail"] and "was restored" in each["detail"] for each in own)
         if reverted and self._is_behind_its_job(owner.name) and ("reversible", True) not in owner.rollout:
-            told = any(owner.name in _members(each) for each in self._open_incidents())
+            told = any(_members(each) & set(self.story.application(owner.name)) for each in self._open_incidents())
             self._require(
                 told or self._kinds(owner.name, 0) & DELIBERATE, "wrong_migration", owner.name, "is unchecked"
             )

@@ -169,7 +169,7 @@ def next_step(kind: str, rollout: Rollout, view: View, situation: Situation) -> 
     rollout = rollout if view.data is None else with_writes(rollout, view.data)
     if view.failure is not None:
         rollout = halted(rollout, view.failure.code, view.failure.reason)
-    if kind != Kind.ROLLBACK:  # there is nothing better to return to
+    if kind != Kind.ROLLBACK and rollout.halt is None:  # there is nothing better to return to
         rollout = _after_failures(rollout, view, situation)
     if rollout.replica:
         if (replica := next((each for each in view.replicas if each.id == rollout.replica), None)) is not None:

@@ -106,6 +106,7 @@ class Findings(Record, omit_defaults=True):
     checks: Mapping[str, CheckState] = {}
     restarts: Mapping[str, int] = {}
     crashes: int = 0
+    excused: bool = False  # a crash was not counted, as in the outage of a dependency
     overdue: bool = False  # it was reported for having no ready replica at the end of its window
     aborted: bool = False  # by a person; only in watches from before schema 0022
     partial: bool = False  # its version runs on some replicas only, so it can fail and cannot be verified
@@ -353,7 +354,8 @@ def with_crashes(watch: DeployWatch, probe: Probe, observed: ObservedService | N
             f", {crashes} crashes in all" if crashes > 1 else ""
         )
         probe = replace(probe, sight=Sight.DOWN, detail=detail[:DETAIL_MAX])
-    return probe, replace(before, restarts=restarts, crashes=crashes)
+    excused = before.excused or (bool(risen) and probe.at < watch.grace_until)
+    return probe, replace(before, restarts=restarts, crashes=crashes, excused=excused)
 
 
 def _because(instances: Sequence[ObservedInstance]) -> str:
@@ -428,7 +430,8 @@ def verdict(watch: DeployWatch, now: Micros, checks: Sequence[SignalCheck] = ())
     seen_at = max((probe.at for probe in watch.probes if probe.sight is not Sight.BLIND), default=0)
     if not watch.serves or (watch.last is Sight.BLIND and now - seen_at >= BLIND_MAX):
         return _interrupted(f"no replica was known to be ready when the watch ended ({watch.probes[-1].detail})")
-    if now < watch.grace_until and 2 * watch.healthy < watch.made:  # its own failures would have been excused
+    troubled = watch.findings.excused or 2 * watch.healthy < watch.made
+    if now < watch.grace_until and troubled:  # its own failures would have been excused
         return _interrupted("a dependency kept failing until the watch ended")
     if silent := [check.signal for check in checks if check.signal not in watch.judged]:
         reason = f"no value of {', '.join(silent)} since the action was within bounds: the version could not be judged"
