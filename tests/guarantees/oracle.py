@@ -225,7 +225,9 @@ class Oracle:
         """Whether waiting longer is not needed to judge guarantee 3."""
         calm = all(self._is_as_declared(each, 160) or self._kinds(each.name) & DELIBERATE for each in self._services)
         pending = ("/incidents?state=open", "/watches?state=running", "/actions?state=running")
-        return calm and not any(self.world.get(path)["items"] for path in pending)
+        if not calm or any(self.world.get(path)["items"] for path in pending):
+            return False
+        return all(each["state"] != "waiting" for each in self.world.get("/updates")["items"])
 
     def is_settling(self):
         """Whether a release that had to wait for others is under way, or a service has only just recovered."""
@@ -287,6 +289,11 @@ class Oracle:
             > 1
             < len(self.story.application(name))
         )
+
+    def _may_be_split(self, name):
+        """The build of a member without a replica cannot be seen."""
+        others = (each for each in self.story.application(name) if each != name)
+        return self._is_split(name) or not all(map(self.world.runs, others))
 
     def _is_behind_its_job(self, name):
         """It runs an earlier build than a migration job has, and nothing says that this is safe."""
@@ -561,7 +568,7 @@ class Oracle:
         pulled = self.story.platform == KUBERNETES and shape.released_by == "follow" and state == "none"
         unjudged = unjudged and not (pulled and any(name in _failing(each) for each in incidents))
         self._require(not unjudged or state in ("paused", "pending"), "unjudged", name, f"keeps crashing in {bad}")
-        if offered and "rollout" not in self._kinds(name, 0) and not self._is_split(name):
+        if offered and "rollout" not in self._kinds(name, 0) and not self._may_be_split(name):
             steady = self._is_as_declared(shape, 2 * WATCH_S + 60) and len(self.world.runs(name)) >= self._needed(shape)
             self._require(not steady, "disagreement", name, "has served for two watches, and a rollback is offered")
 
@@ -588,7 +595,7 @@ class Oracle:
             ]
             self._require(
                 not stale
-                or self._is_split(name)
+                or self._may_be_split(name)
                 or self._is_behind_its_job(name)
                 or ("registry_outage" in kinds and self._is_undeclared(shape)),
                 "stale_incident",

@@ -623,10 +623,11 @@ def test_a_declared_version_that_cannot_be_pulled_keeps_its_incident():
     assert not any(each["resolved"] for each in result.messages)
 
 
-def test_a_start_after_one_crash_does_not_advise_the_rollback_of_a_migration():
-    events = (3, "release", 0, "migrates"), (150, "crash", 0, 1), (250, "power_cut", 72)
+@pytest.mark.parametrize(("then", "build"), [((250, "power_cut", 72), 2), ((250, "release", 0, "good"), 3)])
+def test_a_start_after_one_crash_does_not_advise_the_rollback_of_a_migration(then, build):
+    events = (3, "release", 0, "migrates"), (150, "crash", 0, 1), then
     result = outcome(single(COMPOSE, replace(APP, released_by="follow"), *events))
-    assert result.builds == [2]
+    assert result.builds == [build]
     assert not [each["text"] for each in result.messages if "Approve the rollback" in each["text"]]
 
 

@@ -92,7 +92,7 @@ def situations(
             remedy=target,
             rollback=_rollback(history) if judged else None,
             superseded=release is not None and history.latest is not None and _supersedes(history.latest, release),
-            shared=_shared_approval(tx, release),
+            shared=_shared_approval(tx, release, files.fleet.services),
             application=next((each.application for each in (history.rolling, history.watched) if each), ""),
             unconfirmed=() if rollout is None else rollout.unconfirmed,
             restore_stalled=rollout is not None and rollout.restoring and rollout.needs_person,
@@ -113,12 +113,13 @@ def _recently_failed(tx: Tx) -> set[str]:
     return {each.subject for each in recent if any(service.name == each.subject for service in each.services)}
 
 
-def _shared_approval(tx: Tx, release: Release | None) -> ActionApproval | None:
+def _shared_approval(tx: Tx, release: Release | None, declared: Collection[str]) -> ActionApproval | None:
     if release is None or not (release.application and release.runs and release.undecided):
         return None
     rollbacks = (each.rollback for each in parts_of(tx, release.application, release.members).values())
     asked = (tx.approvals.get(each.approval_seq) for each in rollbacks if each and each.approval_seq)
-    return next((each for each in asked if each.status is ApprovalState.PENDING), None)
+    pending = (each for each in asked if each.status is ApprovalState.PENDING)
+    return next((each for each in pending if each.request.target in declared), None)
 
 
 def _is_granted(approval: ActionApproval) -> bool:

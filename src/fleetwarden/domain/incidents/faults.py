@@ -500,7 +500,9 @@ def _approvals(situation: Situation) -> list[ActionApproval]:
     useful = [each for each in situation.approvals if each.request.kind in REPAIRS or each.id == ref]
     if judge(None, situation.observed).is_known:  # the grant of an obsolete one would be refused
         useful = [each for each in useful if not still_needed(each.request, situation.service, situation.observed)]
-    if isinstance(situation.remedy, NoRollback) and situation.remedy.outlook in (Outlook.DONE, Outlook.SUPERSEDED):
+    outlook = situation.remedy.outlook if isinstance(situation.remedy, NoRollback) else None
+    replaced = situation.running is not None and situation.running.kind == Kind.DEPLOY
+    if replaced or outlook in (Outlook.DONE, Outlook.SUPERSEDED):
         useful = [each for each in useful if each.request.kind != Kind.ROLLBACK or each.request.is_manual]
     return sorted(useful, key=lambda each: (each.request.kind != Kind.ROLLBACK, each.id != ref))
 

@@ -433,6 +433,8 @@ def verdict(watch: DeployWatch, now: Micros, checks: Sequence[SignalCheck] = ())
     troubled = watch.findings.excused or 2 * watch.healthy < watch.made
     if now < watch.grace_until and troubled:  # its own failures would have been excused
         return _interrupted("a dependency kept failing until the watch ended")
+    if watch.kind == RECOVERY and watch.findings.excused:
+        return _interrupted("it crashed again, perhaps because a dependency failed")
     if silent := [check.signal for check in checks if check.signal not in watch.judged]:
         reason = f"no value of {', '.join(silent)} since the action was within bounds: the version could not be judged"
         return WatchVerdict(status=WatchStatus.UNOBSERVED, reason=reason)
