@@ -613,7 +613,7 @@ class Oracle:
         unexplained = "power_cut" in self._kinds("", 0) and not all(self.story.shape(n).restart_policy for n in names)
         used = sum((each["kind"], each["target"]) == ("restart_service", shape.name) for each in actions)
         unrepaired = frozen or "restart" in asks or used >= self.story.restarts_per_hour or unexplained
-        held = (behind and (frozen or "deploy" in asks)) or (restarted and unrepaired)
+        held = (behind and (frozen or unexplained or "deploy" in asks)) or (restarted and unrepaired)
         # How many old tasks a failing update spares depends on its timing.
         chance = self.story.platform == SWARM and not behind
         chance = chance and all(each["source"] == "operator" for each in actions if each["target"] in names)

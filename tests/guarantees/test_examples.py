@@ -655,3 +655,20 @@ def test_an_image_that_swarm_has_failed_to_pull_twice_waits_for_a_person():
         world.command("updates", "check")
         world.wait(120)
         assert [run.build.number for run in world.runs("web") if run.ready] == [2]
+
+
+def test_no_member_migrates_while_the_one_with_the_snapshot_is_stopped():
+    events = (3, "stop", "web", 400), (70, "release", "web", 0, "migrates")
+    with SimulatedWorld(story := application(*events, job=True, snapshot=True)) as world:
+        history = History(story, world.start())
+        assert history.play() == [], history.oracle.trace()
+        assert [each.get("schema") for each in world.managed.volumes.values()] == [0]
+        assert [run.build.number for name in ("web", "queue") for run in world.runs(name)] == [2, 2]
+
+
+def test_a_newer_image_does_not_end_a_rollout_halfway_after_its_job():
+    events = (3, "release", "web", 0, "migrates"), (34, "plane_outage", "", 100), (90, "release", "web", 0, "good")
+    story = application(*events, job=True)
+    db, web, *others = story.shapes
+    result = outcome(replace(story, shapes=(db, replace(web, replicas=3), *others)))
+    assert (result.builds, [each["text"] for each in result.messages if "cancelled" in each["text"]]) == ([3], [])

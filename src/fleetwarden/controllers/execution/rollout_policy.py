@@ -44,9 +44,8 @@ def under_policy(
         return rollout, "the registry cannot be read", ""
     if halt := _with_others(context.tx, record, rollout, others):
         return steps.halted(rollout, halt.code, halt.reason), "", ""
-    owed = (
-        rollout.jobs or rollout.stopped or others.changed or others.stopped
-    ) and not rollout.replaced  # its old replicas may no longer work
+    changed = rollout.jobs or rollout.stopped or others.changed or others.stopped  # so old replicas may no longer work
+    owed = changed and not (rollout.replaced and (rollout.until or rollout.paused_by or rollout.needs_person))
     if reason := _withdrawn(record, rollout, service) or (not owed and _no_longer_offered(context.tx, record, rollout)):
         return steps.halted(rollout, SUPERSEDED, reason), "", ""
     if service.mode is not Mode.LIVE:

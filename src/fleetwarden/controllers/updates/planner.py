@@ -185,10 +185,12 @@ class UpdatePlanner:
     def _stays_behind(self, member: Candidate) -> bool:
         """Whether its user keeps it from this update, or has policy put it after the verdict on another service."""
         follower, request = member.follower, self._request_of(member.follower, member.update)
-        if request.dry_run or follower.service.mode != "live" or follower.observed.job or self._is_pinned(follower):
+        if request.dry_run or follower.service.mode != "live" or follower.observed.job:
             return True
+        if self._is_pinned(follower) or not _is_running(follower):  # the others must not go without its copy
+            return not (follower.service.rollout.before or follower.service.rollout.snapshot)
         block = precheck(self._context, request)[1]
-        return not _is_running(follower) or (block is not None and block.cause is Cause.UNVERIFIED)
+        return block is not None and block.cause is Cause.UNVERIFIED
 
     def _may_go(self, members: list[Candidate]) -> bool:
         """Whether nothing holds any of them. The first is then the one to propose, and has its request."""

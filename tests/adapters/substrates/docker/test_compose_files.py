@@ -13,6 +13,7 @@ from tests.acceptance.cli.world import eventually
 from tests.adapters.substrates.docker.test_containers import succeeds
 from tests.adapters.substrates.docker.test_revisions import act
 from tests.docker_rig import IMAGE, NEXT_IMAGE, PROBE
+from tests.trial.waiting import wait_for
 
 pytestmark = pytest.mark.needs("docker")
 HOOKED = {"post_start": [{"command": ["sh", "-c", "echo $$VERSION >/tmp/hooked"]}]}
@@ -160,7 +161,7 @@ def test_no_request_to_the_service_name_fails_in_a_start_first_deploy(bench, rig
     eventually(lambda: bench.see(bench.service()).unconfirmed == "")  # Compose can time out on a busy machine
     eventually(responses)
     succeeds(bench.act(Kind.DEPLOY, bench.service(), version=NEXT_IMAGE, left_s=600))
-    eventually(lambda: responses()[-20:] == ["2"] * 20)
+    wait_for(lambda: responses()[-20:] == ["2"] * 20, lambda: f"{responses()[-9:]} {rig.docker('top', 'web-client-1')}")
     counts = Counter(responses())
     assert counts.keys() == {"1", "2"}, counts
 

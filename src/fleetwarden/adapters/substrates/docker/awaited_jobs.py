@@ -39,7 +39,10 @@ def awaited_jobs(
     runnable, skipped = [], []
     for name in names:
         containers, image = project.get(name, ()), files.jobs.get(name, "")
-        same = any(_has_image_of(own, each) for each in containers) or same_tag(image, files.image or own.version)
+        later = (each for each in containers if each.created_at > own.created_at and labels.ACTION not in each.labels)
+        edited = any(not same_tag(image, each.version) for each in later)  # the files, since they were read
+        named = not edited and same_tag(image, files.image or own.version)
+        same = named or any(_has_image_of(own, each) for each in containers)
         if name in brought or (same and (containers or not files.problem)):
             runnable.append(name)
         elif same:
