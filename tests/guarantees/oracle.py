@@ -538,6 +538,7 @@ class Oracle:
             if message["service"] == shape.name and "no good version" in message["text"]:
                 build, since = self._last_proven(shape, at)
                 failed_since = self._kinds(shape.name, since, at) - {*RELEASES, *HARMLESS, "clear"}
+                failed_since |= self._kinds_needed(shape.name, since, at) & {"remove"}  # no build works without it
                 self._require(not build or failed_since, "wrong_target", shape.name, "has no rollback target")
 
     def _runs_at(self, shape, at):
