@@ -537,7 +537,8 @@ class Oracle:
         for at, message in self.world.messages:
             if message["service"] == shape.name and "no good version" in message["text"]:
                 build, since = self._last_proven(shape, at)
-                failed_since = self._kinds(shape.name, since, at) - {*RELEASES, *HARMLESS, "clear"}
+                kinds = {kind for name in self.story.application(shape.name) for kind in self._kinds(name, since, at)}
+                failed_since = kinds - {*RELEASES, *HARMLESS, "clear"}
                 failed_since |= self._kinds_needed(shape.name, since, at) & {"remove"}  # no build works without it
                 self._require(not build or failed_since, "wrong_target", shape.name, "has no rollback target")
 
@@ -614,7 +615,10 @@ class Oracle:
         unexplained = "power_cut" in self._kinds("", 0) and not all(self.story.shape(n).restart_policy for n in names)
         used = sum((each["kind"], each["target"]) == ("restart_service", shape.name) for each in actions)
         unrepaired = frozen or "restart" in asks or used >= self.story.restarts_per_hour or unexplained
-        held = (behind and (frozen or unexplained or "deploy" in asks)) or (restarted and unrepaired)
+        jobs = any(each.job and each.image_of and ("jobs", "run") not in shape.rollout for each in self.story.shapes)
+        held = (behind and (frozen or unexplained or "deploy" in asks or (jobs and self._awaits_deploy()))) or (
+            restarted and unrepaired
+        )
         # How many old tasks a failing update spares depends on its timing.
         chance = self.story.platform == SWARM and not behind
         chance = chance and all(each["source"] == "operator" for each in actions if each["target"] in names)
@@ -628,6 +632,9 @@ class Oracle:
             waits and first != shape.name and any(shape.name in _members(x) for x in self._open_incidents())
         )
         self._require(held or chance or (paged and self._kept_failing(names)), "worse_than_twin", shape.name, text)
+
+    def _awaits_deploy(self):
+        return any(each["kind"] == "deploy_service" for each in self.world.get("/approvals?state=pending")["items"])
 
     def _kept_failing(self, names):
         """Whether a release that migrated then failed in a way that policy rolls back. One restarted crash does not."""

@@ -94,6 +94,7 @@ class UpdateController:
         services = [fleet.services[name] for name in names]
         seen = self._observed(services, now, requested_at)
         found = {service.name: follower_of(service, seen.get(service.name)) for service in services}
+        found |= {name: _of_invalid(before[name]) for name in files.fleet.invalid.keys() & before.keys()}
         by_repository: dict[str, list[Follower]] = defaultdict(list)
         for follower in _followers(found):
             by_repository[follower.reference.repository].append(follower)
@@ -157,6 +158,7 @@ class UpdateController:
                 for name, (at, reason, times) in self._refused.items()
                 if requested_at <= at > tx.now() - min(times, REFUSALS_MAX) * REFUSED_FOR
             }
+            refused |= _beside_invalid(found, context.configuration.fleet)
             planner = UpdatePlanner(context, self._deferrals, self._request, unready, refused, requested_at)
             return planner.plan(_followers(found), repositories, before)
 
@@ -228,6 +230,21 @@ def _parts(request: ActionRequest, fleet: Fleet) -> dict[str, ActionRequest]:
 
 def _followers(found: Mapping[str, Follower | Update]) -> list[Follower]:
     return [each for each in found.values() if isinstance(each, Follower)]
+
+
+def _of_invalid(last: Update) -> Update:
+    reason, command = "its entry is invalid", "fleetwarden status"
+    return replace(last, state=UpdateState.ERROR, available="", reason=reason, until=None, approval="", command=command)
+
+
+def _beside_invalid(found: Mapping[str, Follower | Update], fleet: Fleet) -> dict[str, tuple[UpdateState, str]]:
+    """An entry that cannot be read may declare the backup of the application that shares its image."""
+    invalid = {each.repository: name for name in fleet.invalid if isinstance(each := found.get(name), Update)}
+    return {
+        each.service.name: (UpdateState.WAITING, f"it may move with {name}, whose entry is invalid")
+        for each in _followers(found)
+        if each.observed.application and (name := invalid.get(each.reference.repository))
+    }
 
 
 def _longest(services: Sequence[Service]) -> Micros:
