@@ -468,7 +468,7 @@ class Oracle:
                 )
 
     def _check_quiet(self, shape, actions):
-        if set(self._settled) >= {shape.name, *self.story.dependencies(shape.name)}:
+        if set(self._settled) >= {*self.story.application(shape.name), *self.story.dependencies(shape.name)}:
             later = [
                 each["kind"]
                 for each in actions
@@ -615,10 +615,11 @@ class Oracle:
         unexplained = "power_cut" in self._kinds("", 0) and not all(self.story.shape(n).restart_policy for n in names)
         used = sum((each["kind"], each["target"]) == ("restart_service", shape.name) for each in actions)
         unrepaired = frozen or "restart" in asks or used >= self.story.restarts_per_hour or unexplained
+        blind = any("lost_route" in self._kinds(each) for name in names for each in self.story.application(name))
         jobs = any(each.job and each.image_of and ("jobs", "run") not in shape.rollout for each in self.story.shapes)
-        held = (behind and (frozen or unexplained or "deploy" in asks or (jobs and self._awaits_deploy()))) or (
-            restarted and unrepaired
-        )
+        held = (
+            behind and (frozen or blind or unexplained or "deploy" in asks or (jobs and self._awaits_deploy()))
+        ) or (restarted and unrepaired)
         # How many old tasks a failing update spares depends on its timing.
         chance = self.story.platform == SWARM and not behind
         chance = chance and all(each["source"] == "operator" for each in actions if each["target"] in names)

@@ -57,7 +57,7 @@ def test_the_guarantees_hold_through_several_releases(seeds):
     [
         pytest.param(range(12), marks=pytest.mark.slow),
         *(pytest.param(range(first, first + 50), marks=pytest.mark.deep) for first in range(12, 212, 50)),
-        pytest.param((259, 298, 346, 359, 406, 451, 462, 483), marks=pytest.mark.deep),
+        pytest.param((259, 298, 346, 359, 406, 451, 462, 483, 595, 716, 724, 732, 742, 835), marks=pytest.mark.deep),
     ],
     ids=str,
 )

@@ -45,7 +45,9 @@ def under_policy(
     if halt := _with_others(context.tx, record, rollout, others):
         return steps.halted(rollout, halt.code, halt.reason), "", ""
     changed = rollout.jobs or rollout.stopped or others.changed or others.stopped  # so old replicas may no longer work
-    owed = changed and not (rollout.replaced and (rollout.until or rollout.paused_by or rollout.needs_person))
+    paused = rollout.replaced and (rollout.until or rollout.paused_by or rollout.needs_person)
+    stuck = rollout.replica and rollout.needs_person and not rollout.blind
+    owed = changed and not (paused or stuck)
     if reason := _withdrawn(record, rollout, service) or (not owed and _no_longer_offered(context.tx, record, rollout)):
         return steps.halted(rollout, SUPERSEDED, reason), "", ""
     if service.mode is not Mode.LIVE:

@@ -618,7 +618,8 @@ def _way_out(situation: Situation, current: str) -> list[NextStep]:
         return [remedies.roll_back(name, remedy.name, current)]
     if remedy is not None and remedy.outlook is Outlook.UNRESTORABLE:
         return [remedies.inspect(name, f"It cannot be rolled back: {clipped(remedy.reason, TEXT_MAX)}")]
-    stuck = remedy is None or remedy.outlook is Outlook.ESCALATE
+    stopped = situation.observed is not None and situation.observed.presence is Presence.STOPPED_BY_OTHER
+    stuck = not stopped and (remedy is None or remedy.outlook is Outlook.ESCALATE)
     return [remedies.inspect(name, "There is no good version to roll back to: deploy a fix")] * stuck
 
 

@@ -9,6 +9,7 @@ from collections.abc import Collection, Mapping
 from enum import Enum, auto
 
 from fleetwarden.domain.actions import Revision
+from fleetwarden.domain.availability.judgement import is_healthy
 from fleetwarden.domain.fleet import ObservedService, Presence, Service
 from fleetwarden.domain.identifiers import JsonValue, show_id
 from fleetwarden.domain.lifecycles import Phase
@@ -149,11 +150,13 @@ def obsolete(history: History, number: int, service: Service, seen: ObservedServ
 
 
 def crashed_once(release: Release, seen: ObservedService) -> bool:
-    """Whether its only failure is that the platform has restarted replicas of it once."""
+    """Whether its only failure is that the platform has restarted replicas of it once, or that a repair has."""
     if release.failure is None or release.failure.cause is not FailureCause.UNHEALTHY or release.relapsed:
         return False
-    own = (each for each in seen.instances if not each.outdated and each.version == release.revision.version)
-    return bool(release.ready_at or release.partial) and max((each.restarts for each in own), default=0) == 1
+    own = [each for each in seen.instances if not each.outdated and each.version == release.revision.version]
+    restarts = max((each.restarts for each in own), default=0)
+    repaired = bool(own) and is_healthy(seen) and all((each.started_at or 0) > release.at for each in own)
+    return bool(release.ready_at or release.partial) and (restarts or repaired) == 1
 
 
 def remedy(

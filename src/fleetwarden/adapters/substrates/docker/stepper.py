@@ -109,6 +109,8 @@ class _Steps:
         try:
             if not rollout.steps:
                 self._check(found, targets, store_url)
+            elif self._kind == Kind.DEPLOY and not targets:
+                raise Refused(f"{self._spec.selector} was stopped or paused meanwhile", code="not_running")
             image_id = self._image()
         except Refused as error:
             failure = Halt(code=error.code, reason=str(error))
