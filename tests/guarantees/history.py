@@ -29,7 +29,7 @@ class History:
             self._wait(170)
             if self.oracle.is_at_rest():
                 break
-        for _ in range(QUIET_S // 170):
+        for _ in range(SETTLE_S // 170):  # a release that had to wait has an allowance of its own
             self._wait(170 * self.oracle.is_settling())
         self.oracle.check_settled()
         self._begin(restart := Event(0, "plane_outage", lasts_s=1))

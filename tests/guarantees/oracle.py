@@ -212,7 +212,8 @@ class Oracle:
         states = self._runs_between(shape.name, self.world.now() - for_s)
         stopped = "stop_one" in self._kinds(shape.name)
         recent = self._kinds(shape.name, self.world.now() - for_s - 30)
-        if "recycling" in recent and "failing_starts" not in recent:  # its runs are new, and as good
+        crashes = "failing_starts" in recent or any(run.build.behaviour == "late" for runs in states for run in runs)
+        if "recycling" in recent and not crashes:  # its runs are new, and as good
             states = list({tuple((run.build, run.ready) for run in runs): runs for runs in states}.values())
         ready = len(states[0]) >= shape.replicas - stopped and all(run.ready for run in states[0])
         return len(states) == 1 and ready and len({run.build for run in states[0]}) == 1
@@ -294,6 +295,13 @@ class Oracle:
         """The build of a member without a replica cannot be seen."""
         others = (each for each in self.story.application(name) if each != name)
         return self._is_split(name) or not all(map(self.world.runs, others))
+
+    def _has_failed_dependant(self, name):
+        """A dependant has failed its release, and has not served steadily since."""
+        dependants = (each for each in self._services if name in self.story.dependencies(each.name))
+        failing = [each.name for each in dependants if not self._is_as_declared(each, 2 * WATCH_S + 60)]
+        texts = [each["text"] for _, each in self.world.messages if each["service"] == name]
+        return any(f"its dependant {each} " in text for each in failing for text in texts)
 
     def _is_behind_its_job(self, name):
         """It runs an earlier build than a migration job has, and nothing says that this is safe."""
@@ -570,7 +578,8 @@ class Oracle:
         pulled = self.story.platform == KUBERNETES and shape.released_by == "follow" and state == "none"
         unjudged = unjudged and not (pulled and any(name in _failing(each) for each in incidents))
         self._require(not unjudged or state in ("paused", "pending"), "unjudged", name, f"keeps crashing in {bad}")
-        if offered and "rollout" not in self._kinds(name, 0) and not self._may_be_split(name):
+        explained = "rollout" in self._kinds(name, 0) or self._may_be_split(name) or self._has_failed_dependant(name)
+        if offered and not explained:
             steady = self._is_as_declared(shape, 2 * WATCH_S + 60) and len(self.world.runs(name)) >= self._needed(shape)
             self._require(not steady, "disagreement", name, "has served for two watches, and a rollback is offered")
 
@@ -598,6 +607,7 @@ class Oracle:
             self._require(
                 not stale
                 or self._may_be_split(name)
+                or self._has_failed_dependant(name)
                 or self._is_behind_its_job(name)
                 or ("registry_outage" in kinds and self._is_undeclared(shape)),
                 "stale_incident",

@@ -13,7 +13,18 @@ from tests.guarantees import configuration
 from tests.guarantees.history import History
 from tests.guarantees.simulated.compose import Compose
 from tests.guarantees.simulated.world import SimulatedWorld, play
-from tests.guarantees.story import COMPOSE, FOREVER, PROCESS, SWARM, Event, Shape, Story, generate, single
+from tests.guarantees.story import (
+    COMPOSE,
+    FOREVER,
+    PROCESS,
+    SWARM,
+    Event,
+    Shape,
+    Story,
+    generate,
+    generate_application,
+    single,
+)
 from tests.guarantees.world import Build
 
 pytestmark = pytest.mark.deep
@@ -672,3 +683,14 @@ def test_a_newer_image_does_not_end_a_rollout_halfway_after_its_job():
     db, web, *others = story.shapes
     result = outcome(replace(story, shapes=(db, replace(web, replicas=3), *others)))
     assert (result.builds, [each["text"] for each in result.messages if "cancelled" in each["text"]]) == ([3], [])
+
+
+def test_members_that_go_back_to_different_releases_keep_an_incident_until_a_person_accepts_that():
+    with SimulatedWorld(story := generate_application(955)) as world:
+        history = History(story, world.start())
+        assert history.play() == [], history.oracle.trace()
+        [incident] = world.get("/incidents?state=open")["items"]
+        assert "has gone back to a different version than queue" in incident["title"]
+        assert world.command("rollout", "accept", "web")[0] == 0
+        world.wait(400)
+        assert world.get("/incidents?state=open")["items"] == []

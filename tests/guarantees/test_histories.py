@@ -17,7 +17,7 @@ REGRESSIONS = (
 WITH_RARE_EVENTS = (
     (343, 387, 1271, 40226, 41012, 42223, 43055, 50068, 60189, 60365),
     (60593, 60713, 60953, 62011, 62194, 63051, 63069, 63147, 63152, 63458),
-    (64182, 64225, 64339, 66193),
+    (64182, 64225, 64339, 66193, 67428, 67458, 67558, 68023),
 )
 OF_RELEASES = (0, 1, 2, 3, 4, 11, 46, 58, 66)  # the last four found wrong targets and stale rollbacks
 
@@ -57,7 +57,9 @@ def test_the_guarantees_hold_through_several_releases(seeds):
     [
         pytest.param(range(12), marks=pytest.mark.slow),
         *(pytest.param(range(first, first + 50), marks=pytest.mark.deep) for first in range(12, 212, 50)),
-        pytest.param((259, 298, 346, 359, 406, 451, 462, 483, 595, 716, 724, 732, 742, 835), marks=pytest.mark.deep),
+        pytest.param(
+            (259, 298, 333, 346, 359, 406, 451, 462, 483, 595, 716, 724, 732, 742, 835, 955), marks=pytest.mark.deep
+        ),
     ],
     ids=str,
 )

@@ -35,7 +35,7 @@ class Notes:
     def __init__(self, world, rig, images, file):
         self.world, self.rig, self.images, self.file = world, rig, images, file
 
-    def up(self, snapshot=("/data",), *, worker=False, command=OLD, mounts=(), network=False, job=""):
+    def up(self, snapshot=("/data",), *, worker=False, command=OLD, mounts=(), network=False, job="", declared=()):
         self.images.push("shop", "latest", "1", command)
         service = {"image": self.images.shop, "network_mode": "none", "stop_grace_period": "1s", "restart": "always"}
         service |= {"volumes": ["data:/data", *mounts], "labels": {"fleetwarden.follow": "digest"}}
@@ -56,7 +56,7 @@ class Notes:
         self.file.write_text(json.dumps({"services": services, "volumes": {"data": {}}}))
         self.rig.docker("compose", "-p", "shop", "-f", str(self.file), "up", "-d", "--wait")
         self.on_data("cd /data; mkdir db; seq 3 >db/rows; ln -s db/rows .link; chown -R 70:71 . db; chmod 2750 . db")
-        manage(self.world, hooks=True, watch={"window_s": 15, "poll_s": 1, "grace_s": 1})
+        manage(self.world, hooks=True, watch={"window_s": 15, "poll_s": 1, "grace_s": 1}, services=declared)
         return self.on_data(FILES)
 
     def on_data(self, script, volume="shop_data"):
@@ -125,6 +125,25 @@ def test_writes_of_an_old_replica_that_somebody_has_started_are_not_set_aside(wo
     rig.docker("exec", "shop-web-1", "sh", "-c", "echo 4 >>/data/db/rows; touch /data/go")
     assert (notes.ended("deploy"), notes.on_data("tail -1 /data/db/rows")) == (["failed"], "4")
     assert "shop-web-1 was started after the copy" in str(world.ask("/actions"))
+
+
+def test_a_restore_is_repeated_if_somebody_starts_a_replica_meanwhile(world, rig, notes):
+    hold = "test ! -e /fleetwarden/from || until test -e /fleetwarden/to/go; do sleep 0.2; done"
+    shell = f'#!/bin/sh\n/bin/sh "$@" || exit\n{hold}\n'
+    install = 'mkdir -p /usr/local/bin; cd /usr/local/bin; printf %s "$0" >sh; chmod +x sh'
+    rig.docker("run", "--name=slow", "--network=none", IMAGE, "sh", "-c", install, shell)
+    rig.docker("commit", "--change=ENV PATH=/usr/local/bin:/bin", "slow", image := "localhost/slow-shell")
+    rig.docker("rm", "slow")
+    entry = {"name": "shop-web", "docker": {"compose": {"project": "shop", "service": "web"}}, "follow": "digest"}
+    before = notes.up(declared=[entry | {"rollout": {"snapshot": {"paths": ["/data"], "image": image}}}])
+    notes.push(f"{CONVERTS}; exit 3")
+    eventually(lambda: rig.docker("ps", "--quiet", "--filter=name=fleetwarden-restore"))
+    notes.on_data("echo stray >/data/stray")
+    rig.docker("start", "shop-web-1")
+    notes.on_data("touch /data/go", aside := notes.copies()[0]["volume"])
+    assert (notes.ended("deploy"), notes.on_data(FILES), notes.running()) == (["failed"], before, {"shop-web-1": "1"})
+    assert notes.on_data("cat /data/1/db/rows /data/repeat-1.1/stray", aside).split() == ["new", "stray"]
+    assert "shop-web-1 ran during the restore" in str(world.ask("/actions"))
 
 
 def test_a_prune_of_the_stopped_replicas_pages_with_the_state_of_the_data(world, rig, notes):

@@ -38,9 +38,9 @@ def registry(world, rig, tmp_path):
         yield running
 
 
-def manage(world, tier="auto", source="docker", state="current", **selector):
+def manage(world, tier="auto", source="docker", state="current", services=(), **selector):
     discover = [{"from": source, "selector": "fleetwarden.follow", "watch": WATCH, **selector}]
-    world.write("fleet.yml", json.dumps({"version": 1, "discover": discover}))
+    world.write("fleet.yml", json.dumps({"version": 1, "discover": discover, "services": services}))
     rules = [{"kind": "deploy_service", "target": "*", "tier": tier}]
     world.write("policy.yml", json.dumps({"version": 1, "defaults": {"tier": "auto", **LIMITS}, "rules": rules}))
     world.up()

@@ -65,6 +65,7 @@ class Application:
         self.owner, self.jobs = owner or self, []  # of its schema; the builds that it has run as a job
         self.processes, self.schema, self.failure = [], 0, "crash"
         self.work_s = 0  # a migration or recovery, which begins again in each run until one completes it
+        self.spoilt = False  # by a start during the current restore
         self.faults = set()  # the kinds of the events that last
 
     def note_progress(self):
@@ -76,8 +77,7 @@ class Application:
 
     def start(self, build, *, misconfigured=False):
         self.note_progress()
-        if self.owner.schema == DAMAGED:
-            self.log.append(Interruption(self.now(), self.shape.name, "on damaged data", build, self.now()))
+        self.owner.spoilt |= self.owner.schema == DAMAGED
         if self.shape.job and self.owner is not self:
             return self._migrate(build)
         fails = misconfigured or "failing_starts" in self.faults or build.schema < self.owner.schema
@@ -90,6 +90,11 @@ class Application:
         if "recycling" in self.faults:
             self.processes[-1].recycle()
         return self.processes[-1]
+
+    def note_start(self, build):
+        """Of a start that the plane has made, or could have prevented."""
+        if self.owner.schema == DAMAGED:
+            self.log.append(Interruption(self.now(), self.shape.name, "on damaged data", build, self.now()))
 
     def _migrate(self, build):
         """Half of the crashing builds fail here already."""

@@ -34,13 +34,15 @@ class Container:
     def policy(self):
         return self.host["RestartPolicy"]["Name"]
 
-    def start(self, *, by_policy=False):
+    def start(self, *, by_policy=False, by_hand=False):
         self.stopped, self.error = False, "driver failed: port is already allocated" * ("failed_start" in self.faults)
         if self.error:
             self.state = "created" if self.process is None else "exited"
             return
         self.restarts, self.delay_s = (self.restarts + 1, self.delay_s) if by_policy else (0, 0)
         self.state, self.process = "running", self.engine.launch(self.service, self.image, self.config["Env"])
+        if not by_hand:
+            self.process.application.note_start(self.process.build)
         if self.config.get("Healthcheck"):
             self.health = Health(self.process, self.health.log if self.health else ())
         self.emit("start")
@@ -77,7 +79,7 @@ class Container:
     def set_paused(self, paused):
         """The engine reports a paused container as unhealthy, until the first probe after its pause."""
         if self.state == "exited" and self.process.paused and not paused:  # a reboot has ended it
-            self.start()
+            self.start(by_hand=True)
         elif self.state == ("running" if paused else "paused"):
             self.state, self.process.paused = "paused" if paused else "running", paused
             if self.health:
@@ -257,7 +259,7 @@ class Compose(Engine):
     def end_stop(self, shape):
         for container in self.of(shape.name):
             if container.state in ("created", "exited"):
-                container.start()
+                container.start(by_hand=True)
 
     end_slow_stop = end_stop
 
@@ -275,7 +277,7 @@ class Compose(Engine):
     def end_stop_one(self, shape):
         for container in self._last_replica(shape):
             if container.state == "exited" and "stop" not in container.faults:
-                container.start()
+                container.start(by_hand=True)
 
     def begin_failed_start(self, shape):
         self.begin_stop(shape)

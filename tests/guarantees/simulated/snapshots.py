@@ -13,7 +13,8 @@ class Task:
 
     def __init__(self, engine, name, body):
         self.engine, self.name, self.id, self.body = engine, name, sha(next(engine.serial)), body
-        self.kind, self.state, self.code, self.started_at = name.split("-")[1], "created", 0, 0
+        self.kind, self.state, self.code = name.split("-")[1], "created", 0
+        self.started_at = self.finished_at = 0
         sources = {
             each["Target"].removeprefix("/fleetwarden/"): each["Source"] for each in body["HostConfig"]["Mounts"]
         }
@@ -24,22 +25,22 @@ class Task:
         self.state, self.started_at = "running", self.engine.now()
         if self.kind == "restore":
             self.target.setdefault("schema", self.data.schema)
-            self.data.schema = DAMAGED
+            self.data.schema, self.data.spoilt = DAMAGED, False
 
     def tick(self, now):
         if self.state == "running" and now >= self.started_at + (1 if self.kind == "check" else TASK_S):
-            self.state = "exited"
+            self.state, self.finished_at = "exited", now
             if self.kind == "copy":
                 self.target.setdefault("schema", self.data.schema)
             elif self.kind == "restore":
-                self.data.schema, self.data.work_s = self.source["schema"], 0
+                self.data.schema, self.data.work_s = DAMAGED if self.data.spoilt else self.source["schema"], 0
 
     def reboot(self):
         if self.state == "running":
-            self.state, self.code = "exited", 255
+            self.state, self.code, self.finished_at = "exited", 255, self.engine.now()
 
     def inspected(self):
-        times = {"StartedAt": timestamp(self.started_at), "FinishedAt": timestamp(0)}
+        times = {"StartedAt": timestamp(self.started_at), "FinishedAt": timestamp(self.finished_at)}
         return {
             "Id": self.id,
             "Name": f"/{self.name}",

@@ -13,6 +13,7 @@ from fleetwarden.controllers.execution.executor import CADENCE as EXECUTOR
 from fleetwarden.controllers.execution.rollout_policy import approvers_of, ruling_on
 from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.controllers.state import releases
+from fleetwarden.controllers.state.applications import split_of
 from fleetwarden.controllers.state.watch_finish import end_watch
 from fleetwarden.controllers.state.watch_start import step_of
 from fleetwarden.domain.actions import Kind, Needed, OutboxRecord
@@ -158,7 +159,8 @@ def _stuck_in_restore(tx: Tx, name: str) -> OutboxRecord | None:
 
 
 def _accept_rollback(tx: Tx, name: str) -> str:
-    if (latest := tx.releases.of(name).latest) is None or not latest.unrestored:
+    history = tx.releases.of(name)
+    if (latest := history.latest) is None or not (latest.unrestored or split_of(tx, history, latest.members)):
         message = f"{name} has no rollback that was done in part"
         raise Conflict(message, code="no_rollout", hint=f"fleetwarden rollout status {name}")
     for member in latest.members or (name,):

@@ -120,5 +120,5 @@ def abort(call: Call, service: Service, reason: Reason = "") -> None:
 @rollout.command("accept")
 @connected
 def accept(call: Call, service: Service, reason: Reason = "") -> None:
-    """Close the incident of a rollback that was done in part or onto migrated data, once the service works."""
+    """Close the incident of a rollback that was partial, split an application or left migrated data."""
     _send(call, service, "accept", reason=reason)

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from fleetwarden.controllers.admission.context import PolicyInputs
 from fleetwarden.controllers.admission.preconditions import postponed
 from fleetwarden.controllers.observation.collector import SOURCE as FROM_ALERTS
-from fleetwarden.controllers.state.applications import parts_of
+from fleetwarden.controllers.state.applications import parts_of, split_of
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.versions import remedy_of
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, OutboxRecord, Source
@@ -94,6 +94,8 @@ def situations(
             superseded=release is not None and history.latest is not None and _supersedes(history.latest, release),
             shared=_shared_approval(tx, release, files.fleet.services),
             application=next((each.application for each in (history.rolling, history.watched) if each), ""),
+            split=split_of(tx, history, files.fleet.services) if judged else "",
+            undeployed=judged and _was_attempted(history, service.version),
             unconfirmed=() if rollout is None else rollout.unconfirmed,
             restore_stalled=rollout is not None and rollout.restoring and rollout.needs_person,
             watched=_watched(history, observed) if watched and observed is not None else None,
@@ -189,6 +191,10 @@ def _failed(history: History, service: Service, observed: ObservedService) -> Re
         return None
     running = running_revisions(observed)
     return replace(release, runs=release.runs and (not running or any(map(release.revision.matches, running))))
+
+
+def _was_attempted(history: History, version: str) -> bool:
+    return any(each.is_deploy and each.revision.version == version and not each.ready_at for each in history.releases)
 
 
 def _supersedes(latest: Release, failed: Release) -> bool:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 
 from fleetwarden.controllers.state import releases
 from fleetwarden.controllers.state.watch_finish import end_watch
@@ -11,13 +11,13 @@ from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, Outb
 from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.lifecycles import Phase
 from fleetwarden.domain.rollouts.applications import application_of
-from fleetwarden.domain.rollouts.members import Others, Progress, others_of
+from fleetwarden.domain.rollouts.members import Others, Progress, others_of, split_from
 from fleetwarden.domain.rollouts.releases import FailureCause, History, Release
 from fleetwarden.domain.rollouts.watch import OnFail, WatchStatus, WatchVerdict
 from fleetwarden.ports.stores import Tx
 from fleetwarden.ports.watches import WatchDraft
 
-__all__ = ["call_others_back", "covering_approval", "others", "parts_of", "record_of", "take_back_others"]
+__all__ = ["call_others_back", "covering_approval", "others", "parts_of", "record_of", "split_of", "take_back_others"]
 
 
 def parts_of(tx: Tx, application: str, names: Sequence[str], *, rollback: bool = False) -> dict[str, Release]:
@@ -50,6 +50,13 @@ def others(tx: Tx, request: ActionRequest) -> Others:
         for each, record in records.items()
     }
     return others_of(application, request.target, progress)
+
+
+def split_of(tx: Tx, history: History, declared: Collection[str]) -> str:
+    """The member that its rollback has left on a different release, or ""."""
+    members = history.current.members if history.current is not None and history.current.is_rollback else ()
+    names = [name for name in members if name != history.service and name in declared]
+    return split_from(history, tx.releases.these(names).values()) if names else ""
 
 
 def covering_approval(tx: Tx, request: ActionRequest) -> ActionApproval | None:

@@ -90,6 +90,8 @@ class Situation(Record):
     - `rollback`: its latest release, if that is a rollback. `superseded`: it is a newer one than `release`.
     - `shared`: the pending approval of another member's rollback, which covers this one's.
     - `application`: the id of the release of several services that it is being updated or judged in.
+    - `split`: another member of its application, which has gone back to a different release.
+    - `undeployed`: a deploy of its declared version has ended without running it.
     - `unconfirmed`: the risks for which its deploy waits for a person.
     - `watched`: the version of a release that is still being judged, or None.
     - `verified_at`: when a watch last succeeded with every replica ready.
@@ -114,6 +116,8 @@ class Situation(Record):
     superseded: bool = False
     shared: ActionApproval | None = None
     application: str = ""
+    split: str = ""
+    undeployed: bool = False
     unconfirmed: tuple[str, ...] = ()
     restore_stalled: bool = False
     watched: str | None = None
@@ -242,7 +246,8 @@ def _assess_observed(
         fault = replace(fault, failed_version=release.revision.version, release=release.action_seq)
     application = situation.application or (release and release.application)
     fault = replace(fault, application=application or fault.application)
-    lasts = unresolved or _is_undeployed(fault, situation.service, observed) or _is_on_migrated_data(situation)
+    lasts = unresolved or _is_undeployed(fault, situation, observed) or _is_on_migrated_data(situation)
+    lasts = lasts or bool(situation.split)
     if is_healthy(observed) and not (lasts or _unrestored(situation, observed)):
         return _recovering(fault, situation, observed, release)
     if fault.title and not (has_failed(observed) or lasts or situation.escalation):  # it starts, and may fail
@@ -443,9 +448,7 @@ def _title(
         state = f"{watched} is failing" if watched else "has a failing release"
     elif restored:
         state = f"{abbreviated(fault.failed_version or 'had a release that')} failed"
-        state += ", and its earlier revision runs on data that its job may have changed" * _is_on_migrated_data(
-            situation
-        )
+        state += _aftermath(situation)
     elif fault.failed_version is not None:
         state = (
             f"{abbreviated(fault.failed_version or 'had a release that')} failed, and its earlier revision fails too"
@@ -461,6 +464,12 @@ def _title(
     else:
         state = "is degraded" if observed.ready else "is down"
     return f"{fault.service} {state}, {fault.ready} of {fault.total} ready"
+
+
+def _aftermath(situation: Situation) -> str:
+    if _is_on_migrated_data(situation):
+        return ", and its earlier revision runs on data that its job may have changed"
+    return situation.split and f", and it has gone back to a different version than {situation.split}"
 
 
 def _to_restart(observed: ObservedService, failed: list[ObservedInstance]) -> str:
@@ -601,6 +610,8 @@ def _of_rollout(situation: Situation, observed: ObservedService) -> tuple[str, l
         again = remedies.clear_quarantine(name, situation.release.revision.version if situation.release else "")
         steps = [remedies.confirm(name), *[again] * bool(situation.service.aside), remedies.inspect(name)]
         return "Its health check may pass although it does not work", steps
+    if situation.split and not has_failed(observed):
+        return "The services of its application run different versions", remedies.reunite(name)
     if rollback is not None and _is_restoring(situation) and observed.template:  # its platform is at work
         return f"It is being rolled back to {abbreviated(rollback.revision.version)}", [remedies.inspect(name)]
     return None
@@ -678,10 +689,11 @@ def _recovering(fault: Fault, situation: Situation, observed: ObservedService, r
     return None if stable and now - fault.healthy_since >= SHOWN_MIN else fault
 
 
-def _is_undeployed(fault: Fault, service: Service, observed: ObservedService) -> bool:
+def _is_undeployed(fault: Fault, situation: Situation, observed: ObservedService) -> bool:
     """Whether the deploy of its declared version has failed repeatedly, and is still being retried."""
+    service = situation.service
     retried = fault.escalation == REPEATED_FAILURE and not (service.quarantined or service.rolled_back)
-    return retried and differing(service, observed) is not None
+    return retried and situation.undeployed and differing(service, observed) is not None
 
 
 def _healthy(fault: Fault, title: str, now: Micros) -> Fault:

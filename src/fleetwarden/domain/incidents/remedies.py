@@ -110,6 +110,11 @@ def confirm(service: str) -> NextStep:
     return replace(restore_rest(service), label=label)
 
 
+def reunite(service: str) -> list[NextStep]:
+    fix = replace(inspect(service, "Release a fix, which updates them together"), command="fleetwarden updates")
+    return [fix, replace(restore_rest(service), label="If they work together, close this incident")]
+
+
 def unblock(service: str) -> NextStep:
     step = inspect(service, "Remove the cause, such as a full disk, and it goes on")
     return replace(step, command=f"fleetwarden rollout status {service}")

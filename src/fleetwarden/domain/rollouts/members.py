@@ -6,15 +6,15 @@ of the dependencies.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 from fleetwarden.domain.lifecycles import Phase
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollout_state import JobProgress, Rollout, Stage
 from fleetwarden.domain.rollouts.applications import Application, Member
-from fleetwarden.domain.rollouts.releases import Release
+from fleetwarden.domain.rollouts.releases import History, Release
 
-__all__ = ["Others", "Progress", "others_of"]
+__all__ = ["Others", "Progress", "others_of", "split_from"]
 
 _TASKS = {Stage.PULL: "pull its image", Stage.BACKUP: "back up", Stage.JOBS: "run its jobs"}
 _TASKS |= {
@@ -119,6 +119,27 @@ def others_of(application: Application, name: str, progress: Mapping[str, Progre
         served=served,
         absent=next((each.name for each, its in others.items() if each.stepped and its.release is None), ""),
     )
+
+
+def split_from(history: History, others: Iterable[History]) -> str:
+    """Another member that has gone back to a different release, as when the rollback of one has failed. Else ""."""
+    if history.current is None or history.current.split_accepted:
+        return ""
+    return next((each.service for each in others if _is_ahead(history, each) or _is_ahead(each, history)), "")
+
+
+def _is_ahead(history: History, other: History) -> bool:
+    """Whether it has gone back to a release of their application that the other has left."""
+    ours, theirs = history.current, other.current
+    if ours is None or theirs is None or history.rolling or other.rolling or not ours.is_rollback:
+        return False
+    deploys = (each for each in history.before(ours) if each.is_deploy and each.revision.matches(ours.revision))
+    application = next((each.application for each in deploys), "")
+    parts = (each for each in other.releases if application and each.application == application and each.is_deploy)
+    part = next(parts, None)
+    if part is None or part.revision.version in (theirs.revision.version, other.pinned(theirs.revision.version)):
+        return False
+    return theirs.is_rollback or theirs.number < part.number
 
 
 def _is_ready(member: Member, progress: Progress) -> bool:

@@ -310,8 +310,8 @@ def rollback_lost(history: History, watch: DeployWatch) -> History:
 
 
 def rollback_accepted(history: History) -> History:
-    """A person has dealt with the part that a rollback could not restore."""
-    return _each(history, lambda each: replace(each, unrestored=""))
+    """A person has dealt with the part that a rollback could not restore, or with a split of its application."""
+    return _each(history, lambda each: replace(each, unrestored="", split_accepted=each.runs))
 
 
 def rollback_rejected(history: History) -> History:

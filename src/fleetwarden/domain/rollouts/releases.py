@@ -110,6 +110,7 @@ class Release(Record, omit_defaults=True):
     snapshot: str = ""  # the id of that, if it has the data
     in_outage: bool = False  # it is an update of a service that was down for another cause than a release
     verified: bool = False  # it has passed a whole watch with its checks
+    split_accepted: bool = False  # by a person: that it and another member have gone back to different releases
 
     @property
     def cause(self) -> FailureCause | None:

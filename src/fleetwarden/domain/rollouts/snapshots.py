@@ -5,7 +5,7 @@
     rollback:  check, stop every replica, restore, [replicas]
 
 Every task can be run again. A restore first copies the data that it replaces, and once begun it is completed whatever
-else happens, so nothing starts on half of it.
+else happens, so the plane starts nothing on half of it. If somebody else does, it is repeated.
 """
 
 from __future__ import annotations
@@ -22,6 +22,7 @@ from fleetwarden.domain.rollouts.members import Others
 from fleetwarden.domain.rollouts.versions import INCOMPLETE, SNAPSHOT, SNAPSHOT_FAILED
 
 __all__ = [
+    "REPEATS",
     "Data",
     "Run",
     "Snapshot",
@@ -34,6 +35,7 @@ __all__ = [
 ]
 
 RETRY_AFTER: Micros = 15 * SECOND
+REPEATS = "restore_repeats"  # in a rollout's evidence: how often a writer has spoilt its restore
 _Next = tuple[Rollout, Step | None]
 
 
@@ -56,6 +58,7 @@ class Run(Record):
     failure: str = ""
     final: bool = False
     interrupted: bool = False
+    spoilt_by: str = ""  # a writer that ran during this restore
 
 
 class Data(Record):
@@ -81,7 +84,8 @@ def snapshot_id(key: str, task: Task) -> str:
 def with_writes(rollout: Rollout, data: Data) -> Rollout:
     """Note that somebody has started an old replica after the copy. Its writes are then not set aside unasked."""
     copied = Task.COPY in rollout.tasks or not data.runs
-    known = rollout.resumed or rollout.restoring or Verb.START_ALL in rollout.done_at
+    restored = rollout.restoring or Task.RESTORE in rollout.tasks
+    known = rollout.resumed or restored or Verb.START_ALL in rollout.done_at
     if known or not (data.started and rollout.release and rollout.stopped and copied):
         return rollout
     note = f"{data.started} was started after the copy, so its data is not restored unasked"
@@ -176,7 +180,7 @@ def _run(rollout: Rollout, task: Task, data: Data, now: Micros) -> _Next:
         return _halted(rollout, f"{data.writer} can write to its data")
     if data.writer and task is Task.RESTORE:
         return replace(rollout, waiting=f"{data.writer} can write to its data: stop that", needs_person=True), None
-    if run.state is JobState.ENDED and not run.failure:
+    if run.state is JobState.ENDED and not (run.failure or run.spoilt_by):
         return _done(rollout, task, data), Step(verb=Verb.TIDY)
     if run.state is JobState.ENDED and task is not Task.RESTORE:
         reason = f"its data cannot be {'copied' if rollout.release else 'restored'}; {run.failure}"
@@ -187,12 +191,17 @@ def _run(rollout: Rollout, task: Task, data: Data, now: Micros) -> _Next:
         return _halted(rollout, reason)
     if rollout.restoring and (failure := run.failure or rollout.refused) and age < RETRY_AFTER:
         return replace(rollout, waiting=f"its restore has failed, and is retried; {failure}", needs_person=True), None
-    if rollout.restoring:  # it stays stalled, so that people are notified once
+    return _begun(rollout, task, run, now), Step(verb=Verb.RUN_TASK, job=task)
+
+
+def _begun(rollout: Rollout, task: Task, run: Run, now: Micros) -> Rollout:
+    if run.spoilt_by:
+        repeats = rollout.evidence.get(REPEATS, 0) + 1
+        note = f"{run.spoilt_by} ran during the restore, which was therefore repeated"
+        rollout = replace(rollout, evidence={**rollout.evidence, REPEATS: repeats}, notes=(*rollout.notes, note))
+    elif rollout.restoring:  # it stays stalled, so that people are notified once
         rollout = replace(rollout, retries=rollout.retries + 1, needs_person=True)
-    rollout = replace(
-        rollout, refused="", done_at={**rollout.done_at, Verb.RUN_TASK: now}, restoring=task is Task.RESTORE
-    )
-    return rollout, Step(verb=Verb.RUN_TASK, job=task)
+    return replace(rollout, refused="", done_at={**rollout.done_at, Verb.RUN_TASK: now}, restoring=task is Task.RESTORE)
 
 
 def _done(rollout: Rollout, task: Task, data: Data) -> Rollout:

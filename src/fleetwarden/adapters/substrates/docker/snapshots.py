@@ -28,7 +28,7 @@ from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.rollout_state import Rollout, Task, Verb
 from fleetwarden.domain.rollouts.applications import application_of
 from fleetwarden.domain.rollouts.jobs import JobState
-from fleetwarden.domain.rollouts.snapshots import Data, Run, snapshot_id
+from fleetwarden.domain.rollouts.snapshots import REPEATS, Data, Run, snapshot_id
 from fleetwarden.domain.rollouts.versions import SNAPSHOT, SNAPSHOT_FAILED
 from fleetwarden.domain.specs.rollout import SnapshotBlock
 
@@ -41,8 +41,8 @@ _KILLED = (137, 143, 255)  # the last one after a power cut
 _START = """set -e; cd /fleetwarden
 flush() { sync -f "$@" 2>/dev/null || sync; }
 empty() { set -- "$1"/* "$1"/.[!.]* "$1"/..?*; rm -rf "$@" 2>/dev/null || for each; do rm -rf "$each"; done; }
-copy() { test -e to/complete || { rm -rf to/*; n=0; for d; do cp -a "$d/." "to/$((n += 1))"; done
-  flush to; : >to/complete; flush to; }; }
+copy() { p=$1; shift; test -e ${p}complete || { rm -rf $p*; n=0; for d; do cp -a "$d/." "$p$((n += 1))"; done
+  flush to; : >${p}complete; flush to; }; }
 """
 _SOURCE = f'test -e from/complete || {{ echo "the snapshot was removed, or is incomplete"; exit {GONE}; }}\n'
 _CHECK = """for tool in cp df du rm sync; do command -v $tool >/dev/null || exit 127; done
@@ -55,8 +55,8 @@ free=$(($1 / 1024)) needed=$((kb * COPIES / 1024 + 16))
 test $free -ge $needed || { echo "it needs $needed MB for the copy and its restore, and $free are free"; exit 1; }
 """
 _SCRIPTS = {
-    Task.COPY: 'copy "$@"',
-    Task.RESTORE: f"""{_SOURCE}copy "$@"; n=0
+    Task.COPY: 'copy to/ "$@"',
+    Task.RESTORE: f"""{_SOURCE}copy to/ "$@"; test $REPEATS = 0 || copy to/repeat-$REPEATS. "$@"; n=0
 for d; do empty "$d"; cp -a "from/$((n += 1))/." "$d"; flush "$d"; done""",
 }
 _NO_TOOLS = "its image has no shell with cp, df, du, rm and sync: name one that has in rollout.snapshot.image"
@@ -111,9 +111,13 @@ class Snapshots:
         helpers = {task: self._helper(task) for task in Task}
         writers = list(self._writers())
         unused = self._unfinished and self._operation.engine.find(f"/volumes/{self._unfinished}")
+        tasks = {task: self._run_of(helper) for task, helper in helpers.items()}
+        if (restore := helpers[Task.RESTORE]) is not None and tasks[Task.RESTORE].state is JobState.ENDED:
+            spoilers = (each.name for each in self._writers(ended_too=True) if _overlap(each, restore))
+            tasks[Task.RESTORE] = replace(tasks[Task.RESTORE], spoilt_by=next(spoilers, ""))
         return replace(
             data,
-            runs={task: self._run_of(helper) for task, helper in helpers.items()},
+            runs=tasks,
             paths=tuple(self._paths),
             obstacle="" if self._rollout.stopped else self._obstacle(writers),
             writer=next((each.name for each in writers), ""),
@@ -159,13 +163,13 @@ class Snapshots:
         remedy = "stop it" + ", mount the data read-only there, or put it into the same follow.set" * self._deploys
         return next((f"{each.name} can write to its data too: {remedy}" for each in outside), "")
 
-    def _writers(self) -> Iterator[Container]:
+    def _writers(self, *, ended_too: bool = False) -> Iterator[Container]:
         """One that mounts a folder far above the data, such as the host's root, does not count."""
         places = list(filter(None, (_location(self._own, path) for path in self._paths)))
         mounted = {mount["Source"] for path in self._paths if (mount := _mount_of(self._own, path))}
         for entry in self._endpoint.listed:
-            other = entry.state != "exited" and entry.name not in map(self._name, Task)
-            if other and (container := self._endpoint.inventory.details(entry)) and container.alive:
+            other = (ended_too or entry.state != "exited") and entry.name not in map(self._name, Task)
+            if other and (container := self._endpoint.inventory.details(entry)) and (ended_too or container.alive):
                 sources = [each["Source"] for each in _writable(container)]
                 near = (each for each in sources if each in mounted or len(PurePosixPath(each).parts) > 2)
                 if any(_within(each, place) or _within(place, each) for each in near for place in places):
@@ -243,6 +247,7 @@ class Snapshots:
             source = {"Type": "volume", "Source": volume_name(self._source), "Target": "/fleetwarden/from"}
             mounts.append(source | {"ReadOnly": True})
         variables = {"COPIES": 1 + self._deploys, "MAX_KB": self._block.max_mb * 1024 * self._deploys}
+        variables["REPEATS"] = self._rollout.evidence.get(REPEATS, 0)
         folders = [f"data/{at}/{_below_mount(own, path)}" for at, path in enumerate(paths)]
         body = {
             "Image": self._block.image or own.image_id,
@@ -277,6 +282,10 @@ class Snapshots:
         for job in (each for found in self._endpoint.project_of(self._own).values() for each in found):
             if labels.AWAITED_BY in job.labels and job.created_at > since and not job.alive:
                 self._operation.write(f"/containers/{job.id}", method="DELETE")
+
+
+def _overlap(writer: Container, task: Container) -> bool:
+    return writer.started_at < task.finished_at and (writer.alive or writer.finished_at > task.started_at)
 
 
 def _writable(container: Container) -> list[Json]:
