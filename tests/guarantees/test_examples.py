@@ -694,3 +694,13 @@ def test_members_that_go_back_to_different_releases_keep_an_incident_until_a_per
         assert world.command("rollout", "accept", "web")[0] == 0
         world.wait(400)
         assert world.get("/incidents?state=open")["items"] == []
+
+
+def test_an_update_is_not_proposed_until_its_dependency_is_back():
+    shapes = (DB, replace(APP, probed_by="", released_by="follow"))
+    events = (Event(3, "recovery", "db", 0, 400), Event(20, "release", "web", 0, "good"))
+    with SimulatedWorld(story := Story(COMPOSE, shapes, events)) as world:
+        history = History(story, world.start())
+        assert history.play() == [], history.oracle.trace()
+        deploys = [each["state"] for each in world.get("/actions")["items"] if each["kind"] == "deploy_service"]
+        assert deploys == ["succeeded"]

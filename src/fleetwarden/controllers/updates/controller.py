@@ -150,6 +150,8 @@ class UpdateController:
         requested_at: Micros,
     ) -> tuple[list[Update], list[ActionRequest]]:
         inputs, unready = PolicyInputs(self._configuration), self._readiness.for_all()
+        needed = {name for each in _followers(found) for name in each.service.depends_on}
+        last = list(map(self._observations.last_of, needed))
 
         def plan(tx: Tx) -> tuple[list[Update], list[ActionRequest]]:
             context = inputs.open(tx, list(found))
@@ -159,7 +161,8 @@ class UpdateController:
                 if requested_at <= at > tx.now() - min(times, REFUSALS_MAX) * REFUSED_FOR
             }
             refused |= _beside_invalid(found, context.configuration.fleet)
-            planner = UpdatePlanner(context, self._deferrals, self._request, unready, refused, requested_at)
+            recent = {each.name: each for each in last if each and each.observed_at > tx.now() - OBSERVED_WITHIN}
+            planner = UpdatePlanner(context, self._deferrals, self._request, unready, refused, requested_at, recent)
             return planner.plan(_followers(found), repositories, before)
 
         updates, requests = self._store.read(plan)

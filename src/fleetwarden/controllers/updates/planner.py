@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from fleetwarden.controllers.admission.context import PolicyContext
 from fleetwarden.controllers.admission.gate import precheck
+from fleetwarden.controllers.admission.preconditions import Subject, dependencies_ready
 from fleetwarden.controllers.reconciler.backoff import ProposalFilter
 from fleetwarden.controllers.state import applications
 from fleetwarden.controllers.state.image_verdicts import quarantined_digests
@@ -27,7 +28,7 @@ from fleetwarden.domain.availability.allowance import keeps_crashing
 from fleetwarden.domain.availability.judgement import has_failed
 from fleetwarden.domain.availability.outages import OUTAGE_MIN
 from fleetwarden.domain.blocks import Block, Cause
-from fleetwarden.domain.fleet import DesiredState, Presence, ServiceStatus
+from fleetwarden.domain.fleet import DesiredState, ObservedService, Presence, ServiceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.images import digest_in
 from fleetwarden.domain.incidents.model import Fault
@@ -51,6 +52,7 @@ class UpdatePlanner:
     """`request_of` builds a follower's request. `unready` says why a service has to wait for the plane, or None.
 
     `refused` has, by service, the state and reason after its actuator has lately refused an update.
+    `dependencies` has the recent observations of the services that followers depend on.
     """
 
     def __init__(
@@ -61,10 +63,11 @@ class UpdatePlanner:
         unready: Callable[[str], str | None],
         refused: Mapping[str, tuple[UpdateState, str]],
         requested_at: Micros,
+        dependencies: Mapping[str, ObservedService],
     ) -> None:
         self._context, self._tx, self._deferrals = context, context.tx, deferrals
         self._request_of, self._unready, self._refused = request_of, unready, refused
-        self._requested_at = requested_at
+        self._requested_at, self._dependencies = requested_at, dependencies
         self._fleet = context.configuration.fleet
         self._quarantines = quarantined_digests(self._tx)
         self._open = self._tx.releases.open()
@@ -345,6 +348,9 @@ class UpdatePlanner:
         if (trouble := self._unready(member.name)) is not None:
             member.set(UpdateState.WAITING, trouble)
             return False
+        if (block := self._unmet_dependency(member, request)) is not None:
+            self._blocked(member, block)
+            return False
         deferral = self._deferrals.one(self._tx, request, self._fleet.services, {})
         subject, block = precheck(self._context, request)
         asks = subject.ruling is not None and subject.ruling.verdict is Verdict.QUEUE_APPROVAL
@@ -355,6 +361,15 @@ class UpdatePlanner:
             return True
         self._blocked(member, block)
         return False
+
+    def _unmet_dependency(self, member: Candidate, request: ActionRequest) -> Block | None:
+        """The executor would hold the action until it expires."""
+        own = {each.name for each in member.group}
+        seen = {
+            name: self._dependencies[name] for name in member.follower.service.depends_on if name in self._dependencies
+        }
+        others = {name: each for name, each in seen.items() if name not in own}
+        return dependencies_ready(self._context, Subject(request, dependencies=others)) if others else None
 
     def _blocked(self, member: Candidate, block: Block) -> None:
         if block.cause in _PASSING:
