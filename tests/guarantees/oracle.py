@@ -421,6 +421,8 @@ class Oracle:
                 self._require(
                     paged or "plane_outage" in self._kinds("", first, last), "silent_store", "", "has no page"
                 )
+        for lost in (each for _, each in self.world.messages if "while it was stopped for a snapshot" in each["text"]):
+            self._require(lost["severity"] == "critical", "silent_outage", lost["service"], "is lost without a page")
         names = {shape.name for shape in self._services}
         for at, page in self._pages():
             suspects = {page["service"]} & names or names
@@ -548,7 +550,11 @@ class Oracle:
                 kinds = {kind for name in self.story.application(shape.name) for kind in self._kinds(name, since, at)}
                 failed_since = kinds - {*RELEASES, *HARMLESS, "clear"}
                 failed_since |= self._kinds_needed(shape.name, since, at) & {"remove"}  # no build works without it
-                self._require(not build or failed_since, "wrong_target", shape.name, "has no rollback target")
+                later = (run.build for runs in self._runs_between(shape.name, since, at) for run in runs)
+                migrated = build and any(each.schema > build.schema for each in later)  # so it no longer starts
+                self._require(
+                    not build or failed_since or migrated, "wrong_target", shape.name, "has no rollback target"
+                )
 
     def _runs_at(self, shape, at):
         return self._runs_between(shape.name, at, at)[-1]

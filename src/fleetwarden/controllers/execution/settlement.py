@@ -24,7 +24,7 @@ from fleetwarden.domain.errors import NotCalled
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
-from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.notifications.kinds import UNCOVERED, NoticeKind
 from fleetwarden.domain.notifications.wording import headline
 from fleetwarden.domain.rollout_state import Rollout
 from fleetwarden.domain.rollouts.revisions import releases_edit
@@ -196,9 +196,10 @@ def _notify(tx: Tx, record: OutboxRecord, to: OutboxState, outcome: Outcome, set
     elif outcome.code == BACKUP_LATER:
         severity, label = "info", "was postponed"
     summary = f"{headline(request)} {label}" + (f": {outcome.detail}" if outcome.detail else "")
+    unknown, kind = to is OutboxState.RECOVERY_PENDING, NoticeKind.ACTION.detail()
     if left := record.rollout and to is OutboxState.FAILED and left_removed(record.rollout):
         severity, summary = "critical", f"{request.target} is down: {left}. Cause: {outcome.detail}"
-    unknown, kind = to is OutboxState.RECOVERY_PENDING, NoticeKind.ACTION.detail()
+        kind = {**kind, UNCOVERED: True}
     if unknown:
         summary += "; it is not retried. Unless an observation settles it, check the service and record the outcome"
         command = f"fleetwarden recover settle {record.id} --as succeeded|failed --reason TEXT"

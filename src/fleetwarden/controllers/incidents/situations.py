@@ -97,6 +97,7 @@ def situations(
             split=split_of(tx, history, files.fleet.services) if judged else "",
             undeployed=judged and _was_attempted(history, service.version),
             unconfirmed=() if rollout is None else rollout.unconfirmed,
+            stopped_for=rollout.waiting if rollout and rollout.release and rollout.stopped and not rollout.halt else "",
             restore_stalled=rollout is not None and rollout.restoring and rollout.needs_person,
             watched=_watched(history, observed) if watched and observed is not None else None,
             verified_at=_verified_at(tx, name) if fault is not None and fault.healthy_since is not None else 0,

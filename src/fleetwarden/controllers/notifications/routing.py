@@ -18,7 +18,7 @@ from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.identifiers import JsonValue, Micros
 from fleetwarden.domain.incidents.model import Incident
 from fleetwarden.domain.notifications.grouping import CRITICAL, WINDOW, Fields, RoutedNotice, fold
-from fleetwarden.domain.notifications.kinds import ABOUT_HEALTH, NoticeKind, kind_of
+from fleetwarden.domain.notifications.kinds import ABOUT_HEALTH, UNCOVERED, NoticeKind, kind_of
 from fleetwarden.domain.notifications.parser import SEVERITIES
 from fleetwarden.ports.notices import NotifySource
 from fleetwarden.ports.stores import JournalEntry, Store, Tx
@@ -121,7 +121,7 @@ def _routed_notice(entry: JournalEntry, covered: Collection[str]) -> RoutedNotic
     key = _text(detail, "key")
     resolved = bool(key) and detail.get("closed") is True
     severity = entry.severity if entry.severity in SEVERITIES and not resolved else "info"
-    if severity in PAGING and kind in ABOUT_HEALTH and entry.subject in covered:
+    if severity in PAGING and kind in ABOUT_HEALTH and entry.subject in covered and not detail.get(UNCOVERED):
         severity = "warning"
     incident = detail if kind is NoticeKind.INCIDENT else {}
     command = _text(detail, "command")  # the notices of rollouts have a subcommand here

@@ -93,6 +93,7 @@ class Situation(Record):
     - `split`: another member of its application, which has gone back to a different release.
     - `undeployed`: a deploy of its declared version has ended without running it.
     - `unconfirmed`: the risks for which its deploy waits for a person.
+    - `stopped_for`: what its deploy waits for, while that keeps it stopped for a snapshot.
     - `watched`: the version of a release that is still being judged, or None.
     - `verified_at`: when a watch last succeeded with every replica ready.
     - `recurs`: it had an incident a short while ago.
@@ -119,6 +120,7 @@ class Situation(Record):
     split: str = ""
     undeployed: bool = False
     unconfirmed: tuple[str, ...] = ()
+    stopped_for: str = ""
     restore_stalled: bool = False
     watched: str | None = None
     verified_at: Micros = 0
@@ -490,12 +492,11 @@ def _left_alone(situation: Situation, observed: ObservedService) -> tuple[str, N
     for replica in (each for each in observed.instances if each.protected):
         state = "is" if replica.recovering else "has not been seen ready, and may be migrating or"
         why = f"It {state} recovering data, so it is left running"
-        back = replace(remedies.roll_back(name, ""), label="If it is stuck, roll it back")
         if running is not None and running.kind == Kind.DEPLOY:
-            return why, replace(back, command=f"fleetwarden rollout abort {name}")
+            return why, remedies.abort(name)
         failed = _is_unresolved(situation, observed)
         if situation.watched is not None or (failed and situation.release and situation.release.undecided):
-            return why, back
+            return why, replace(remedies.roll_back(name, ""), label=remedies.IF_STUCK)
         if running is None and not (replica.incurable or failed):
             if situation.now - (replica.starting_since or 0) < STUCK_MIN and not replica.recovering:
                 return "It is starting again", remedies.inspect(name)
@@ -602,6 +603,11 @@ def _of_rollout(situation: Situation, observed: ObservedService) -> tuple[str, l
         return "The restore of its data has stalled", [remedies.unblock(name), remedies.restore_by_hand(name)]
     if situation.unconfirmed:
         return f"Its deploy waits, because {situation.unconfirmed[0]}", [remedies.promote(name), remedies.inspect(name)]
+    if situation.stopped_for and situation.running is None:
+        return f"It is stopped for its update, and {situation.stopped_for}", [
+            remedies.abort(name),
+            remedies.inspect(name),
+        ]
     if situation.running is not None or _approvals(situation):
         return None
     if rest := _unrestored(situation, observed):

@@ -11,6 +11,8 @@ from fleetwarden.domain.incidents.model import NextStep, Remedy
 from fleetwarden.domain.incidents.wording import action_phrase
 
 __all__ = [
+    "IF_STUCK",
+    "abort",
     "approve",
     "approve_all",
     "clear_breaker",
@@ -23,10 +25,12 @@ __all__ = [
     "restart",
     "restore_by_hand",
     "restore_rest",
+    "reunite",
     "roll_back",
     "unblock",
 ]
 
+IF_STUCK = "If it is stuck, roll it back"
 _PREVIOUS = "its previous revision"
 _VERBS = {Kind.ROLLBACK.value: "roll it back"}
 _BY_CAUSE = {  # the labels are templates for {action}, {verb} and {ref}
@@ -97,6 +101,10 @@ def roll_back(service: str, version: str, current: str = "") -> NextStep:
         service=service,
         kind=Kind.ROLLBACK,
     )
+
+
+def abort(service: str) -> NextStep:
+    return replace(roll_back(service, ""), label=IF_STUCK, command=f"fleetwarden rollout abort {service}")
 
 
 def restore_rest(service: str) -> NextStep:

@@ -11,7 +11,10 @@ from typing import Final
 
 from fleetwarden.domain.identifiers import JsonValue
 
-__all__ = ["ABOUT_HEALTH", "NoticeKind", "kind_of", "pending_approval"]
+__all__ = ["ABOUT_HEALTH", "UNCOVERED", "NoticeKind", "kind_of", "pending_approval"]
+
+
+UNCOVERED = "uncovered"  # in a notice's detail: no incident will page for it, since its service is gone
 
 
 class NoticeKind(StrEnum):

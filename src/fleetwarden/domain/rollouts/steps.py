@@ -55,6 +55,7 @@ RETRIES_MAX = 2  # the release itself may be what causes the outage
 UNANSWERED_MAX = 3
 NOTES_MAX = 6
 TARGET_CHANGED = "target_changed"
+RECOVERING = "recovering"  # in `done_at`: when the wait for an old replica began
 
 
 class Life(StrEnum):
@@ -194,6 +195,8 @@ def _next_replica(
     if situation.unapproved:
         return replace(rollout, waiting=situation.unapproved, needs_person=True, unapproved=True), None
     if not (rollout.replacing or rollout.replaced):
+        if waiting := _wait_for_recovery(rollout, view, situation):
+            return waiting, None
         rollout, step = _before_replicas(rollout, view, situation)
         if step is not None or rollout.waiting or rollout.halt is not None:
             return rollout, step
@@ -203,6 +206,21 @@ def _next_replica(
     rollout = replace(rollout, replica=replica.id, start_first=start_first, promoted=max(rollout.promoted, passed))
     rollout = replace(rollout, replacing=True)
     return _Replacement(kind, rollout, replica, view, situation).next_step()
+
+
+def _wait_for_recovery(rollout: Rollout, view: View, situation: Situation) -> Rollout | None:
+    """A replica that has crashed since the release began has its allowance, as long as nothing was changed."""
+    others = situation.others
+    if not rollout.release or rollout.stopped or rollout.jobs or others.stopped or others.changed:
+        return None
+    starting = (each.id for each in view.replicas if each.old is not None and each.old.never_ready)
+    name = next((each for each in starting if each in rollout.ready_before), "")
+    since = rollout.done_at.get(RECOVERING, situation.now)
+    limit_s = allowance_s(situation.block, has_volume=view.has_volume, needs_volume=False, release=False)
+    if not name or situation.now - since >= limit_s * SECOND:
+        return None
+    waiting = f"waiting for {_named(name)}, which may be recovering its data"
+    return replace(rollout, waiting=waiting, done_at={**rollout.done_at, RECOVERING: since})
 
 
 def _before_replicas(rollout: Rollout, view: View, situation: Situation) -> tuple[Rollout, Step | None]:
