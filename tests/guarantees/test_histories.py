@@ -20,6 +20,10 @@ WITH_RARE_EVENTS = (
     (64182, 64225, 64339, 66193, 67428, 67458, 67558, 68023),
 )
 OF_RELEASES = (0, 1, 2, 3, 4, 11, 46, 58, 66)  # the last four found wrong targets and stale rollbacks
+OF_APPLICATIONS = (
+    (259, 298, 333, 346, 359, 406, 451, 462, 483, 595, 716, 724, 732, 742, 835),
+    (955, 996, 1164, 1171, 1256, 1309, 1332),
+)
 
 
 @pytest.mark.parametrize(
@@ -57,9 +61,7 @@ def test_the_guarantees_hold_through_several_releases(seeds):
     [
         pytest.param(range(12), marks=pytest.mark.slow),
         *(pytest.param(range(first, first + 50), marks=pytest.mark.deep) for first in range(12, 212, 50)),
-        pytest.param(
-            (259, 298, 333, 346, 359, 406, 451, 462, 483, 595, 716, 724, 732, 742, 835, 955), marks=pytest.mark.deep
-        ),
+        *(pytest.param(seeds, marks=pytest.mark.deep) for seeds in OF_APPLICATIONS),
     ],
     ids=str,
 )

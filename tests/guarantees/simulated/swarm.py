@@ -135,7 +135,7 @@ class Swarm(Engine):
         return [tasks[0] for tasks in self.services[name].slots.values()] if name in self.services else []
 
     def runs(self, name):
-        alive = (task for task in self._tasks(name) if task.process and task.process.alive)
+        alive = (task for task in self._tasks(name) if task.state == "running" or (task.process and task.process.alive))
         return [Run(task.process.build, task.process.started_at, task.state == "running") for task in alive]
 
     def up(self, shape, build):

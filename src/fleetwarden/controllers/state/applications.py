@@ -93,6 +93,9 @@ def call_others_back(tx: Tx, rollback: ActionRequest) -> None:
 def _end_on_others(tx: Tx, name: str, release: Release, how: str) -> None:
     reason = f"{name}, which was released with it, {how}"
     for member, part in _running(tx, name, release):
+        if part.phase is Phase.FAILED:  # its own rollback has been proposed
+            releases.left_alone(tx, member, part)
+            continue
         watch = tx.watches.running(member)
         if watch is None or watch.seq != part.watch_seq:
             releases.reopened(tx, member, part)
@@ -114,10 +117,10 @@ def _end_on_others(tx: Tx, name: str, release: Release, how: str) -> None:
 
 
 def _running(tx: Tx, name: str, release: Release) -> Iterator[tuple[str, Release]]:
-    """The other members that run it and have not failed. One that is rolling it out halts by itself."""
+    """The other members that run it. One that is rolling it out halts by itself."""
     for member, history in tx.releases.these([each for each in release.members if each != name]).items():
         part = history.current
         same = part is not None and part.application == release.application and not part.is_rollback
-        same = same and part is not None and part.cause is not FailureCause.TOGETHER  # a person has kept it
-        if part is not None and same and part.phase not in (Phase.ROLLING, Phase.FAILED):
+        known = part is not None and (part.left_alone or part.cause is FailureCause.TOGETHER)  # a person may keep it
+        if part is not None and same and not known and part.phase is not Phase.ROLLING:
             yield member, part

@@ -18,6 +18,7 @@ __all__ = [
     "action_began",
     "action_ended",
     "is_release",
+    "left_alone",
     "observed",
     "quarantine_cleared",
     "reopened",
@@ -76,6 +77,10 @@ def watch_ended(tx: Tx, watch: DeployWatch, verdict: WatchVerdict, *, rolls_back
 
 def reopened(tx: Tx, service: str, release: Release) -> None:
     tx.releases.change(service, lambda history: progression.reopened(history, release))
+
+
+def left_alone(tx: Tx, service: str, release: Release) -> None:
+    tx.releases.change(service, lambda history: progression.left_alone(history, release))
 
 
 def rollback_decided(tx: Tx, service: str, decision: Rollback) -> None:

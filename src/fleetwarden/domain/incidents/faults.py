@@ -427,7 +427,8 @@ def _failing(
 
 def _is_on_probation(release: Release | None, observed: ObservedService) -> bool:
     """Whether it has crashed once, and only its data keeps it from being rolled back."""
-    return bool(release and release.rollback and release.rollback.provisional) and not has_failed(observed)
+    provisional = release is not None and release.rollback and release.rollback.provisional and not release.left_alone
+    return bool(provisional) and not has_failed(observed)
 
 
 def _title(

@@ -30,6 +30,7 @@ __all__ = [
     "Running",
     "action_began",
     "action_ended",
+    "left_alone",
     "observed",
     "quarantine_cleared",
     "reopened",
@@ -292,6 +293,11 @@ def reopened(history: History, release: Release) -> History:
     """It gets another verdict."""
     phase = release.phase if release.phase is Phase.WATCHING else Phase.UNVERIFIED
     return _with(history, _moved(release, phase, due=True, verified=False, failure=None, rollback=None))
+
+
+def left_alone(history: History, release: Release) -> History:
+    """Its recovery no longer keeps it, which would split its application."""
+    return _with(history, replace(release, left_alone=True))
 
 
 def rollback_decided(history: History, decision: Rollback) -> History:

@@ -110,6 +110,7 @@ class Release(Record, omit_defaults=True):
     snapshot: str = ""  # the id of that, if it has the data
     in_outage: bool = False  # it is an update of a service that was down for another cause than a release
     verified: bool = False  # it has passed a whole watch with its checks
+    left_alone: bool = False  # it had failed by itself when another member of its application went back
     split_accepted: bool = False  # by a person: that it and another member have gone back to different releases
 
     @property
@@ -160,7 +161,7 @@ class Release(Record, omit_defaults=True):
 
     @property
     def may_be_kept(self) -> bool:
-        on_request = self.cause in (FailureCause.ABORTED, FailureCause.TOGETHER)
+        on_request = self.left_alone or self.cause in (FailureCause.ABORTED, FailureCause.TOGETHER)
         return self.phase is Phase.FAILED and (self.accepted or not on_request)
 
 
