@@ -253,6 +253,8 @@ class SimulatedWorld(ExitStack):
 
     def _release(self, shape, build, *, outside):
         self.registry.push(shape, build)
+        if shape.released_by == "hand" and not outside and self.plane is None:  # no plane takes the command
+            return
         for name in self.story.application(shape.name):
             if name == shape.name or not self.twin.applications[name].faults & {"stop", "pause", "remove"}:
                 self.twin.up(self.story.shape(name), build)
@@ -261,7 +263,7 @@ class SimulatedWorld(ExitStack):
         elif shape.released_by == "file":
             self._declared[shape.name] = build
             self._configure()
-        elif shape.released_by == "hand" and self.plane is not None:
+        elif shape.released_by == "hand":
             self.managed.declared[shape.name] = build
             self.command("deploy", shape.name, reference_of(shape, build), "--reason", "a story")
 

@@ -174,7 +174,7 @@ def next_step(kind: str, rollout: Rollout, view: View, situation: Situation) -> 
         rollout = _after_failures(rollout, view, situation)
     if rollout.replica:
         if (replica := next((each for each in view.replicas if each.id == rollout.replica), None)) is not None:
-            return _Replacement(kind, rollout, replica, view, situation).next_step()
+            return _continued(kind, rollout, replica, view, situation)
         rollout = _released(halted(rollout, TARGET_CHANGED, f"{_named(rollout.replica)} was removed"))
     if (job := open_job(rollout, view.jobs)) is not None:  # a halt waits for it too
         return _with_job(rollout, job, situation)
@@ -187,6 +187,15 @@ def next_step(kind: str, rollout: Rollout, view: View, situation: Situation) -> 
     if not view.prepared:
         return rollout, Step(verb=Verb.PREPARE)
     return _next_replica(kind, rollout, pending, view, situation)
+
+
+def _continued(
+    kind: str, rollout: Rollout, replica: Replica, view: View, situation: Situation
+) -> tuple[Rollout, Step | None]:
+    returned = replica.old is not None and replica.old.returned and Verb.START not in rollout.done_at
+    if returned and rollout.halt is None and (waiting := _wait_for_recovery(rollout, view, situation)):
+        return waiting, None
+    return _Replacement(kind, rollout, replica, view, situation).next_step()
 
 
 def _next_replica(
