@@ -495,8 +495,7 @@ class Oracle:
         events = [each for each in self.story.events_of(shape.name) if not self._is_pausing_release(shape, each)]
         if [each.kind for each in events] != ["failing_starts"] or events[0].service != shape.name:
             return
-        taken_for_job = self.story.platform == COMPOSE and not (shape.probed_by or shape.restart_policy)
-        if events[0].lasts_s <= 60 and "restart" not in self.story.needs_approval and not taken_for_job:
+        if events[0].lasts_s <= 60 and not ("restart" in self.story.needs_approval or self._is_taken_for_job(shape)):
             within_s = BACK_WITHIN_S[self.story.restarts_per_hour if events[0].lasts_s > 5 else 20]
             within_s += 15 * (events[0].value == "times_out")  # the last start that fails outlasts the fault
             due = self._periods[events[0]][1] + within_s + self.world.slack_s
@@ -506,6 +505,9 @@ class Oracle:
                 shape.name,
                 f"is not back in {within_s} s",
             )
+
+    def _is_taken_for_job(self, shape):
+        return self.story.platform == COMPOSE and not (shape.probed_by or shape.restart_policy)
 
     def _is_pausing_release(self, shape, event):
         good = (event.kind, event.service, event.value) == ("release", shape.name, "good")
@@ -630,6 +632,7 @@ class Oracle:
         last = [each for each in self.story.events if each.service in names and each.kind not in ("vote", "rollout")]
         restarted = last and last[-1].kind == "revert"
         unexplained = "power_cut" in self._kinds("", 0) and not all(self.story.shape(n).restart_policy for n in names)
+        unexplained = unexplained or any(self._is_taken_for_job(self.story.shape(name)) for name in names)
         used = sum((each["kind"], each["target"]) == ("restart_service", shape.name) for each in actions)
         unrepaired = frozen or "restart" in asks or used >= self.story.restarts_per_hour or unexplained
         blind = any("lost_route" in self._kinds(each) for name in names for each in self.story.application(name))
