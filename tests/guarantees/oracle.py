@@ -155,7 +155,7 @@ class Oracle:
 
     def _follow_outage(self, shape, runs):
         now, kinds = self.world.now(), self._kinds(shape.name)
-        serves = any(run.ready for run in runs) and not kinds & UNOBSERVABLE
+        serves = (any(run.ready for run in runs) or self._served_briefly(shape)) and not kinds & UNOBSERVABLE
         lag = OBSERVATION_S
         outages = (period for event, period in self._periods.items() if event.kind == "engine_outage")
         last_seen = {
@@ -181,6 +181,15 @@ class Oracle:
             outage.judged = True
             missing = self._missing_page(shape)
             self._require(not missing, "silent_outage", shape.name, f"is out for {now - outage.since:.0f} s, {missing}")
+
+    def _served_briefly(self, shape):
+        """It has recovered and been replaced between two samples."""
+        if shape.name not in self._outages:
+            return False
+        since = max(self._outages[shape.name].since, self.world.now() - self.world.slack_s)
+        ended = (each for each in self.world.interruptions if (each.service, each.phase) == (shape.name, "serving"))
+        needs = not shape.needs or any(run.ready for run in self.world.runs(shape.needs))
+        return needs and any(each.at > since for each in ended)
 
     def _stops_for_snapshot(self, shape):
         return any("snapshot" in dict(self.story.shape(name).rollout) for name in self.story.application(shape.name))
