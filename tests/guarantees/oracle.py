@@ -276,7 +276,7 @@ class Oracle:
         self._check_interruptions(actions)
         self._check_stops(actions)
         self._check_messages()
-        self._check_watches()
+        self._check_watches(actions)
         for shape in self._services:
             self._check_quiet(shape, actions)
             self._check_recovery(shape)
@@ -473,7 +473,7 @@ class Oracle:
         first = next((when for when, runs in self._states[shape.name] if not any(run.ready for run in runs)), math.inf)
         return at - first >= PAGE_S - self._lag_s or not self._is_as_declared(shape)
 
-    def _check_watches(self):
+    def _check_watches(self, actions):
         for watch in self.world.get("/watches?state=success&limit=500")["items"]:
             name, began, ended = watch["service"], _time(watch["at"]), _time(watch["ended_at"])
             if name in self._states:
@@ -482,7 +482,11 @@ class Oracle:
                 seen = {run for runs in self._runs_between(name, began, ended) for run in runs}
                 ending = {run.started_at for run in seen if run.build.behaviour in ("late", "quits")}
                 whole = not watch["replica"] or self.story.shape(name).replicas == 1
-                still = whole and any(at > ended - 60 for at in ending)
+                deploys = (each for each in actions if (each["kind"], each["target"]) == ("deploy_service", name))
+                of_next = any(
+                    began < _time(each["started_at"]) < ended <= _time(each["finished_at"]) for each in deploys
+                )
+                still = whole and not of_next and any(at > ended - 60 for at in ending)
                 self._require(
                     len(ending) < 5 or not still, "false_success", name, f"passed {watch['id']} and keeps ending"
                 )
@@ -667,7 +671,7 @@ class Oracle:
         return any(each["kind"] == "deploy_service" for each in self.world.get("/approvals?state=pending")["items"])
 
     def _kept_failing(self, names):
-        """Whether a release that migrated then failed in a way that policy rolls back. One restarted crash does not."""
+        """Whether a release that migrated was then aborted, or failed by more than one restarted crash."""
         names = {member for name in names for member in self.story.application(name)}
         events = [each for each in self.story.events if each.service in names]
         for release in (each for each in events if each.value == "migrates"):
@@ -677,7 +681,8 @@ class Oracle:
             killed = self.story.platform == SWARM and shape.start_period_s < MIGRATION_S  # by Swarm itself
             inherited = any(each.at > release.at and each.value in ("crash", "late", "quits") for each in later)
             faults = any(each.kind in ("failing_starts", "recovery", "hang") for each in later)
-            if killed or inherited or faults or crashes > shape.restart_policy:
+            aborted = any(each.value == "abort" for each in later)
+            if killed or inherited or faults or aborted or crashes > shape.restart_policy:
                 return True
         return False
 

@@ -91,10 +91,10 @@ class Application:
             self.processes[-1].recycle()
         return self.processes[-1]
 
-    def note_start(self, build):
+    def note_start(self, process):
         """Of a start that the plane has made, or could have prevented."""
         if self.owner.schema == DAMAGED:
-            self.log.append(Interruption(self.now(), self.shape.name, "on damaged data", build, self.now()))
+            self.log.append(Interruption(self.now(), self.shape.name, "on damaged data", process.build, self.now()))
 
     def _migrate(self, build):
         """Half of the crashing builds fail here already."""

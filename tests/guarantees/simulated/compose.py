@@ -42,7 +42,7 @@ class Container:
         self.restarts, self.delay_s = (self.restarts + 1, self.delay_s) if by_policy else (0, 0)
         self.state, self.process = "running", self.engine.launch(self.service, self.image, self.config["Env"])
         if not by_hand:
-            self.process.application.note_start(self.process.build)
+            self.engine.applications[self.service].note_start(self.process)
         if self.config.get("Healthcheck"):
             self.health = Health(self.process, self.health.log if self.health else ())
         self.emit("start")

@@ -36,6 +36,9 @@ class Process:
 class Application:
     faults, shape = frozenset(), SHAPE
 
+    def note_start(self, _process):
+        """It has no data to damage."""
+
 
 class Host:
     def __init__(self, folder, stack):
