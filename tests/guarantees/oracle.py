@@ -99,8 +99,8 @@ class Oracle:
         for name in {stop.service for stop in self.world.interruptions if stop.at >= first and stop.phase == "serving"}:
             twin = any(run.ready and last - run.started_at > PAGE_S for run in self.world.runs(name, twin=True))
             returned = any(self._runs_between(name, last - 120, last))
-            copies = name in self._states and self._stops_for_snapshot(self.story.shape(name))
-            self._require(returned or copies or not twin, "worse_than_twin", name, "stays down after a reboot")
+            returns = self.story.shape(name).restart_policy and not self._stops_for_snapshot(self.story.shape(name))
+            self._require(returned or not (returns and twin), "worse_than_twin", name, "stays down after a reboot")
 
     @property
     def plane_works(self):
