@@ -18,6 +18,7 @@ from tests.guarantees.story import COMPOSE, KUBERNETES, MIGRATION_S, PROCESS, SW
 
 PAGE_S, FROZEN_PAGE_S, ALLOWANCE_S, WATCH_S = 60, 300, 900, 300
 SNAPSHOT_S = 600
+RECYCLES_SEEN_S = 65  # two exits, and an observation
 PROBES_S = 20  # the plane's own check fails at the second probe
 BACK_WITHIN_S = {20: 60, 3: 360}  # after a fault of a minute, by the restarts allowed in an hour
 DELIBERATE = {"stop", "pause", "remove"}
@@ -47,6 +48,7 @@ RULES = {
     "false_status": 4,
     "false_resolve": 4,
     "false_success": 4,
+    "false_failure": 4,
     "bad_step": 4,
 }  # with the guarantee that each checks
 
@@ -572,6 +574,13 @@ class Oracle:
                     not build or failed_since or migrated, "wrong_target", shape.name, "has no rollback target"
                 )
 
+    def _began_to_recycle_in_release(self, name):
+        """Unless a release has been accepted with such exits, they cannot be told from those of one that quits."""
+        events = [each for each in self.story.events if each.service == name]
+        releases = [each.at for each in events if each.kind in RELEASES]
+        began = min((each.at for each in events if each.kind == "recycling"), default=None)
+        return began is not None and min(releases, default=math.inf) < began + RECYCLES_SEEN_S
+
     def _runs_at(self, shape, at):
         return self._runs_between(shape.name, at, at)[-1]
 
@@ -601,6 +610,10 @@ class Oracle:
         unjudged = unjudged and not (pulled and any(name in _failing(each) for each in incidents))
         self._require(not unjudged or state in ("paused", "pending"), "unjudged", name, f"keeps crashing in {bad}")
         explained = "rollout" in self._kinds(name, 0) or self._may_be_split(name) or self._has_failed_dependant(name)
+        explained = explained or self._began_to_recycle_in_release(name)
+        events = [each for member in self.story.application(name) for each in self.story.events_of(member)]
+        faultless = all(each.kind in ("recycling", "prune", "load") or each.value == "good" for each in events)
+        self._require(explained or not (faultless and failed), "false_failure", name, "failed a watch without a fault")
         if offered and not explained:
             steady = self._is_as_declared(shape, 2 * WATCH_S + 60) and len(self.world.runs(name)) >= self._needed(shape)
             self._require(not steady, "disagreement", name, "has served for two watches, and a rollback is offered")
@@ -631,6 +644,7 @@ class Oracle:
                 or self._may_be_split(name)
                 or self._has_failed_dependant(name)
                 or self._is_behind_its_job(name)
+                or self._began_to_recycle_in_release(name)
                 or ("registry_outage" in kinds and self._is_undeclared(shape)),
                 "stale_incident",
                 name,

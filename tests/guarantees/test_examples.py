@@ -210,6 +210,31 @@ def test_a_swarm_release_that_keeps_exiting_with_0_is_rolled_back():
     assert (result.serving, result.watches) == (["good"], ["failed", "success"])
 
 
+@pytest.mark.parametrize(("released_by", "kind"), [("follow", "release"), ("hand", "outside_release")])
+def test_a_worker_that_has_always_exited_with_0_passes_its_watch(released_by, kind):
+    worker = Shape("worker", probed_by="", released_by=released_by)
+    result = outcome(single(COMPOSE, worker, (3, "recycling", FOREVER), (100, kind, 0, "good")))
+    assert (result.watches, result.pages) == (["success"], [])
+
+
+def test_the_first_release_that_exits_with_0_is_kept_once_its_rollback_is_rejected():
+    worker = Shape("worker", probed_by="", released_by="hand")
+    events = (3, "outside_release", 0, "good"), (5, "recycling", FOREVER), (200, "vote", 0, "reject")
+    assert outcome(single(COMPOSE, worker, *events)).watches == ["failed", "success"]
+
+
+def test_a_crash_of_such_a_worker_still_fails_its_watch():
+    worker = Shape("worker", probed_by="", released_by="follow")
+    events = (3, "recycling", FOREVER), (100, "release", 0, "good"), (260, "crash", 0, 1)
+    assert outcome(single(COMPOSE, worker, *events)).watches[0] == "failed"
+
+
+def test_a_release_that_quits_does_not_excuse_the_next_one():
+    worker = Shape("worker", probed_by="", released_by="hand")
+    events = (3, "outside_release", 0, "quits"), (150, "outside_release", 0, "quits")
+    assert outcome(single(COMPOSE, worker, *events)).watches[:2] == ["failed", "failed"]
+
+
 def test_an_unpaused_database_is_left_alone():
     result = outcome(single(COMPOSE, DB, (3, "pause", 8)))
     assert (result.actions, result.pages) == ([], [])

@@ -476,6 +476,7 @@ class ObservedInstance(Record, gc=False):  # 10,000 per pass, and never in a ref
     # Where known: when the first and the last of its consecutive failed (if down) or passed probes began; 0 for none.
     probed: tuple[Micros, Micros] | None = None
     restarts: int = 0  # by the platform, after a crash
+    crashes: int | None = None  # those of its `restarts` that followed no clean exit, where known
     crashed_after_s: float | None = None  # the median length of the last runs that crashed, where known
     start_grace_s: float = 0.0  # while it starts: how long the platform's own health check allows for that
     outdated: bool = False  # the platform is replacing it by a replica of its current template
@@ -529,6 +530,7 @@ class ObservedService(Record, gc=False):
     scalers: Mapping[str, str] | None = None  # external autoscalers that target it, by controller mode; None: unknown
     stopped_from: int | None = None  # its count before our stop, where the workload records it
     revisions: tuple[Revision, ...] = ()  # those that the substrate has stored, the last one started first
+    recycling: tuple[Revision, ...] = ()  # those of them whose replicas have repeatedly exited with 0 after serving
     deployable: tuple[Revision, ...] = ()  # what a deploy of their version would run now, where the substrate decides
     withheld: str = ""  # the declared definition that its last start left out
     ready_in_rollout: int | None = None  # the fewest replicas that stay ready while all are replaced, where known

@@ -17,6 +17,7 @@ import msgspec
 import structlog
 
 from fleetwarden.controllers.observation.allowances import StartAllowances
+from fleetwarden.controllers.observation.recycling import without_recycling
 from fleetwarden.domain.actions import OutboxRecord
 from fleetwarden.domain.errors import FleetError
 from fleetwarden.domain.events.model import AlertState
@@ -177,6 +178,7 @@ class ObservationCollector:
                 known = seen.get(name)
                 if known is None or observed.observed_at > known.observed_at:
                     seen[name] = observed
+        seen |= without_recycling(self._store, seen)
         seen |= self.allowances.applied(services, seen)
         rolling = {record.request.target: record for record in rollouts}
         seen |= {name: in_rollout(seen[name], record) for name, record in rolling.items() if name in seen}

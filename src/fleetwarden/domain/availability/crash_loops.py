@@ -29,8 +29,12 @@ class EndedRun(Record):
         return self.length < SHORT_RUN
 
     @property
+    def recycled(self) -> bool:
+        return self.clean and self.length >= RECYCLED_AFTER
+
+    @property
     def crashed_early(self) -> bool:
-        return self.length < (RECYCLED_AFTER if self.clean else SHORT_RUN)
+        return self.is_short and not self.recycled
 
 
 def typical_s(runs: Sequence[EndedRun]) -> float | None:

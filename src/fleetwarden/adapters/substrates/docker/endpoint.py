@@ -183,6 +183,8 @@ class Endpoint:
             starting_since=None if lost or looping else starting_since,
             crash_looping=(looping or container.state == "restarting") and leftover is None,
             crashed_after_s=typical_s(earlier),
+            crashes=min(history.crashes, container.restart_count) if earlier else None,
+            recycles=container.restart_count > history.crashes + 1 and any(run.recycled for run in earlier),
         )
 
     def needs_volume(self, container: Container) -> bool:

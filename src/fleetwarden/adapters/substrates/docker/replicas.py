@@ -40,6 +40,8 @@ class Replica(Record):
     interrupted: bool = False  # see `ObservedInstance`
     crash_looping: bool = False  # the engine keeps restarting it, and another restart would only reset its backoff
     crashed_after_s: float | None = None  # see `ObservedInstance`
+    crashes: int | None = None  # see `ObservedInstance`
+    recycles: bool = False  # it has repeatedly exited with 0 after serving
 
     @property
     def never_ready(self) -> bool:
@@ -95,6 +97,8 @@ def record_stable(state: EndpointState, selector: str, found: Sequence[Replica],
         state.record_revision(selector, oldest.revision, oldest.settings)
     for revision in {container.revision for container in serving if now - container.started_at >= STEADY}:
         state.record_steady(selector, revision)
+    for revision in {replica.container.revision for replica in found if replica.recycles}:
+        state.record_recycling(selector, revision)
 
 
 def _stored(served: Sequence[Revision], found: Sequence[Replica]) -> tuple[Revision, ...]:
@@ -117,6 +121,7 @@ def _instance(replica: Replica) -> ObservedInstance:
         check_unproven=replica.container.fails_unproven_check,
         restart_due=replica.restart_due,
         restarts=replica.container.restart_count,
+        crashes=replica.crashes,
         crashed_after_s=replica.crashed_after_s,
         start_grace_s=replica.container.startup_s if replica.container.in_first_start else 0.0,
         incurable=replica.status is InstanceStatus.DOWN and replica.crash_looping,
@@ -202,6 +207,7 @@ def observe_containers(
         detail=detail,
         uid=found[0].settled.id,  # a completed recreate changes it, added replicas do not
         revisions=stored,
+        recycling=state.recycling(spec_of(service).selector),
         deployable=tuple(deployable),
         side_effects=side_effects,
         job=found[0].job,

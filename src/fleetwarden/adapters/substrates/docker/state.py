@@ -52,6 +52,7 @@ class History(msgspec.Struct, frozen=True, omit_defaults=True):
     unpaused_at: Micros = -1
     runs: tuple[Micros, ...] = ()  # the lengths of the last ones that have ended, the latest first
     exit_code: int = 0  # of the latest of them; the engine clears it with the next start
+    crashes: int = 0  # since its last requested stop, without the runs that were recycled
     auto_removed_run: Micros = -1  # the start time of a run at whose end the engine removes it
     auto_removed_as: tuple[str, str] = ("", "")  # its selector and name, for then
 
@@ -80,6 +81,7 @@ class _Served(msgspec.Struct, frozen=True):
     revision: Revision
     settings: Mapping[str, str]  # their digests
     steady: bool = False  # without a health check, even a broken revision seems to serve for a moment
+    recycles: bool = False
 
 
 class SwarmNames(msgspec.Struct, frozen=True):
@@ -145,7 +147,10 @@ class EndpointState:
                 selector, name = history.auto_removed_as
                 self.record_vanished(selector, None if history.stop_was_requested else Vanished(name, at, exit_code))
             runs = (at - history.started_at, *history.runs) if history.died_at < history.started_at <= at else ()
-            self.update(container_id, died_at=at, runs=runs[:RUNS_JUDGED], exit_code=exit_code)
+            ended = EndedRun(length=runs[0] if runs else STEADY, clean=not exit_code)
+            requested = 0 <= history.started_at <= max(history.signalled_at, history.own_at)
+            crashes = 0 if requested else history.crashes + (not ended.recycled)
+            self.update(container_id, died_at=at, runs=runs[:RUNS_JUDGED], exit_code=exit_code, crashes=crashes)
 
     def expect_removal(self, container: Container, selector: str) -> None:
         """Remember a running container that the engine will remove when it ends."""
@@ -235,11 +240,20 @@ class EndpointState:
                 self._dirty = True
 
     def record_steady(self, selector: str, revision: Revision) -> None:
+        self._mark(selector, revision, "steady")
+
+    def record_recycling(self, selector: str, revision: Revision) -> None:
+        self._mark(selector, revision, "recycles")
+
+    def recycling(self, selector: str) -> tuple[Revision, ...]:
+        return tuple(each.revision for each in self._content.revisions.get(selector, ()) if each.recycles)
+
+    def _mark(self, selector: str, revision: Revision, flag: str) -> None:
         with self._lock:
             known = self._content.revisions.get(selector, [])
             for index, served in enumerate(known):
-                if served.revision == revision and not served.steady:
-                    known[index], self._dirty = msgspec.structs.replace(served, steady=True), True
+                if served.revision == revision and not getattr(served, flag):
+                    known[index], self._dirty = msgspec.structs.replace(served, **{flag: True}), True
 
     def needed_images(self, selector: str, image_of: Callable[[Revision], str]) -> list[str]:
         """The last two images that have served, and the last two that have done so steadily."""

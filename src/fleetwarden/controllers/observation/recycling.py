@@ -1,0 +1,33 @@
+"""Tell a worker that exits by design from a release that quits: only the first did so in an accepted release too."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from msgspec.structs import replace
+
+from fleetwarden.domain.fleet import ObservedService
+from fleetwarden.domain.lifecycles import Phase
+from fleetwarden.domain.rollouts.releases import History
+from fleetwarden.ports.stores import Store
+
+__all__ = ["without_recycling"]
+
+
+def without_recycling(store: Store, seen: Mapping[str, ObservedService]) -> dict[str, ObservedService]:
+    """The observations in which clean exits no longer count as `restarts`. Raises StoreUnavailable."""
+    names = [name for name, observed in seen.items() if observed.recycling]
+    histories = store.read(lambda tx: [tx.releases.of(name) for name in names]) if names else ()
+    return {
+        each.service: _crashes_only(seen[each.service]) for each in histories if _by_design(each, seen[each.service])
+    }
+
+
+def _by_design(history: History, observed: ObservedService) -> bool:
+    releases = filter(None, map(history.of_revision, observed.recycling))
+    return any(each.accepted or not (each.has_failed or each.phase is Phase.WATCHING) for each in releases)
+
+
+def _crashes_only(observed: ObservedService) -> ObservedService:
+    replicas = (each if each.crashes is None else replace(each, restarts=each.crashes) for each in observed.instances)
+    return replace(observed, instances=tuple(replicas))
