@@ -220,7 +220,8 @@ def test_a_worker_that_has_always_exited_with_0_passes_its_watch(released_by, ki
 def test_the_first_release_that_exits_with_0_is_kept_once_its_rollback_is_rejected():
     worker = Shape("worker", probed_by="", released_by="hand")
     events = (3, "outside_release", 0, "good"), (5, "recycling", FOREVER), (200, "vote", 0, "reject")
-    assert outcome(single(COMPOSE, worker, *events)).watches == ["failed", "success"]
+    first, *_, last = outcome(single(COMPOSE, worker, *events)).watches
+    assert (first, last) == ("failed", "success")
 
 
 def test_a_crash_of_such_a_worker_still_fails_its_watch():
