@@ -16,6 +16,7 @@ services:
       FLEET_HOST: fleetwarden                  # stays the same when the container is recreated
       FLEET_HTTP_HOST: 0.0.0.0
       FLEET_HTTP_PROXY: 172.30.88.2            # only the proxy below is answered
+      FLEET_PUBLIC_URL: https://${FLEET_NAME:-localhost}
       FLEET_STORE_URL_FILE: /run/secrets/store_url
       FLEET_ADMIN_TOKEN_FILE: /run/secrets/admin_token
     secrets: [store_url, admin_token]

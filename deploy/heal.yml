@@ -30,7 +30,7 @@ services:
     cap_add: [NET_BIND_SERVICE]    # the image's binary does not start without it
     tmpfs: [/config, /data]
     volumes:
-      - ./socket-proxy.Caddyfile:/etc/caddy/Caddyfile:ro
+      - ./${FLEET_PROXY_RULES:-socket-proxy.Caddyfile}:/etc/caddy/Caddyfile:ro
       - ${DOCKER_SOCKET:-/var/run/docker.sock}:/run/engine.sock
     networks: [engine]
 

@@ -74,7 +74,8 @@ def fleet() -> Schema:
         ),
         follow={
             "anyOf": [
-                choice(Track),
+                choice((*Track, "off")),
+                {"const": False},
                 block(
                     "track",
                     track=choice(Track),
@@ -84,6 +85,7 @@ def fleet() -> Schema:
                     exclude=TEXTS,
                     at_most=TEXT,
                     set=TEXT,
+                    notify_only=FLAG,
                 ),
             ]
         },

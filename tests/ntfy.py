@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import subprocess
+from contextlib import contextmanager
 
 import httpx2
 import pytest
@@ -36,7 +37,13 @@ class Ntfy:
 
 @pytest.fixture
 def ntfy(tmp_path_factory):
-    folder, server = tmp_path_factory.mktemp("ntfy"), Ntfy(free_port())
+    with ntfy_server(tmp_path_factory.mktemp("ntfy")) as server:
+        yield server
+
+
+@contextmanager
+def ntfy_server(folder):
+    server = Ntfy(free_port())
     config = folder / "server.yml"
     config.write_text(f'listen-http: "{server.address}"\nvisitor-request-limit-exempt-hosts: "127.0.0.1"\n')
     command = [COMPONENTS["ntfy"].find(), "serve", "--config", config]

@@ -46,6 +46,10 @@ def instructions() -> list[tuple[str, str]]:
     return [(word.upper(), rest.strip()) for word, _, rest in (line.partition(" ") for line in lines)]
 
 
+def base_images():
+    return dict(rest.split("=") for word, rest in instructions() if word == "ARG")
+
+
 def test_the_unit_keeps_services_running_on_stop_and_does_not_restart_on_a_configuration_error() -> None:
     service = unit()
     assert service["KillMode"] == ["process"]
@@ -78,7 +82,8 @@ def test_the_image_is_pinned_and_runs_as_a_non_root_user() -> None:
     bases = [rest for word, rest in steps if word == "ARG" and rest.startswith("PYTHON=")]
     assert len(bases) == 1
     assert re.fullmatch(r"PYTHON=python:3\.1[1-9](\.\d+)?-slim-[a-z]+", bases[0])
-    assert all(rest.split()[0] == "${PYTHON}" for word, rest in steps if word == "FROM")
+    assert all(re.search(r":v?\d+\.\d+", image) for image in base_images().values())
+    assert {rest.split()[0] for word, rest in steps if word == "FROM"} == {f"${{{name}}}" for name in base_images()}
     final = steps[[index for index, (word, _) in enumerate(steps) if word == "FROM"][-1] :]
     [user] = [rest for word, rest in final if word == "USER"]
     assert re.fullmatch(r"[1-9]\d+:[1-9]\d+", user)
@@ -91,7 +96,7 @@ def test_the_image_is_pinned_and_runs_as_a_non_root_user() -> None:
 
 
 def test_every_build_input_exists_and_is_in_the_build_context() -> None:
-    let_in = {line[1:] for line in (DEPLOY / "Containerfile.dockerignore").read_text().splitlines() if line[:1] == "!"}
+    let_in = {line[1:] for line in (ROOT / ".dockerignore").read_text().splitlines() if line[:1] == "!"}
     copied = [
         name
         for word, rest in instructions()
@@ -138,5 +143,5 @@ def test_the_compose_plane_accepts_only_its_proxy_and_uses_only_known_settings()
 def test_every_deployment_file_is_documented() -> None:
     pages = "\n".join(page.read_text(encoding="utf-8") for page in (ROOT / "docs" / "how-to").glob("*.md"))
     for file in DEPLOY.iterdir():
-        if file.is_file() and file.suffix != ".dockerignore":
+        if file.is_file():
             assert f"deploy/{file.name}" in pages, file.name

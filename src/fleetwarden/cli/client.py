@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import quote, urlencode, urlsplit
 
@@ -27,6 +28,8 @@ from fleetwarden.domain.errors import (
 
 if TYPE_CHECKING:
     from http.client import HTTPConnection
+    from pathlib import Path
+    from ssl import SSLContext
 
 __all__ = ["PREFIX", "Answered", "PlaneClient", "Unreachable", "as_error", "quoted"]
 
@@ -55,9 +58,15 @@ def quoted(segment: str) -> str:
 
 
 class PlaneClient:
-    """Talks to one plane.  `url`: `http://host:port` or https; `token`: a secret, "", or a function for one."""
+    """Talks to one plane.  `url`: `http://host:port` or https; `token`: a secret, "", or a function for one.
 
-    def __init__(self, url: str, token: str | Callable[[], str], *, timeout_s: float = TIMEOUT_S) -> None:
+    `certificate` is the file that a local plane serves, under whatever name.
+    """
+
+    def __init__(
+        self, url: str, token: str | Callable[[], str], *, timeout_s: float = TIMEOUT_S, certificate: Path | None = None
+    ) -> None:
+        self._certificate = certificate
         parts = urlsplit(url if "//" in url else f"http://{url}")
         try:
             port = parts.port
@@ -139,8 +148,19 @@ class PlaneClient:
         from http.client import HTTPConnection, HTTPSConnection  # deferred: it imports ssl and email
 
         if self._secure:
-            return HTTPSConnection(self._host, self._port, timeout=self._timeout_s)
+            return HTTPSConnection(self._host, self._port, timeout=self._timeout_s, context=self._trust())
         return HTTPConnection(self._host, self._port, timeout=self._timeout_s)
+
+    def _trust(self) -> SSLContext | None:
+        import ssl
+
+        if self._certificate is None:
+            return None
+        context = ssl.create_default_context()
+        with suppress(OSError):
+            context.load_verify_locations(self._certificate)
+            context.check_hostname, context.verify_flags = False, ssl.VERIFY_X509_PARTIAL_CHAIN
+        return context
 
     def _lost(self, method: str, begun: bool, why: str) -> FleetError:
         if begun and method != "GET":

@@ -128,7 +128,7 @@ class Call:
                 f"process {running.pid} on {running.host} holds the data folder and has no address yet",
                 hint="the plane is still starting, or another command has the store open: try again in a moment",
             )
-        return PlaneClient(running.url, self._token_for(running.url))
+        return PlaneClient(running.url, self._token_for(running.url), certificate=self.settings.certificate_file)
 
     @property
     def names_a_plane(self) -> bool:

@@ -59,13 +59,15 @@ class RunningImage(Record):
 
     An image that was built or loaded locally has no digest. With `unproven`, the substrate does not know its origin:
     its digests, if it has any, count only once the registry has them. A platform is `OS/ARCHITECTURE[/VARIANT]`.
-    `built_at` is its own date in microseconds, or 0 where the substrate does not know it.
+    `built_at` is its own date in microseconds, or 0 where the substrate does not know it. `problem` says why the
+    substrate could not look it up.
     """
 
     digests: tuple[str, ...] = ()
     platforms: tuple[str, ...] = ()
     built_at: int = 0
     unproven: bool = False
+    problem: str = ""
 
 
 @lru_cache(maxsize=4_096)

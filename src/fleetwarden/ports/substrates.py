@@ -14,6 +14,7 @@ from typing import Protocol, runtime_checkable
 from fleetwarden.domain.actions import OutboxRecord
 from fleetwarden.domain.fleet import Fleet, ObservedService, Service
 from fleetwarden.domain.reconciliation.recovery import Judgement
+from fleetwarden.domain.registry.labels import LabelRequests
 from fleetwarden.domain.registry.substrates import SubstrateParser
 from fleetwarden.domain.rollouts.snapshots import Snapshot
 from fleetwarden.ports.actuation import FleetActuator
@@ -194,6 +195,8 @@ class Discovery:
     variables: Mapping[str, str] = field(default_factory=dict)  # for `.env`, so that a plane reaches the same source
     labels: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
     images: Mapping[str, str] = field(default_factory=dict)  # by entry name: the reference that it runs
+    requests: Mapping[str, LabelRequests] = field(default_factory=dict)  # by entry name
+    dormant: Collection[str] = ()  # the names of entries that a selector keeps, and does not add
 
 
 @runtime_checkable

@@ -11,12 +11,12 @@ PHONE = {"viewport": {"width": 390, "height": 664}, "has_touch": True}  # what t
 
 
 @contextmanager
-def chromium_page(url, **options):
+def chromium_page(url, program=None, **options):
     """A page, such as `chromium_page(plane.url, **PHONE)`. A script error or policy violation fails the test."""
     expect.set_options(timeout=60_000)
     with (
         sync_playwright() as playwright,
-        closing(playwright.chromium.launch(executable_path=shutil.which("chromium"))) as browser,
+        closing(playwright.chromium.launch(executable_path=program or shutil.which("chromium"))) as browser,
     ):
         page, errors = browser.new_page(base_url=url, **options), []
         page.set_default_timeout(60_000)

@@ -2,19 +2,18 @@
 
 import re
 import shutil
-import subprocess
-import sys
 
 import pytest
 import yaml
 
 from tests.acceptance.cli.world import AUTO, eventually
-from tests.architecture.test_deploy import compose, instructions, unit
-from tests.docker_rig import NEXT_IMAGE, ROOT, SCRIPT, TOOLS, code_blocks
+from tests.acceptance.containers.base_images import load_base_images
+from tests.architecture.test_deploy import base_images, compose, unit
+from tests.docker_rig import NEXT_IMAGE, ROOT, code_blocks
 
 pytestmark = [pytest.mark.needs("docker"), pytest.mark.needs("debootstrap"), pytest.mark.deep]
 BUILD, HEAL, FULL = code_blocks(ROOT / "docs/how-to/run-in-containers.md")
-PYTHON = dict(instructions())["ARG"].removeprefix("PYTHON=")
+PYTHON = base_images()["PYTHON"]
 STAND_INS = {
     "proxy": "ENV XDG_CONFIG_HOME=/config XDG_DATA_HOME=/data\nCMD exec caddy run --config /etc/caddy/Caddyfile",
     "store": """RUN install -d -o postgres /var/lib/postgresql/data
@@ -28,10 +27,8 @@ STAND_INS = {
 
 @pytest.fixture(scope="module", autouse=True)
 def images(docker_engine):
-    subprocess.run([SCRIPT.with_name("base-image.sh"), f"{TOOLS}/base-image", sys.executable], check=True)
-    env = "ENV PATH=/usr/local/bin:/usr/sbin:/usr/bin PIP_NO_INDEX=1 PIP_FIND_LINKS=/wheels"
-    load = f"tar -C {TOOLS}/base-image -c . | docker import -c '{env}' - {PYTHON}"
-    docker_engine.shell([load, *BUILD], ROOT, DOCKER_BUILDKIT="1")
+    load_base_images(docker_engine)
+    docker_engine.shell(BUILD, ROOT, DOCKER_BUILDKIT="1")
     for service, steps in STAND_INS.items():
         docker_engine.docker(
             "build", "-t", compose()["services"][service]["image"], "-", stdin=f"FROM {PYTHON}\n{steps}"
@@ -68,6 +65,21 @@ def test_the_plane_heals_a_container_from_inside_its_image_through_the_socket_pr
     assert run("cat admin.token") not in rig.shell([f"docker logs {plane} 2>&1"], tmp_path)
     rig.docker("stop", plane)
     assert rig.inspect(".State.ExitCode", plane) == ["0"]
+
+
+def test_the_plane_backs_up_and_deploys_through_the_proxy_rules_for_updates(rig, tmp_path, fleet):
+    _, [name] = rig.compose("shop", replicas=1, network_mode="bridge", volumes=["/data"])
+    rules = "socket-proxy-updates.Caddyfile"
+    rig.shell(HEAL, tmp_path, DOCKER_SOCKET=rig.address.removeprefix("unix://"), FLEET_PROXY_RULES=rules)
+    docker = {"compose": {"project": "shop", "service": "web"}, "trust_clone": True}
+    rollout = {"before": {"command": ["touch", "/data/backup"]}, "snapshot": ["/data"]}
+    (fleet / "policy.yml").write_text(AUTO)
+    web = {"name": "web", "docker": docker, "version": NEXT_IMAGE, "rollout": rollout}
+    (fleet / "fleet.yml").write_text(yaml.safe_dump({"version": 1, "services": [web]}))
+    plane = ("exec", "fleetwarden-heal-plane-1", "fleetwarden")
+    eventually(lambda: '"ok": true' in rig.docker(*plane, "executions", "--json"))
+    assert (rig.version(name), rig.docker("exec", name, "ls", "/data")) == ("2", "backup")
+    assert "not allowed by" not in rig.docker(*plane, "actions", "--json")
 
 
 def test_the_plane_runs_behind_tls_on_postgresql_and_keeps_its_services_when_recreated(rig, tmp_path, fleet):

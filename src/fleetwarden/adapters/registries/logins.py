@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import time
 from collections.abc import Mapping
 from concurrent.futures import Future
@@ -43,6 +44,18 @@ class Logins:
             return future.result(HELPER_S)
         except TimeoutError:
             raise RegistryError(f"the credential helper for {registry} did not answer in {HELPER_S:g} s") from None
+
+    def unreadable(self) -> str:
+        """Why the file cannot be read, or "". The SDK takes it for an empty one then."""
+        try:
+            self._file.open("rb").close()
+        except PermissionError:
+            return f"user {os.geteuid()} may not read {self._file}"
+        except IsADirectoryError:
+            return f"{self._file} is a folder, as after mounting a file that did not exist"
+        except OSError:
+            pass
+        return ""
 
     def forget(self, registry: str) -> None:
         """Read it again for the next request, since the registry has refused it."""

@@ -174,7 +174,7 @@ class RegistrySession:
         if status in (401, 403):
             refused = "its login was refused" if self._logins.of(host) else "the plane has no login"
             self._logins.forget(host)
-            remedy = f"check the name, or run docker login {host} as the plane's user"
+            remedy = self._logins.unreadable() or f"check the name, or run docker login {host} as the plane's user"
             raise RegistryError(f"access to {name} is denied (HTTP {status}), and {refused}: {remedy}", status=status)
         meaning = {404: f"{name} was not found", 429: f"{host} limits the rate of requests"}
         message = f"{meaning.get(status, f'{host} failed')} (HTTP {status})"

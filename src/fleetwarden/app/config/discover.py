@@ -39,6 +39,28 @@ class Discovered:
     found: Discovery
     client_variables: Mapping[str, str]
 
+    @property
+    def has_labels(self) -> bool:
+        return bool(self._labelled)
+
+    @property
+    def _labelled(self) -> list[str]:
+        """The workloads with labels that an entry would switch off."""
+        asked = (name for name, each in self.found.requests.items() if each.update or each.guards)
+        return sorted({*asked, *(name for name, labels in self.found.labels.items() if labels)})
+
+    @property
+    def notes(self) -> list[str]:
+        unused = f"The labels of {', '.join(self._labelled)} apply only under a discover selector."
+        return [*self.found.notes, *[unused] * self.has_labels]
+
+    def as_selector(self, source: str, flags: Mapping[str, str | None]) -> str:
+        """fleet.yml in dry-run mode, with one selector that heals all workloads and updates the labelled ones."""
+        given = {flag: value for flag, value in flags.items() if value is not None}
+        selector = {"from": source, **given, "opt_in": ["update"], "group": "default"}
+        listed = yaml.dump({"discover": [selector]}, Dumper=_Dumper, sort_keys=False, default_flow_style=None)
+        return f"version: 1\n\n{DRY_RUN_GROUP}{listed}"
+
     def registry(self, *, dry_run: bool = False, follow: Track | None = None) -> str:
         """fleet.yml, with the notes as comments."""
         group = {"group": "default"} if dry_run else {}
@@ -46,9 +68,7 @@ class Discovered:
             {"name": entry["name"], **group, **entry, **self._follow(str(entry["name"]), follow)}
             for entry in self.found.services
         ]
-        labelled = ", ".join(name for name, labels in self.found.labels.items() if labels)
-        unused = [f"The fleetwarden labels of {labelled} apply only under a discover selector."] if labelled else []
-        notes = "".join(f"# {' '.join(note.split())}\n" for note in (*self.found.notes, *unused))
+        notes = "".join(f"# {' '.join(note.split())}\n" for note in self.notes)
         services = yaml.dump({"services": entries}, Dumper=_Dumper, sort_keys=False, default_flow_style=None, width=120)
         hint = FOLLOW_HINT if dry_run and follow is None else ""
         return f"{notes}version: 1\n\n{DRY_RUN_GROUP if dry_run else ''}{services}{hint}"

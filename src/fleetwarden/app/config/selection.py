@@ -19,7 +19,7 @@ from fleetwarden.domain.errors import FleetError, Problem
 from fleetwarden.domain.fleet import ObservedService, Selector
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, digest
 from fleetwarden.domain.registry.catalog import Catalog, Listing, key_of, selected_by, updated
-from fleetwarden.domain.registry.selectors import LABELS, with_selected
+from fleetwarden.domain.registry.selectors import LABELS, REQUESTS, with_selected
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
 from fleetwarden.ports.stores import Store
 from fleetwarden.ports.system import Clock
@@ -127,14 +127,22 @@ class SelectedConfiguration:
         source, options = selector.query
         discovered = discover(source, self._environment, **dict(options))
         found, substrate, entries = discovered.found, discovered.substrate, {}
+        key = key_of(selector)
+        known = {
+            workload for each in self._results.catalog.listings if each.selector == key for workload in each.entries
+        }
         for entry in found.services:
             name, block = str(entry["name"]), msgspec.json.decode(msgspec.json.encode(entry.get(substrate)))
             workload = digest((substrate, found.origin, found.ids.get(name, block)))[-24:]
+            if name in found.dormant and workload not in known:
+                continue
             needs = {"depends_on": entry["depends_on"]} if "depends_on" in entry else {}
             entries[workload] = {"name": name, substrate: block, **needs}
             entries[workload] |= {LABELS: dict(found.labels[name])} if found.labels.get(name) else {}
-        entries = self._vanished(key_of(selector), found.origin, entries) | entries
-        return Listing(selector=key_of(selector), origin=found.origin, host=self._host, entries=entries)
+            if requests := msgspec.json.decode(msgspec.json.encode(found.requests.get(name))):
+                entries[workload][REQUESTS] = requests
+        entries = self._vanished(key, found.origin, entries) | entries
+        return Listing(selector=key, origin=found.origin, host=self._host, entries=entries)
 
     def _vanished(self, selector: str, origin: str, found: Collection[str]) -> dict[str, dict[str, JsonValue]]:
         """The entries of workloads that their own crash may have removed. They stay, and with them their incidents.

@@ -244,6 +244,16 @@ CORRECTIONS = (
         right="it fails, and its rollback requires approval",
         affects=lambda subject: subject.service.name in subject.configuration.last_good_fleet.index.dependants,
     ),
+    Correction(
+        code="ignored_label",
+        release="0.4.0",
+        wrong="a selector's follow ignored the labels that make an update more cautious",
+        right="they apply, or hold the update",
+        affects=lambda subject: any(
+            "follow" in each.settings and subject.service.source == f"{each.file}:{each.line}"
+            for each in subject.configuration.last_good_fleet.selectors
+        ),
+    ),
 )
 
 

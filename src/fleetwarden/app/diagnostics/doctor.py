@@ -30,6 +30,7 @@ from fleetwarden.app.storage.high_water import HighWaterMark
 from fleetwarden.app.storage.operations import Storage
 from fleetwarden.domain.actions import Tier
 from fleetwarden.domain.errors import FleetError, Misconfigured
+from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.policy.lint import target_warnings, throttle_warnings
 from fleetwarden.domain.policy.overlaps import overlap_warnings
 from fleetwarden.ports.substrates import Advice
@@ -39,7 +40,7 @@ from fleetwarden.store.sqlite.engine import outdated_sqlite
 from fleetwarden.store.sqlite.lock import network_file_system
 from fleetwarden.store.sqlite.readonly import ReadOnlyStore
 
-__all__ = ["LocalExamination", "examine_files", "examine_here"]
+__all__ = ["LocalExamination", "examine_files", "examine_here", "examine_substrates"]
 
 _MIB = 1024 * 1024
 
@@ -82,7 +83,8 @@ def examine_here(config_dir: Path | None, environ: Mapping[str, str]) -> LocalEx
         found.append(Finding(check="plane", level="error", told=error.message, hint=error.hint))
     found += [_plane(running), *_store(settings, running)]
     # A running plane reports the errors of its observers itself, from its own environment.
-    found += [each for each in _substrates(settings, environ) if running is None or each.level == "warning"]
+    substrates = examine_substrates(settings, environ, _selected(settings).current().fleet)
+    found += [each for each in substrates if running is None or each.level == "warning"]
     found += sso.examine_issuers(system_clock(), settings) if running is None else []
     return LocalExamination(found, settings, running)
 
@@ -91,9 +93,9 @@ def _selected(settings: Settings) -> SelectedConfiguration:
     return SelectedConfiguration(configuration_of(settings, system_clock()), system_clock(), settings.client_variables)
 
 
-def _substrates(settings: Settings, environ: Mapping[str, str]) -> list[Finding]:
+def examine_substrates(settings: Settings, environ: Mapping[str, str], fleet: Fleet) -> list[Finding]:
     """Check the substrates that this host's services use."""
-    services = _selected(settings).current().fleet.services.values()
+    services = fleet.services.values()
     local = [service for service in services if service.host in (None, "", settings.fleet_host)]
     problems: list[str] = []
     acting = ",".join(settings.fleet_actuator)

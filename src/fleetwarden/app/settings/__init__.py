@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import socket
 from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
 from difflib import get_close_matches
 from pathlib import Path
 from typing import Annotated, Any, Literal
@@ -33,6 +34,7 @@ from fleetwarden.app.settings.sections import (
     CircuitBreakerSettings,
     EventSettings,
     ExternalSettings,
+    LabelSettings,
     NotificationSettings,
     ScalingSettings,
     SignOnSettings,
@@ -43,11 +45,23 @@ from fleetwarden.domain.parsing.durations import parse_duration
 from fleetwarden.domain.parsing.env_file import parse_env
 from fleetwarden.domain.sharding import SHARDS_MAX
 
-__all__ = ["ACTUATORS", "ALIASES", "CLIENT_VARIABLES", "ENV_FILE", "Settings", "evidence_age_s", "load_settings"]
+__all__ = [
+    "ACTUATORS",
+    "ALIASES",
+    "CLIENT_VARIABLES",
+    "ENV_FILE",
+    "GENERATED",
+    "Settings",
+    "configuration_files",
+    "evidence_age_s",
+    "load_settings",
+]
 
 ENV_FILE = ".env"
 ENVIRONMENT = "environment"
 STORE_FILE = "fleetwarden.db"
+GENERATED = "generated"  # in the data folder: the configuration of `up --from`
+SELF_SIGNED = "self-signed.pem"
 OURS = (
     "FLEET_",
     "ACTION_POLICY_",
@@ -81,6 +95,7 @@ class Settings(
     ScalingSettings,
     NotificationSettings,
     SignOnSettings,
+    LabelSettings,
 ):
     """All settings of one plane or one command, valid and frozen.  Paths are absolute.
 
@@ -178,6 +193,12 @@ class Settings(
     )
     fleet_http_tls_key_file: Path | None = Field(
         default=None, alias="FLEET_HTTP_TLS_KEY_FILE", description="TLS private key; required with the certificate."
+    )
+    fleet_http_tls_self_signed: bool = Field(
+        default=False,
+        alias="FLEET_HTTP_TLS_SELF_SIGNED",
+        description="Serves TLS with a certificate that the plane makes and keeps in its data folder, for the host of "
+        "`FLEET_PUBLIC_URL`. It excludes the two files.",
     )
     fleet_http_proxy: Annotated[tuple[str, ...], BeforeValidator(validators.networks)] | None = Field(
         default=None,
@@ -325,6 +346,16 @@ class Settings(
         """The folder of the ledger archive."""
         return self.fleet_archive_dir or self.fleet_data_dir / "archive"
 
+    @property
+    def generated(self) -> bool:
+        """Whether the configuration is that of `up --from`."""
+        return self.config_dir == self.fleet_data_dir / GENERATED
+
+    @property
+    def certificate_file(self) -> Path | None:
+        """The one that the plane serves. A self-signed one has its key too."""
+        return self.fleet_data_dir / SELF_SIGNED if self.fleet_http_tls_self_signed else self.fleet_http_tls_cert_file
+
     def config_file(self, name: str) -> Path:
         """The path of a configuration file such as `policy.yml`, which may also be spelt `.yaml`."""
         return find_yaml(self.config_dir / name)
@@ -365,6 +396,7 @@ class Settings(
 ALIASES: Mapping[str, str] = {str(field.alias): name for name, field in Settings.model_fields.items()}
 SECRETS = frozenset(
     {"FLEET_STORE_URL", "FLEET_TOKEN", "FLEET_ADMIN_TOKEN", "FLEET_HEARTBEAT_URL", "FLEET_OIDC_CLIENT_SECRET"}
+    | {"FLEET_NOTIFY"}
 )
 PATHS = frozenset(
     {"FLEET_REGISTRY_PATH", "FLEET_DESIRED_STATE_PATH", "ACTION_POLICY_PATH", "FLEET_DATA_DIR"}
@@ -417,7 +449,7 @@ def load_settings(config_dir: Path | None, environ: Mapping[str, str], *, workin
         values["FLEET_STORE_URL"] = _store(written["FLEET_STORE_URL"])
     settings = _validated(defaults | values, defaults, written, problems)
     problems += _contradictions(settings, written)
-    warnings += _weak_tokens(settings, written)
+    warnings += (*_weak_tokens(settings, written), *_unused(settings, written))
     if problems:
         count = len(problems)
         raise Misconfigured(f"settings: {count} problem{'s' if count > 1 else ''}", sorted(problems))
@@ -437,7 +469,7 @@ def _client_variables(written: dict[str, _Written]) -> dict[str, str]:
 def _folder(config_dir: Path | None, environ: Mapping[str, str], working_dir: Path) -> Path:
     named = environ.get("FLEET_CONFIG", "").strip()
     if config_dir is None and not named:
-        return working_dir / "fleet"
+        return _or_generated(working_dir / "fleet", environ, working_dir)
     source = "--config" if config_dir is not None else "FLEET_CONFIG"
     folder = working_dir / (config_dir if config_dir is not None else named)
     if not folder.is_dir():
@@ -445,7 +477,21 @@ def _folder(config_dir: Path | None, environ: Mapping[str, str], working_dir: Pa
         raise Misconfigured(
             f"{source}: {folder} {reason}", hint="fleetwarden init DIR makes a configuration folder to start from"
         )
+    return _or_generated(folder, environ, working_dir) if config_dir is None else folder
+
+
+def _or_generated(folder: Path, environ: Mapping[str, str], working_dir: Path) -> Path:
+    """The configuration that `up --from` has written stands in for a folder that has none."""
+    named = _Written(environ.get("FLEET_DATA_DIR", "").strip() or ".fleetwarden", ENVIRONMENT, 0, working_dir)
+    with suppress(OSError, ValueError):
+        if (generated := _as_path(named, environ) / GENERATED).is_dir() and not configuration_files(folder):
+            return generated
     return folder
+
+
+def configuration_files(folder: Path) -> list[str]:
+    found = folder.iterdir() if folder.is_dir() else ()
+    return sorted(file.name for file in found if file.name == ENV_FILE or file.suffix in (".yml", ".yaml"))
 
 
 def _from_environment(environ: Mapping[str, str], working_dir: Path, warnings: list[Problem]) -> dict[str, _Written]:
@@ -585,6 +631,14 @@ def _contradictions(settings: Settings, written: Mapping[str, _Written]) -> Iter
     if len(given) == 1:
         [missing] = set(halves) - set(given)
         yield written[given[0]].problem(f"{given[0]} and {missing} belong together: give both or neither")
+    if given and settings.fleet_http_tls_self_signed:
+        yield written[given[0]].problem(f"{given[0]} excludes FLEET_HTTP_TLS_SELF_SIGNED: remove one")
+
+
+def _unused(settings: Settings, written: Mapping[str, _Written]) -> Iterable[Problem]:
+    for name in (str(field.alias) for field in LabelSettings.model_fields.values()):
+        if name in written and not settings.generated:
+            yield written[name].problem(f"{name} has no effect without up --from: the files decide")
 
 
 def _below(settings: Settings, written: Mapping[str, _Written], low: str, high: str, why: str) -> Iterable[Problem]:

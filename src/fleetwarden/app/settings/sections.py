@@ -1,4 +1,4 @@
-"""Sections of `Settings`: approvals, events, external actions, autoscaling, circuit breaker, notifications, sign-on."""
+"""The sections of `Settings` that belong to one capability each."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ __all__ = [
     "CircuitBreakerSettings",
     "EventSettings",
     "ExternalSettings",
+    "LabelSettings",
     "NotificationSettings",
     "ScalingSettings",
     "SignOnSettings",
@@ -194,6 +195,52 @@ class CircuitBreakerSettings(BaseModel):
         le=100,
         alias="FLEET_STORM_PERCENT",
         description="Minimum percentage of unhealthy services to open the circuit breaker. Both minimums must be met.",
+    )
+
+
+Duties = Annotated[tuple[str, ...], BeforeValidator(validators.duties)]
+
+
+class LabelSettings(BaseModel):
+    """What `up --from` and `init --by-label` generate a configuration from."""
+
+    fleet_auto: Duties = Field(
+        default=(),
+        alias="FLEET_AUTO",
+        description="With [`up --from`](../how-to/run-one-container.md): what runs unasked, of `heal` and `update`, "
+        "with commas. Anything else asks for approval.",
+    )
+    fleet_unlabelled: Duties = Field(
+        default=(),
+        alias="FLEET_UNLABELLED",
+        description="With `up --from`: which of `heal` and `update` also applies to containers without a label.",
+    )
+    fleet_notify: SecretStr | None = Field(
+        default=None,
+        alias="FLEET_NOTIFY",
+        description="With `up --from`: the URLs that get every notification, with spaces between them.",
+    )
+    fleet_notify_file: Path | None = Field(
+        default=None, alias="FLEET_NOTIFY_FILE", description="A file that has them on one line, read at startup."
+    )
+    fleet_update_interval: Finite = Field(
+        default=3600.0,
+        ge=1,
+        le=2_592_000,
+        alias="FLEET_UPDATE_INTERVAL",
+        description="With `up --from`: the time between polls of a registry.",
+    )
+    fleet_update_hours: str = Field(
+        default="",
+        alias="FLEET_UPDATE_HOURS",
+        description="With `up --from`: when automatic updates begin, such as `04:00-06:00`, in the zone `TZ`. "
+        "Default: at any time.",
+    )
+    fleet_trust_clone: bool = Field(
+        default=False,
+        alias="FLEET_TRUST_CLONE",
+        description="With `up --from`: also update a Compose service unasked whose "
+        "[files the plane cannot read](docker.md#compose-files).",
     )
 
 

@@ -6,6 +6,7 @@ import ipaddress
 from typing import Protocol, TypeVar
 
 from fleetwarden.domain.identifiers import host_problem, name_problem
+from fleetwarden.domain.registry.labels import HEAL, UPDATE
 
 __all__ = [
     "ACTUATORS",
@@ -62,6 +63,13 @@ def words(value: object) -> object:
     if not isinstance(value, str):
         return value
     return tuple(dict.fromkeys(word for part in value.split(",") if (word := part.strip())))
+
+
+def duties(value: object) -> object:
+    listed = words(value.lower().replace(" ", ",")) if isinstance(value, str) else value
+    if isinstance(listed, tuple) and not set(listed) <= {HEAL, UPDATE}:
+        raise ValueError(f"expected {HEAL}, {UPDATE} or both, with a comma")
+    return listed
 
 
 def lower(value: object) -> object:

@@ -10,7 +10,9 @@ import contextlib
 import os
 from collections.abc import Callable
 from pathlib import Path
+from urllib.parse import urlsplit
 
+from fleetwarden._ready import ADDRESS_FILE
 from fleetwarden.adapters.files.checkpoints import KEY_FILE
 from fleetwarden.adapters.system import SystemClock
 from fleetwarden.app.settings import Settings
@@ -26,6 +28,7 @@ __all__ = [
     "RunningPlane",
     "database_file",
     "forget_token",
+    "keep_self_signed",
     "keep_token",
     "kept_token",
     "ledger_key_file",
@@ -103,7 +106,7 @@ class Announcement:
     """
 
     def __init__(self, settings: Settings, store: object, clock: Clock) -> None:
-        self._config = str(settings.config_dir.resolve())
+        self._config, self._address = str(settings.config_dir.resolve()), settings.fleet_data_dir / ADDRESS_FILE
         self._announce: Callable[[str, str], None] | None = getattr(store, "announce", None)
         self._ownership: Ownership | None = None
         if self._announce is not None:
@@ -123,6 +126,8 @@ class Announcement:
     def announce(self, url: str) -> None:
         if self._announce is not None:
             self._announce(url, self._config)
+            with contextlib.suppress(Misconfigured):  # as on a full disk
+                write_secret(self._address, url)
 
     def release(self) -> None:
         """Release the separate lock, if any. The store releases its own."""
@@ -146,6 +151,16 @@ def prepare_data_folder(settings: Settings) -> Path:
         with contextlib.suppress(OSError), (folder / ".gitignore").open("x") as ignore:
             ignore.write("*\n")  # keeps the admin token and the ledger key out of `git add .`
     return folder
+
+
+def keep_self_signed(settings: Settings, clock: Clock) -> str:
+    """Make or renew the self-signed certificate, if one is wanted, and return its fingerprint."""
+    if not settings.fleet_http_tls_self_signed or settings.certificate_file is None:
+        return ""
+    from fleetwarden.adapters.files.certificate import ensure_certificate
+
+    hosts = filter(None, (urlsplit(settings.fleet_public_url or "").hostname, "localhost", "127.0.0.1"))
+    return ensure_certificate(settings.certificate_file, list(hosts), clock.now())
 
 
 def ledger_key_file(settings: Settings) -> Path:

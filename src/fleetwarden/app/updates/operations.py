@@ -12,7 +12,7 @@ from fleetwarden.domain.identifiers import rfc3339
 from fleetwarden.domain.updates.model import Repository, Update, UpdateState
 from fleetwarden.ports.stores import Store, Tx
 
-__all__ = ["UpdateOperations"]
+__all__ = ["UpdateOperations", "update_problems"]
 
 PROBLEMS_SHOWN = 5
 _ORDER = {state: place for place, state in enumerate(UpdateState)}
@@ -41,17 +41,22 @@ class UpdateOperations:
         return self._store.transact("updates_check", write)
 
     def problems(self) -> Sequence[str]:
-        """The lines of `status`: one for each reason why services get no updates."""
-        services: dict[str, list[str]] = defaultdict(list)
-        for name, update in sorted(self._store.read(lambda tx: tx.updates.all()).items()):
-            if update.state is UpdateState.ERROR:
-                services[update.reason].append(name)
-        lines = [
-            f"no updates for {names[0]}{f' and {len(names) - 1} more' if names[1:] else ''}: {reason}"
-            for reason, names in services.items()
-        ]
-        more = len(lines) - PROBLEMS_SHOWN
-        return lines[:PROBLEMS_SHOWN] + ([f"and {more} more problems with updates: fleetwarden updates"] * (more > 0))
+        """The lines of `status`."""
+        return self._store.read(update_problems)
+
+
+def update_problems(tx: Tx) -> Sequence[str]:
+    """One line for each reason why services get no updates."""
+    services: dict[str, list[str]] = defaultdict(list)
+    for name, update in sorted(tx.updates.all().items()):
+        if update.state is UpdateState.ERROR:
+            services[update.reason].append(name)
+    lines = [
+        f"no updates for {names[0]}{f' and {len(names) - 1} more' if names[1:] else ''}: {reason}"
+        for reason, names in services.items()
+    ]
+    more = len(lines) - PROBLEMS_SHOWN
+    return lines[:PROBLEMS_SHOWN] + ([f"and {more} more problems with updates: fleetwarden updates"] * (more > 0))
 
 
 def _listed(tx: Tx) -> responses.Updates:

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Self
 
 import typer
 
+from fleetwarden.cli.commands import from_labels
 from fleetwarden.cli.context import Call, connected
 from fleetwarden.cli.invocation import from_here
 from fleetwarden.domain.errors import FleetError, Misconfigured
@@ -48,8 +49,21 @@ PortOption = Annotated[
 def up(
     call: Call,
     port: PortOption = None,
+    source: Annotated[
+        str | None,
+        typer.Option(
+            "--from", metavar="SOURCE", help="Run from variables and the labels of docker or swarm, without files."
+        ),
+    ] = None,
 ) -> None:
     """Run the control plane in the foreground."""
+    if source is not None:
+        from_labels.prepare(call, source)
+    elif call.settings.generated:
+        raise Misconfigured(
+            f"there are no configuration files, and the last plane of {call.settings.fleet_data_dir} ran with --from",
+            hint="add --from docker or --from swarm, or name a folder with --config",
+        )
     left = run_plane(call, port)
     keep = f"; {counted(left, 'service')} keep{'s' if left == 1 else ''} running" if left else ""
     stops = f", {call.command('down --services')} stops {'it' if left == 1 else 'them'}" if left else ""
@@ -122,17 +136,24 @@ def _loading() -> Iterator[None]:
 def _run(call: Call, settings: Settings, ending: _Ending) -> int:
     with _loading():
         from fleetwarden.app.bootstrap import Plane
-        from fleetwarden.app.storage.data_dir import Announcement
+        from fleetwarden.app.storage.data_dir import Announcement, keep_self_signed
 
         plane = Plane(settings)
     announcement = Announcement(settings, plane.store, plane.clock)
     try:
+        fingerprint = keep_self_signed(settings, plane.clock)
         with _Serving(plane, settings, ending.wanted) as serving:
             token = _token(call, plane, settings)  # made once the port is known to be ours, so that it is also shown
             announcement.announce(serving.url)
             body = _status(plane)
             plane.start()
-            _greet(call, plane, body, f"{serving.url}    {token}", ending.wanted)
+            url = settings.fleet_public_url if settings.generated and settings.fleet_public_url else serving.url
+            _greet(call, plane, body, f"{url}    {token}", ending.wanted)
+            if fingerprint:
+                call.progress(f"Its certificate is self-signed, with the SHA-256 fingerprint {fingerprint}")
+            if settings.generated:
+                fleet = plane.configuration.current().fleet
+                Thread(target=from_labels.report, args=(call, settings, fleet), name="report", daemon=True).start()
             if not announcement.taken:
                 warning = f"! another plane answers for this data folder; this one: --url {serving.url}"
                 call.progress(warning, tone="warn")
@@ -212,7 +233,7 @@ class _Serving:
                 on_shutdown=self._wanted.set,
                 ends=self._ends,
                 beyond=Beyond(
-                    settings.fleet_http_tls_cert_file, settings.fleet_http_tls_key_file, settings.fleet_http_proxy or ()
+                    settings.certificate_file, settings.fleet_http_tls_key_file, settings.fleet_http_proxy or ()
                 ),
             )
         except BaseException as error:  # noqa: BLE001  handed to the main thread, which says it
@@ -269,7 +290,7 @@ def _greet(call: Call, plane: Plane, body: core.Status, console: str, wanted: Ev
     if wanted.is_set():
         return
     render_up.show_console(call.screen, console)
-    if services:
+    if services and not plane.settings.generated:
         render_up.show_tries(call.screen, services, call.command)
     call.screen.flush()
 

@@ -190,8 +190,10 @@ class UpdatePlanner:
         follower, request = member.follower, self._request_of(member.follower, member.update)
         if request.dry_run or follower.service.mode != "live" or follower.observed.job:
             return True
-        if self._is_pinned(follower) or not _is_running(follower):  # the others must not go without its copy
-            return not (follower.service.rollout.before or follower.service.rollout.snapshot)
+        if follower.block.notify_only or self._is_pinned(follower) or not _is_running(follower):
+            return not (
+                follower.service.rollout.before or follower.service.rollout.snapshot
+            )  # the others need its copy
         block = precheck(self._context, request)[1]
         return block is not None and block.cause is Cause.UNVERIFIED
 
@@ -308,6 +310,11 @@ class UpdatePlanner:
             member.stop_at(attempt)
         elif member.update.state is not UpdateState.AVAILABLE:
             return False
+        elif member.follower.block.notify_only:
+            reason = f"it is set to notify only; {member.update.reason}".removesuffix("; ")
+            member.set(UpdateState.AVAILABLE, reason, command=member.by_hand)
+        elif member.follower.block.held:
+            member.set(UpdateState.HELD, member.follower.block.held, command=member.by_hand)
         elif self._is_pinned(member.follower):
             reason = "its image is pinned to a digest: remove that, or set follow on the service itself"
             member.set(UpdateState.HELD, reason)

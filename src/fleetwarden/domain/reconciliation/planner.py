@@ -449,8 +449,8 @@ def _rollout_still_needed(request: ActionRequest, service: Service, observed: Ob
 
 
 def _update_still_needed(request: ActionRequest, service: Service, observed: ObservedService) -> str | None:
-    if service.follow is None:
-        return f"{service.name} no longer follows a registry"
+    if service.follow is None or service.follow.notify_only or service.follow.held:
+        return f"{service.name} no longer takes updates from its registry"
     if observed.version != request.evidence.facts.get(releases.REPLACES):
         return f"{service.name} runs another version now"
     return None

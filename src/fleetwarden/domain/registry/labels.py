@@ -14,8 +14,11 @@ from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.parsing.nodes import Node
 from fleetwarden.domain.parsing.values import close
+from fleetwarden.domain.records import Record
 
-__all__ = ["OF_SERVICE", "ParseYaml", "settings_among", "settings_from"]
+__all__ = ["HEAL", "OF_SERVICE", "UPDATE", "LabelRequests", "ParseYaml", "settings_among", "settings_from"]
+
+HEAL, UPDATE = "heal", "update"  # what a selector's `opt_in` can leave to labels
 
 ParseYaml = Callable[[str, str], Node]  # from a text and its name; raises Misconfigured
 SETTINGS = ("follow", "health", "scaling", "watch", "rollout", "quorum")
@@ -23,6 +26,18 @@ OF_SERVICE = ("follow", "scaling", "watch", "rollout")  # the others are keys of
 VALUE_MAX = 4_096
 _LABEL = re.compile(r"fleetwarden[./](.+)")
 _OWN_ADDRESS = re.compile(r"https?://\{address\}(:\d+)?([/?].*)?")
+
+
+class LabelRequests(Record, omit_defaults=True):
+    """What a workload asks for with labels that are not settings, such as those of other tools."""
+
+    heal: str = ""  # the label that asks for repairs
+    update: str = ""  # the label that asks for updates
+    no_update: bool = False  # it follows a registry only by a `follow` label
+    notify_only: bool = False
+    unhonoured: Mapping[str, str] = {}  # by label: why, or its substitute
+    guards: tuple[str, ...] = ()  # those of them that may guard an update
+    hook: str = ""  # the label of a command that runs only where hooks are allowed
 
 
 def settings_among(labels: Mapping[str, str], reserved: frozenset[str]) -> dict[str, str]:

@@ -7,21 +7,25 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 import msgspec
 
 from fleetwarden.domain.errors import Problem
-from fleetwarden.domain.fleet import Fleet, Selector, Service
+from fleetwarden.domain.fleet import Fleet, Mode, Selector, Service
 from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.parsing.nodes import Findings, Node, located
 from fleetwarden.domain.parsing.values import text, word
 from fleetwarden.domain.records import Record
+from fleetwarden.domain.registry.caution import cautious_follow, cautious_watch, overruled
 from fleetwarden.domain.registry.contract import contract_of
-from fleetwarden.domain.registry.labels import OF_SERVICE, ParseYaml, settings_from
+from fleetwarden.domain.registry.labels import HEAL, OF_SERVICE, UPDATE, LabelRequests, ParseYaml, settings_from
 from fleetwarden.domain.registry.service import Entry, Group, build_service, read_entry
 from fleetwarden.domain.registry.substrates import SubstrateParser
-from fleetwarden.domain.specs.follow import read_follow
+from fleetwarden.domain.specs.follow import Track, is_off, read_follow
 from fleetwarden.domain.specs.watch import read_watch
 
-__all__ = ["LABELS", "Selected", "read_selectors", "with_selected"]
+__all__ = ["LABELS", "OPT_IN", "REQUESTS", "Selected", "read_selectors", "with_selected"]
 
 LABELS = "labels"  # in the entry of a workload: the settings among its labels, as text
+REQUESTS = "requests"  # in the same: its `LabelRequests`
+OPT_IN = "opt_in"
+NAMED_MAX = 10  # services in one warning
 _OPTIONS = ("selector", "endpoint", "context", "namespace")
 _INHERITED = ("group", "mode", "owner")
 _BLOCKS = {"follow": read_follow, "watch": read_watch}
@@ -55,13 +59,17 @@ def read_selectors(
     selectors = []
     for item in node.items():
         own = Findings()
-        keys = own.keys(item, ("from", "prefix", *_OPTIONS, *_INHERITED, *_BLOCKS, *flags)) if item.mapping else {}
-        if not own.problems and not {"from", "selector"} <= keys.keys():
+        known = ("from", "prefix", OPT_IN, *_OPTIONS, *_INHERITED, *_BLOCKS, *flags)
+        keys = own.keys(item, known) if item.mapping else {}
+        if not own.problems and not ("from" in keys and keys.keys() & {"selector", OPT_IN}):
             own.problem(item, _EXPECTED)
         source = word(own, "from", keys["from"], sources) if "from" in keys else None
         options = {key: text(own, key, keys[key]) or "" for key in ("prefix", *_OPTIONS) if key in keys}
         entry = Entry(options.pop("prefix", ""), item, {key: keys[key] for key in _INHERITED if key in keys}, own)
         settings = _settings(own, keys, source, flags)
+        if OPT_IN in keys:
+            options[OPT_IN] = _opt_in(own, keys[OPT_IN], source, parsers)
+            settings = {"follow": Track.DIGEST.value, **settings}
         template, _ = build_service(entry, None, groups, parsers, folder="", held=None)
         if source is not None and template is not None:
             query = (source, tuple(options.items()))
@@ -70,6 +78,15 @@ def read_selectors(
             )
         found.problems += own.problems
     return tuple(selectors)
+
+
+def _opt_in(findings: Findings, node: Node, source: str | None, parsers: Mapping[str, SubstrateParser]) -> str:
+    sources = [each for parser in parsers.values() for each in getattr(parser, "opt_in_sources", ())]
+    if source not in sources or not node.is_list:
+        expected = f"expected a list such as [{HEAL}, {UPDATE}], with from: {' or '.join(sources)}"
+        findings.problem(node, f"invalid {OPT_IN}; {expected}")
+        return ""
+    return ",".join(sorted({word(findings, OPT_IN, item, (HEAL, UPDATE)) or "" for item in node.items()}))
 
 
 def _settings(
@@ -96,16 +113,13 @@ def with_selected(
     """
     services, warnings = dict(fleet.services), list(fleet.warnings)
     needs: dict[str, list[Service]] = {}
+    firsts: dict[str, Selector] = {}  # by service: the selector that has added it
     for selector, workloads in zip(fleet.selectors, results, strict=True):
         built: list[tuple[Selected, Service | None]] = []
+        noted: dict[str, list[str]] = {}
         for workload in workloads:
             name = workload.name or f"{selector.template.name}{workload.entry['name']}"
-            service, reason = _build(selector, {**workload.entry, "name": name}, selector.settings, parsers)
-            ignored: list[str] = []
-            if service is not None and isinstance(labels := workload.entry.get(LABELS), Mapping):
-                service, ignored = _labelled(selector, {**workload.entry, "name": name}, labels, parsers, parse)
-            if service is not None and service.spec is not None and workload.host:
-                service = service.with_spec(service.spec.with_host(workload.host))
+            service, reason, ignored = _service_of(selector, workload, name, parsers, parse)
             built.append((workload, service))
             if fleet.problems and name not in known:
                 reason = "fix the errors in the registry first"
@@ -117,10 +131,14 @@ def with_selected(
                     reason = f"its name is taken ({first.source}); set a prefix"
             if reason:
                 warnings.append(Problem(selector.file, selector.line, f"discover: skipped {name}: {reason}"))
-            elif service is not None and LABELS in workload.entry:
-                owner = fleet.services.get(_name_of(service, fleet.services, parsers))
-                notes = ignored if owner is None else [f"its labels are not used, since {owner.source} declares it"]
-                warnings += [Problem(selector.file, selector.line, f"discover: {name}: {note}") for note in notes]
+            elif service is not None:
+                applied = firsts.setdefault(name, selector)
+                notes = ignored if applied is selector else _overlap(applied, selector)
+                if LABELS in workload.entry or ignored:
+                    owner = fleet.services.get(_name_of(service, fleet.services, parsers))
+                    notes = notes if owner is None else [f"its labels are not used, since {owner.source} declares it"]
+                noted |= {note: [*noted.get(note, ()), name] for note in notes}
+        warnings += [_warning(selector, names, note) for note, names in noted.items()]
         needs |= {own.name: needed for own, needed in _dependencies(built) if services.get(own.name) is own}
     for name in _duplicates(list(services.values()), parsers) - fleet.services.keys():
         del services[name]
@@ -131,6 +149,32 @@ def with_selected(
         for name in needs.keys() & services.keys()
     }
     return _with_services(fleet, services, warnings)
+
+
+def _service_of(
+    selector: Selector, workload: Selected, name: str, parsers: Mapping[str, SubstrateParser], parse: ParseYaml
+) -> tuple[Service | None, str, list[str]]:
+    """The service or why there is none, and the notes on its labels."""
+    values = {**workload.entry, "name": name}
+    service, reason = _build(selector, values, selector.settings, parsers)
+    notes: list[str] = []
+    if service is not None and values.keys() & {LABELS, REQUESTS}:
+        service, notes = _labelled(selector, values, parsers, parse)
+    if service is not None and service.spec is not None and workload.host:
+        service = service.with_spec(service.spec.with_host(workload.host))
+    return service, reason, notes
+
+
+def _overlap(first: Selector, later: Selector) -> list[str]:
+    """The later one has no effect on a workload that both match."""
+    lost = [key for key, value in later.settings.items() if first.settings.get(key) != value]
+    lost += [key for key in _INHERITED if getattr(first.template, key) != getattr(later.template, key)]
+    return [f"the selector in line {first.line} applies first, and this one's {', '.join(lost)} does not"] * bool(lost)
+
+
+def _warning(selector: Selector, names: Sequence[str], note: str) -> Problem:
+    more = f" and {len(names) - NAMED_MAX} more" if len(names) > NAMED_MAX else ""
+    return Problem(selector.file, selector.line, f"discover: {', '.join(names[:NAMED_MAX])}{more}: {note}")
 
 
 def _with_services(fleet: Fleet, services: Mapping[str, Service], warnings: list[Problem]) -> Fleet:
@@ -196,26 +240,75 @@ def _build(
 
 
 def _labelled(
-    selector: Selector,
-    values: Mapping[str, JsonValue],
-    labels: Mapping[str, str],
-    parsers: Mapping[str, SubstrateParser],
-    parse: ParseYaml,
+    selector: Selector, values: Mapping[str, JsonValue], parsers: Mapping[str, SubstrateParser], parse: ParseYaml
 ) -> tuple[Service | None, list[str]]:
     """The service with its valid labels, and a note on each other one.
 
     An invalid label never takes a workload out of the registry. It may have been meant to make updates safe, though,
     so the service follows no registry until it is corrected.
     """
-    wanted, problems = settings_from(labels, parse, hooks=selector.settings.get("hooks") is True)
-    accepted = dict(selector.settings)
+    requests, hooks = msgspec.convert(values.get(REQUESTS, {}), LabelRequests), selector.settings.get("hooks") is True
+    wanted, problems = settings_from(values.get(LABELS, {}), parse, hooks=hooks)
+    accepted, own = dict(selector.settings), dict[str, Service]()
+    if requests.no_update and "follow" not in wanted:
+        accepted.pop("follow", None)
+    if isinstance(partial := wanted.get("follow"), dict) and "track" not in partial and (track := _track(selector)):
+        wanted["follow"] = {"track": track, **partial}
     for name, value in wanted.items():
-        if name not in accepted:
-            service, problems[name] = _build(selector, values, {**accepted, name: value}, parsers)
-            accepted |= {} if service is None else {name: value}
+        service, problems[name] = _build(selector, values, {**accepted, name: value}, parsers)
+        if service is not None and name in selector.settings and not is_off(value):
+            own[name] = service
+        elif service is not None:
+            accepted[name] = value
     notes = [f"label {name} is ignored: {reason}" for name, reason in problems.items() if reason]
     if notes and accepted.pop("follow", None):
         notes.append("it gets no updates until its labels are valid")
-    overruled = (name for name, value in wanted.items() if selector.settings.get(name, value) != value)
-    notes += [f"label {name} is ignored, since the selector sets it" for name in overruled]
-    return _build(selector, values, accepted, parsers)[0], notes
+    if (service := _build(selector, values, accepted, parsers)[0]) is None:
+        return None, notes
+    for name, labelled in own.items():
+        service, ignored = _combined(selector, service, labelled, name, wanted[name])
+        notes += ignored
+    service = _guarded(service, requests)
+    return service, [*notes, *_unmet(service, requests, hooks=hooks, off="follow" in wanted or any(problems.values()))]
+
+
+def _track(selector: Selector) -> JsonValue:
+    follow = selector.settings.get("follow")
+    return None if is_off(follow) else follow.get("track") if isinstance(follow, dict) else follow
+
+
+def _combined(
+    selector: Selector, service: Service, labelled: Service, name: str, value: JsonValue
+) -> tuple[Service, list[str]]:
+    """Add a label's `follow` or `watch` to the selector's."""
+    stated = list(value) if isinstance(value, dict) else ["track"]
+    if name == "watch" and service.watch and labelled.watch:
+        service = msgspec.structs.replace(service, watch=(watch := cautious_watch(service.watch, labelled.watch)))
+        stated = overruled(watch, labelled.watch, stated)
+    elif name == "follow" and service.follow and labelled.follow:
+        follow = cautious_follow(service.follow, labelled.follow, stated, free=OPT_IN in dict(selector.query[1]))
+        service, stated = msgspec.structs.replace(service, follow=follow), overruled(follow, labelled.follow, stated)
+    elif not is_off(selector.settings[name]):
+        return service, []  # another label is invalid
+    return service, [f"label {name}.{key} is ignored, since the selector sets it" for key in stated]
+
+
+def _guarded(service: Service, requests: LabelRequests) -> Service:
+    if (follow := service.follow) is None:
+        return service
+    held = "".join(f"its label {name} is not honoured ({requests.unhonoured[name]})" for name in requests.guards[:1])
+    follow = msgspec.structs.replace(follow, notify_only=follow.notify_only or requests.notify_only, held=held)
+    return msgspec.structs.replace(service, follow=follow)
+
+
+def _unmet(service: Service, requests: LabelRequests, *, hooks: bool, off: bool) -> Iterator[str]:
+    """The labels of other tools that do not have their effect. `off`: labels of ours have ended its updates."""
+    for name, note in requests.unhonoured.items():
+        holds = ", and holds its updates" * (name in requests.guards and service.follow is not None)
+        yield f"label {name} is not honoured{holds}: {note}"
+    if requests.heal and service.mode is Mode.OBSERVE:
+        yield f"label {requests.heal} is not honoured, since its mode is observe; for updates only, use notify_only"
+    if requests.update and service.follow is None and not (off or requests.no_update):
+        yield f"label {requests.update} is not honoured, since the selector has no follow"
+    if requests.hook and service.follow is not None and not hooks and service.rollout.before is None:
+        yield f"label {requests.hook} runs only with hooks: true in the selector, so its updates require approval"

@@ -30,7 +30,7 @@ from fleetwarden.domain.parsing.values import close, quoted, text, whole, word
 from fleetwarden.domain.reconciliation.dependencies import read_depends_on
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.registry.substrates import ParseContext, SubstrateParser
-from fleetwarden.domain.specs.follow import FollowBlock, read_follow
+from fleetwarden.domain.specs.follow import FollowBlock, is_off, read_follow
 from fleetwarden.domain.specs.rollout import RolloutBlock, read_rollout
 from fleetwarden.domain.specs.watch import read_watch
 
@@ -212,7 +212,7 @@ def _overridable(findings: Findings, layers: Iterable[Entry], replicas_max: int)
 
 
 def _follow(findings: Findings, keys: Mapping[str, Node], capabilities: Capabilities) -> FollowBlock | None:
-    if (node := keys.get("follow")) is None:
+    if (node := keys.get("follow")) is None or is_off(node.value):
         return None
     if not capabilities.runs_images:
         findings.problem(node, "follow is for containers, Compose, Swarm and Kubernetes: remove it")

@@ -14,11 +14,12 @@ from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import number, quoted, text, word
 from fleetwarden.domain.records import Record
 
-__all__ = ["RANGES", "FollowBlock", "Track", "read_follow"]
+__all__ = ["RANGES", "FollowBlock", "Track", "is_off", "read_follow"]
 
 RANGES = {"interval_s": (1, 30 * 86_400), "min_age_s": (0, 365 * 86_400)}
 PATTERNS_MAX = 32
 _FOR_VERSIONS = ("include", "exclude", "at_most")
+_KEYS = ("track", "set", "notify_only", *RANGES, *_FOR_VERSIONS)
 _PATTERN = re.compile(r"(?:[\w.*?-]|\[!?[\w.-]+])+", re.ASCII)
 
 
@@ -35,7 +36,7 @@ class FollowBlock(Record):
     """`min_age_s` counts from when the plane first saw a digest. `of_selector`: it is set for a whole selector.
 
     `include` and `exclude` are globs for version tags, and `at_most` a moving tag whose version is the highest allowed.
-    The services of one `set` take a version together.
+    The services of one `set` take a version together. `held` says why a label keeps them from being proposed.
     """
 
     track: Track
@@ -46,6 +47,8 @@ class FollowBlock(Record):
     exclude: tuple[str, ...] = ()
     at_most: str = ""
     set: str = ""
+    notify_only: bool = False
+    held: str = ""
 
     def selected(self, tags: Iterable[str]) -> list[str]:
         include, exclude = ([Glob(each) for each in patterns] for patterns in (self.include, self.exclude))
@@ -53,10 +56,16 @@ class FollowBlock(Record):
         return [tag for tag in wanted if not any(glob.matches(tag) for glob in exclude)]
 
 
+def is_off(value: object) -> bool:
+    return value is False or value == "off"
+
+
 def read_follow(findings: Findings, node: Node) -> FollowBlock | None:
-    """Parse the block or its short form, or record findings and return None."""
+    """Parse the block or its short form. None for `off`, or with findings."""
+    if is_off(node.value):
+        return None
     before = len(findings.problems)
-    keys = findings.keys(node, ("track", "set", *RANGES, *_FOR_VERSIONS)) if node.mapping else {"track": node}
+    keys = findings.keys(node, _KEYS) if node.mapping else {"track": node}
     if "track" not in keys:
         findings.problem(node, f"follow: track is missing; expected one of {', '.join(Track)}")
         return None
@@ -67,13 +76,16 @@ def read_follow(findings: Findings, node: Node) -> FollowBlock | None:
     if at_most and not TAG.fullmatch(at_most):
         findings.problem(keys["at_most"], f"follow at_most: {at_most!r} is invalid; expected a tag such as latest")
     together = text(findings, "follow set", keys["set"], longest=128) if "set" in keys else ""
+    notify_only = keys["notify_only"].value if "notify_only" in keys else False
+    if not isinstance(notify_only, bool):
+        findings.problem(keys["notify_only"], "follow notify_only: expected true or false")
     for name in _FOR_VERSIONS:
         if name in keys and track == Track.DIGEST:
             findings.problem(keys[name], f"follow {name} selects versions: remove it, or track patch, minor or major")
     if track is None or len(findings.problems) > before:
         return None
     block = FollowBlock(track=Track(track), include=include, exclude=exclude, at_most=at_most or "", set=together or "")
-    return replace(block, **{name: float(span or 0) for name, span in spans.items()})
+    return replace(block, notify_only=notify_only is True, **{name: float(span or 0) for name, span in spans.items()})
 
 
 def _patterns(findings: Findings, name: str, node: Node | None) -> tuple[str, ...]:

@@ -56,6 +56,8 @@ def follower_of(service: Service, observed: ObservedService | None) -> Follower 
         image = replace(image, digests=(reference.digest,), unproven=False)
     if image.digests:
         return Follower(service=service, block=block, observed=observed, reference=reference, image=image)
+    if image.problem:
+        return state(UpdateState.ERROR, image.problem)
     if observed.presence is not Presence.STARTED or not observed.ready:
         return state(UpdateState.HELD, "it has no ready replica")
     if image.unproven:

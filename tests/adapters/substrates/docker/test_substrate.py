@@ -5,7 +5,7 @@ from contextlib import closing
 import pytest
 
 from fleetwarden.actuation import DockerActuator
-from fleetwarden.adapters.substrates.docker import self_target
+from fleetwarden.adapters.substrates.docker import own_container
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import NotCalled
 from fleetwarden.domain.fleet import Presence, ServiceStatus
@@ -107,7 +107,7 @@ def test_an_engine_that_is_unreachable_before_the_call_is_not_an_unknown_outcome
 def test_the_plane_does_not_restart_its_own_container(bench, rig, tmp_path, monkeypatch):
     service = container(bench)
     (tmp_path / "mountinfo").write_text(rig.docker("exec", "app", "cat", "/proc/self/mountinfo"))
-    monkeypatch.setattr(self_target, "MOUNTS", tmp_path / "mountinfo")
+    monkeypatch.setattr(own_container, "MOUNTS", tmp_path / "mountinfo")
     assert bench.act(Kind.RESTART, service).code == "self_target"
 
 

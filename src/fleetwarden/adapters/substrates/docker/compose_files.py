@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+import os
 import re
 import shutil
 import subprocess
@@ -24,6 +25,7 @@ from msgspec.structs import replace
 from fleetwarden.adapters.substrates.docker.connection import Connection
 from fleetwarden.adapters.substrates.docker.container import Container
 from fleetwarden.adapters.substrates.docker.labels import COMPLETED, COMPOSE, CONFIG_HASH, NUMBER, config_hash
+from fleetwarden.adapters.substrates.docker.own_container import own_container_id
 from fleetwarden.domain.images import unpinned
 from fleetwarden.domain.records import Record
 
@@ -231,11 +233,8 @@ class ComposeFiles:
     ) -> str:
         """`overlay` is by service."""
         labels, files = container.labels, files_of(container)
-        if missing := next(
-            (file for file in files or ["-"] if not Path(file).is_absolute() or not _exists(file)), None
-        ):
-            where = "its Compose file was piped in" if missing == "-" else f"{missing} is not on the plane's host"
-            raise _Unresolved(where)
+        if problem := next(filter(None, (_unreadable(file, labels) for file in files or ["-"])), ""):
+            raise _Unresolved(problem)
         if (docker := shutil.which("docker", path=self._environment.get("PATH"))) is None:
             raise _Unresolved(_NO_CLI)
         folder = labels.get(f"{COMPOSE}project.working_dir") or str(Path(files[0]).parent)
@@ -293,6 +292,24 @@ def _bind_of_compose_2(bind: Mapping[str, Any]) -> dict[str, Any]:
     options = {"create_host_path": True, **bind}
     order = ("selinux", "propagation", "create_host_path", *bind)
     return {key: options[key] for key in order if options.get(key)}
+
+
+def _unreadable(file: str, labels: Mapping[str, str]) -> str:
+    """Why the plane cannot read a Compose file, with the remedy, or ""."""
+    if file == "-":
+        return "its Compose file was piped in"
+    if Path(file).is_absolute() and _exists(file) and os.access(file, os.R_OK):
+        return ""
+    try:
+        os.close(os.open(file, os.O_RDONLY | os.O_NONBLOCK))
+    except PermissionError:
+        return f"user {os.geteuid()} may not read {file}"
+    except (OSError, ValueError):
+        folder = Path(labels.get(f"{COMPOSE}project.working_dir") or file)
+        folder = folder if folder in Path(file).parents else Path(file).parent
+        if own_container_id():
+            return f"the plane's container lacks the mount {folder}:{folder}:ro"
+    return f"{file} is not on the plane's host"
 
 
 def _exists(file: str) -> bool:

@@ -3,33 +3,38 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import closing
+from dataclasses import dataclass, field
+from functools import lru_cache
 from pathlib import Path
+from time import monotonic
 
 from fleetwarden.adapters.substrates.docker import labels
+from fleetwarden.adapters.substrates.docker.container import Container
 from fleetwarden.adapters.substrates.docker.engine import Engine, EngineError, Json
 from fleetwarden.adapters.substrates.docker.followers import owner_among
 from fleetwarden.adapters.substrates.docker.inventory import Inventory, Listed, jobs_among
-from fleetwarden.adapters.substrates.docker.self_target import own_container_id
+from fleetwarden.adapters.substrates.docker.label_requests import WATCHTOWER, as_boolean, heals, requests_of
+from fleetwarden.adapters.substrates.docker.own_container import own_container_id
 from fleetwarden.adapters.substrates.docker.spec import LOCAL, DockerSpec, endpoint_problem
 from fleetwarden.adapters.substrates.docker.swarm import SwarmService
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.identifiers import digest, name_problem
 from fleetwarden.domain.reconciliation.dependencies import DEPENDENCIES_MAX, refuse_cycles
-from fleetwarden.domain.registry.labels import settings_among
+from fleetwarden.domain.registry.labels import LabelRequests, settings_among
+from fleetwarden.domain.registry.selectors import OPT_IN
 from fleetwarden.ports.substrates import Discovery
 
 __all__ = ["discover"]
 
 _TERM = re.compile(r"[\w./-]+(!?=(?!=).*)?")
-_WATCHTOWER = "com.centurylinklabs.watchtower."  # it accepts several spellings of true and false
-_BOOLEANS = dict.fromkeys(("1", "t", "true"), "true") | dict.fromkeys(("0", "f", "false"), "false")
+_ALIVE = ("running", "restarting", "paused")
 _Candidate = tuple[DockerSpec, Mapping[str, str], str]  # with its labels, and the reason to skip it or ""
 
 
 def discover(source: str, environment: Mapping[str, str], options: Mapping[str, str]) -> Discovery:
-    if unknown := sorted(options.keys() - {"endpoint", "selector"}):
+    if unknown := sorted(options.keys() - {"endpoint", "selector", OPT_IN}):
         raise Misconfigured(f"{unknown[0]} does not apply to {source}; expected endpoint or selector")
     terms = [term.strip() for term in options["selector"].split(",")] if "selector" in options else []
     if not all(map(_TERM.fullmatch, terms)):
@@ -38,14 +43,19 @@ def discover(source: str, environment: Mapping[str, str], options: Mapping[str, 
         )
     endpoint = options.get("endpoint", LOCAL)
     connection = _connection(endpoint, environment)
+    opt_in, repeated = options[OPT_IN].split(",") if OPT_IN in options else None, bool(terms) or OPT_IN in options
     with closing(Engine(environment, **connection)) as engine:
         listed = [] if source == "swarm" else Inventory(engine).list()
         services = engine.get("/services") if source == "swarm" else []
-        candidates = list(_swarm(services) if source == "swarm" else _containers(listed, stopped_too=bool(terms)))
-        settings = _settings(engine, listed, [each for each in candidates if all(_matches(t, each[1]) for t in terms)])
+        candidates = list(_swarm(services) if source == "swarm" else _containers(listed, stopped_too=repeated))
+        matching = [each for each in candidates if all(_matches(term, each[1]) for term in terms)]
+        settings = _settings(engine, listed, matching)
+        newest = {spec: found for spec, found, reason in reversed(matching) if not reason}
+        required = [term.partition("=")[0] for term in terms if "!=" not in term]
+        requests = {spec: requests_of(found, opt_in, required) for spec, found in newest.items()}
+        chosen, unlabelled = _opted_in(newest, requests, settings, opt_in)
+        dormant = _dormant(engine, listed, unlabelled)
         origin = _origin(engine) if source == "docker" and endpoint.startswith((LOCAL, "unix:")) else ""
-    matching = [(spec, reason) for spec, found, reason in candidates if all(_matches(term, found) for term in terms)]
-    chosen = {spec for spec, reason in matching if not reason}
     entries: dict[str, Json] = {}
     ids, names = {}, {}
     for spec in sorted(chosen, key=lambda spec: spec.selector):
@@ -53,10 +63,11 @@ def discover(source: str, environment: Mapping[str, str], options: Mapping[str, 
         if name in entries or name_problem(name):
             name = f"{name[:54]}-{digest(spec.selector)[-8:]}".lstrip("._-")
         entries[name] = {"name": name, "docker": _block(spec) | connection}
+        entries[name]["docker"] |= {} if heals(newest[spec], opt_in) else {"heal": False}
         ids[name], names[spec] = f"{endpoint} {spec.selector}", name
-    for name, needed in _dependencies(listed, names, repeated=bool(terms)).items():
+    for name, needed in _dependencies(listed, names, repeated=repeated).items():
         entries[name]["depends_on"] = needed
-    notes = {f"Skipped {spec.selector}: {reason}." for spec, reason in matching if spec not in chosen}
+    notes = {f"Skipped {spec.selector}: {reason}." for spec, _, reason in matching if spec not in newest}
     if unchecked := sorted({names[each] for entry in listed if (each := _unchecked(entry)) and each in names}):
         notes.add(
             f"Without a health check, a hang goes unnoticed or is blamed on a dependant; "
@@ -71,7 +82,53 @@ def discover(source: str, environment: Mapping[str, str], options: Mapping[str, 
         variables=pinned,
         labels={name: settings[spec] for spec, name in names.items() if settings.get(spec)},
         images={names[spec]: image for spec, image in _images(listed, services) if spec in names},
+        requests={name: requests[spec] for spec, name in names.items()},
+        dormant={names[spec] for spec in dormant},
     )
+
+
+def _opted_in(
+    found: Mapping[DockerSpec, Mapping[str, str]],
+    requests: Mapping[DockerSpec, LabelRequests],
+    settings: Mapping[DockerSpec, Mapping[str, str]],
+    opt_in: Collection[str] | None,
+) -> tuple[set[DockerSpec], set[DockerSpec]]:
+    """The workloads to be healed or updated, and those of them that no label has asked for."""
+    if opt_in is None:
+        return set(found), set()
+    labelled, unlabelled = set(), set()
+    for spec, asked in requests.items():
+        follow = [value for name, value in settings.get(spec, {}).items() if name.partition(".")[0] == "follow"]
+        off = as_boolean(settings.get(spec, {}).get("follow")) is False
+        if asked.heal or ((asked.update or follow) and not off):
+            labelled.add(spec)
+        elif heals(found[spec], opt_in) or not (asked.no_update or off):
+            unlabelled.add(spec)
+    return labelled | unlabelled, unlabelled
+
+
+def _dormant(engine: Engine, listed: Sequence[Listed], specs: Collection[DockerSpec]) -> set[DockerSpec]:
+    """Those that do not run, and plain containers with neither a restart policy nor a health check, such as a shell."""
+    alive = [(labels.specs_of(each.name, each.labels or {})[-1], each) for each in listed if each.state in _ALIVE]
+    lasting = {
+        spec
+        for spec, each in alive
+        if spec in specs and (spec.project or "health" in each.status or _restarts(_Lookup(each.id, engine)))
+    }
+    return {spec for spec in specs if not spec.swarm} - lasting
+
+
+@dataclass(frozen=True, slots=True)
+class _Lookup:
+    container_id: str
+    engine: Engine = field(compare=False)
+    minute: int = field(default_factory=lambda: int(monotonic() // 60))
+
+
+@lru_cache(maxsize=1_024)
+def _restarts(lookup: _Lookup) -> bool:
+    body = lookup.engine.find(f"/containers/{lookup.container_id}/json")
+    return body is not None and Container.from_inspection(body).restarts
 
 
 def _images(listed: Sequence[Listed], services: Sequence[Json]) -> Iterator[tuple[DockerSpec, str]]:
@@ -149,8 +206,8 @@ def _matches(term: str, found: Mapping[str, str]) -> bool:
     key, equals, value = term.partition("=")
     name = key.removesuffix("!")
     actual = found.get(name)
-    if name.startswith(_WATCHTOWER) and value in _BOOLEANS.values() and actual is not None:
-        actual = _BOOLEANS.get(actual.lower(), actual)
+    if name.startswith(WATCHTOWER) and value in ("true", "false") and (flag := as_boolean(actual)) is not None:
+        actual = str(flag).lower()
     return (actual == value) == (name == key) if equals else key in found
 
 
@@ -172,8 +229,8 @@ def _containers(listed: Sequence[Listed], *, stopped_too: bool) -> Iterator[_Can
             "it is a one-off container": found.get(f"{labels.COMPOSE}oneoff") == "True"
             or labels.is_on_trial(entry.name, found),
             "it is docker-autoheal; stop it when you go live": entry.is_healer,
-            "it is not running": not (stopped_too or spec in jobs)
-            and entry.state not in ("running", "restarting", "paused"),
+            "it is Watchtower; stop it when you go live": found.get(WATCHTOWER[:-1]) == "true",
+            "it is not running": not (stopped_too or spec in jobs) and entry.state not in _ALIVE,
         }
         yield spec, found, next(filter(reasons.get, reasons), "")
 

@@ -11,6 +11,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
 from copy import copy
 from importlib.util import find_spec
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import msgspec
@@ -18,6 +19,7 @@ import msgspec
 from fleetwarden.adapters.docker_config import config_file
 from fleetwarden.adapters.substrates.docker import podman
 from fleetwarden.adapters.substrates.docker.connection import resolve
+from fleetwarden.adapters.substrates.docker.own_container import own_container_id
 from fleetwarden.adapters.substrates.docker.spec import LOCAL
 from fleetwarden.domain.errors import Misconfigured, Retryable
 from fleetwarden.domain.redaction import redact
@@ -246,8 +248,14 @@ class Engine:
         """Unwrap the exceptions of the SDK, requests and urllib3, and add the remedy."""
         while (inner := error.__cause__ or error.__context__) is not None:
             error = inner
+        socket = Path(self.address.removeprefix("unix://"))
         if isinstance(error, PermissionError):
+            with suppress(OSError):
+                how = "group_add" if own_container_id() else "usermod --append --groups"
+                return f"permission denied; add the plane's user to the socket's group ({how} {socket.stat().st_gid})"
             return "permission denied; give the plane's user access to the socket"
+        if isinstance(error, FileNotFoundError) and socket.is_absolute() and own_container_id():
+            return f"the plane's container lacks the mount /var/run/docker.sock:{socket}"
         cause = error.strerror if isinstance(error, OSError) and error.strerror else redact(str(error))
         if self.address.startswith("ssh://"):
             return f"{cause}; check that `ssh {self.address} docker version` works without a prompt"

@@ -50,11 +50,13 @@ def _minute(endpoint: Endpoint) -> int:
 def image_of_containers(endpoint: Endpoint, replicas: Sequence[Replica]) -> RunningImage:
     """That of the oldest replica. A proxy may hide images."""
     oldest = min((each.settled for each in replicas), key=lambda container: container.created_at)
-    with suppress(EngineError):
+    try:
         image = _inspected(endpoint.engine, oldest.image_id, oldest.version, oldest.platform, _minute(endpoint))
-        source = "" if image.digests else endpoint.state.source(image_in(oldest.revision.definition))
-        return replace(image, digests=(digest_in(source),)) if source else image  # a prune may remove its digest
-    return RunningImage(unproven=True)
+    except EngineError as error:
+        refused = f"{endpoint.engine.address} refuses GET /images/ID/json: give its proxy the rules for updates"
+        return RunningImage(unproven=True, problem=refused if error.status in (401, 403) else "")
+    source = "" if image.digests else endpoint.state.source(image_in(oldest.revision.definition))
+    return replace(image, digests=(digest_in(source),)) if source else image  # a prune may remove its digest
 
 
 @lru_cache(maxsize=1_024)

@@ -7,7 +7,7 @@ import re
 from collections.abc import Callable, Sequence
 
 from fleetwarden.adapters.substrates.docker import configuration, images, order
-from fleetwarden.adapters.substrates.docker.container import Container
+from fleetwarden.adapters.substrates.docker.container import Container, ExitCause
 from fleetwarden.adapters.substrates.docker.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.engine import Engine, EngineError
 from fleetwarden.adapters.substrates.docker.labels import NUMBER, replica_name
@@ -31,6 +31,8 @@ __all__ = [
     "configuration_difference",
     "removed_part",
 ]
+
+_NOT_HEALED = "healing is off for it (the label fleetwarden.heal=true turns it on)"
 
 
 def check_scalable(spec: DockerSpec, template: Container) -> None:
@@ -72,11 +74,20 @@ def check_containers(request: ActionRequest, service: Service, endpoint: Endpoin
     starts = kind in (Kind.RESTART, Kind.START, *ROLLOUTS) or clones
     if starts and (stuck := next((replica for replica in targets if replica.cannot_start), None)):
         raise Refused(f"{stuck.name} would not start again: {stuck.cannot_start}", code="namespace_lost")
+    if not (spec.heal or request.is_manual) and any(_is_repair(kind, replica) for replica in targets):
+        raise _on_request_only(request, spec.selector, _NOT_HEALED)
     if kind == Kind.RESTART and not request.is_manual:
         if targets and all(replica.on_request_only for replica in targets):
             raise _on_request_only(request, f"{targets[0].name} ({targets[0].detail})", targets[0].on_request_only)
         unhealthy = (replica for replica in replicas if replica.container.health == "unhealthy")
         check_other_healer(endpoint, [replica for replica in unhealthy if not replica.container.probed_by_plane])
+
+
+def _is_repair(kind: str, replica: Replica) -> bool:
+    """Completing one's own replacement is none, and nor is the restart that a dependency's has made due."""
+    if kind == Kind.START:
+        return replica.cause is ExitCause.ENGINE_SHUTDOWN
+    return kind == Kind.RESTART and not (replica.interrupted or replica.restart_due)
 
 
 def _check_replaceable(
@@ -172,8 +183,8 @@ def check_swarm(request: ActionRequest, declared: Service, service: SwarmService
     if kind == Kind.DEPLOY and service.spec.get("UpdateConfig", {}).get("FailureAction") == "continue":
         reason = f"a broken image would replace every task of {spec.swarm}; set --update-failure-action pause"
         raise Refused(reason, code="unsafe_update")
-    if kind == Kind.RESTART and not request.is_manual and service.on_request_only:
-        raise _on_request_only(request, spec.selector, service.on_request_only)
+    if kind == Kind.RESTART and not request.is_manual and (service.on_request_only or not spec.heal):
+        raise _on_request_only(request, spec.selector, service.on_request_only or _NOT_HEALED)
     if kind in ROLLOUTS and not request.is_manual and service.runs_once:
         raise _runs_job(spec)
     outdated = any(image_of(task["Spec"]) != service.image for task in service.running)

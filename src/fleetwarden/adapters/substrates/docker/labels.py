@@ -16,6 +16,7 @@ AUTOHEAL_TIMEOUT = "autoheal.stop.timeout"
 PRE_UPDATE = "com.centurylinklabs.watchtower.lifecycle.pre-update"
 
 PROTECTED = "fleetwarden.protected"  # set by users
+HEAL = "fleetwarden.heal"  # set by users
 JOB = "fleetwarden.job"  # set by users, and to false by a deploy that replaces a running container
 COMPLETED = "service_completed_successfully"  # the condition of a dependency that is a job
 ACTION = "fleetwarden.action"  # the key of the action that created a container or last wrote a Swarm service
@@ -33,6 +34,7 @@ STOPPED = "fleetwarden.stopped"  # on a Swarm service that the plane emptied: it
 RESERVED = frozenset(
     (
         PROTECTED,
+        HEAL,
         JOB,
         OUTPUT_LABEL,
         ACTION,

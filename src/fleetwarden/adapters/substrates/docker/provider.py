@@ -20,7 +20,7 @@ class DockerProvider:
 
     name = DockerSpec.substrate
     capabilities = CONTAINERS
-    discovers = ("docker", "swarm")
+    discovers = opt_in_sources = ("docker", "swarm")
     selector_flags: ClassVar[Mapping[str, Sequence[str]]] = {
         "docker": ("trust_clone", "hooks"),
         "swarm": ("registry_auth",),

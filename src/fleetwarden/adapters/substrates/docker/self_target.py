@@ -2,25 +2,23 @@
 
 from __future__ import annotations
 
-import re
 import socket
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
-from pathlib import Path
 from urllib.parse import parse_qs, urlsplit
 
 import psutil
 
 from fleetwarden.adapters.substrates.docker import labels
 from fleetwarden.adapters.substrates.docker.endpoint import Endpoint
+from fleetwarden.adapters.substrates.docker.own_container import own_container_id
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec
 from fleetwarden.adapters.substrates.docker.swarm import SwarmService, container_of
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.records import Record
 
-__all__ = ["check_not_self", "own_container_id"]
+__all__ = ["check_not_self"]
 
-MOUNTS = Path("/proc/self/mountinfo")
 POSTGRESQL_PORT, DOCKER_PORT = 5432, 2375
 
 
@@ -31,15 +29,6 @@ class _Footprint(Record):
     labels: Mapping[str, str]
     addresses: Collection[str]
     host_ports: Collection[int]
-
-
-def own_container_id() -> str:
-    """The id of the container that this process runs in, from the mount of its /etc/hostname; "" outside one."""
-    try:
-        found = re.search(r"/([0-9a-f]{64})/hostname /etc/hostname ", MOUNTS.read_text(errors="replace"))
-    except OSError:
-        return ""
-    return "" if found is None else found[1]
 
 
 def check_not_self(endpoint: Endpoint, spec: DockerSpec, swarm: SwarmService | None, store_url: str) -> None:

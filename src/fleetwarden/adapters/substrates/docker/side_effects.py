@@ -107,4 +107,5 @@ def _lost_in_clone(service: Service, replicas: Sequence[Replica], declared: Decl
     ):
         return ""
     lost = "hooks, inline configs and secrets outside /run/secrets would be lost"
-    return f"{declared.problem}, so any {lost}, and {_FOLLOWS} (to accept that, set docker.trust_clone: true)"
+    remedy = "to accept that, set trust_clone: true in its selector or docker block, or FLEET_TRUST_CLONE"
+    return f"{declared.problem}, so any {lost}, and {_FOLLOWS} ({remedy})"

@@ -53,6 +53,7 @@ class DockerSpec(Record):
     override_file: str = ""  # a Compose file that the plane keeps current with the image that it deploys
     trust_clone: bool = False  # a deploy needs no approval where the Compose files cannot be resolved
     hooks: bool = False  # its labels may set a backup, which runs in its own container
+    heal: bool = True  # otherwise only a person has it restarted
 
     substrate: ClassVar[str] = "docker"
     versions: ClassVar[Mapping[str, VersionSpec]] = {}
@@ -105,7 +106,9 @@ def read_docker(findings: Findings, node: Node, folder: str) -> DockerSpec | Non
     """Parse the block, or record at least one problem and return None."""
     before = len(findings.problems)
     keys = (
-        findings.keys(node, (*_WORKLOADS, "endpoint", "tls", "host", "health", "hooks", *_SWARM_ONLY, *_COMPOSE_ONLY))
+        findings.keys(
+            node, (*_WORKLOADS, "endpoint", "tls", "host", "health", "hooks", "heal", *_SWARM_ONLY, *_COMPOSE_ONLY)
+        )
         if node.mapping
         else {}
     )
@@ -129,8 +132,9 @@ def read_docker(findings: Findings, node: Node, folder: str) -> DockerSpec | Non
         else "",
         trust_clone="trust_clone" in keys and keys["trust_clone"].value is True,
         hooks="hooks" in keys and keys["hooks"].value is True,
+        heal="heal" not in keys or keys["heal"].value is not False,
     )
-    for flag in ("registry_auth", "trust_clone", "hooks"):
+    for flag in ("registry_auth", "trust_clone", "hooks", "heal"):
         if flag in keys and not isinstance(keys[flag].value, bool):
             findings.problem(keys[flag], f"invalid docker {flag}; expected true or false")
     if "override_file" in keys and compose is None:

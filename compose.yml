@@ -1,0 +1,34 @@
+# Heals and updates the labelled containers of this host.  Manual: docs/how-to/run-one-container.md
+name: fleetwarden-host
+
+services:
+  fleetwarden:
+    container_name: fleetwarden
+    image: fleetwarden:dev
+    build: {context: ., dockerfile: deploy/Containerfile}
+    command: [up, --from, docker]
+    environment:
+      FLEET_AUTO: ""               # heal,update: what runs unasked
+      FLEET_NOTIFY: ""             # ntfy://HOST/TOPIC, or a notification URL of Watchtower
+      FLEET_PUBLIC_URL: ""         # https://THIS-HOST:8800, for the links in messages
+      FLEET_HOST: fleetwarden      # stays the same when the container is replaced
+      FLEET_HTTP_HOST: 0.0.0.0
+      FLEET_HTTP_TLS_SELF_SIGNED: "true"
+    volumes:
+      - /srv:/srv:ro               # the folder of your Compose projects, at the same path
+      # - ~/.docker/config.json:/root/.docker/config.json:ro     # the logins of private registries
+      - ${DOCKER_SOCKET:-/var/run/docker.sock}:/var/run/docker.sock     # this is root on the host
+      - state:/var/lib/fleetwarden
+    network_mode: host             # it reaches every container, and the registries that the engine reaches
+    user: "0:0"
+    cap_drop: [ALL]
+    cap_add: [DAC_OVERRIDE]        # to read your Compose and env files, whoever owns them
+    security_opt: ["no-new-privileges:true"]
+    read_only: true
+    tmpfs: [/tmp]
+    init: true
+    restart: unless-stopped
+    stop_grace_period: 60s
+    labels: {fleetwarden.protected: "true"}
+
+volumes: {state: {}}

@@ -1,0 +1,65 @@
+"""A self-signed TLS certificate for the console, which lasts from one start to the next."""
+
+from __future__ import annotations
+
+import ipaddress
+import os
+from collections.abc import Collection
+from contextlib import suppress
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.x509.oid import ExtendedKeyUsageOID
+
+from fleetwarden.domain.errors import Misconfigured
+from fleetwarden.domain.identifiers import SECOND, Micros
+
+__all__ = ["ensure_certificate"]
+
+LIFETIME = timedelta(days=825)  # the longest that Apple's systems accept
+RENEWED_BEFORE = timedelta(days=90)
+
+
+def ensure_certificate(file: Path, hosts: Collection[str], now: Micros) -> str:
+    """Keep a certificate for these hosts in `file`, with its key, and return its SHA-256 fingerprint."""
+    at, names = datetime.fromtimestamp(now / SECOND, UTC), [_name(host) for host in dict.fromkeys(hosts)]
+    with suppress(FileNotFoundError, ValueError, x509.ExtensionNotFound):
+        kept = x509.load_pem_x509_certificate(file.read_bytes())
+        covered = set(kept.extensions.get_extension_for_class(x509.SubjectAlternativeName).value)
+        if covered.issuperset(names) and at < kept.not_valid_after_utc - RENEWED_BEFORE:
+            return _fingerprint(kept)
+    key = ec.generate_private_key(ec.SECP256R1())
+    subject = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "fleetwarden")])
+    begins = at - timedelta(days=1)
+    builder = x509.CertificateBuilder(subject, subject, key.public_key(), x509.random_serial_number())
+    builder = builder.not_valid_before(begins).not_valid_after(begins + LIFETIME)
+    builder = builder.add_extension(x509.SubjectAlternativeName(names), critical=False)
+    builder = builder.add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
+    builder = builder.add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]), critical=False)
+    certificate, pem = builder.sign(key, hashes.SHA256()), serialization.Encoding.PEM
+    private = key.private_bytes(pem, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
+    try:
+        with os.fdopen(
+            os.open(fresh := file.with_suffix(".new"), os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb"
+        ) as out:
+            out.write(certificate.public_bytes(pem) + private)
+            out.flush()
+            os.fsync(out.fileno())
+        fresh.replace(file)
+    except OSError as error:
+        raise Misconfigured(f"{file} cannot be written: {error.strerror}") from error
+    return _fingerprint(certificate)
+
+
+def _name(host: str) -> x509.GeneralName:
+    try:
+        return x509.IPAddress(ipaddress.ip_address(host))
+    except ValueError:
+        return x509.DNSName(host.encode("idna").decode())
+
+
+def _fingerprint(certificate: x509.Certificate) -> str:
+    return certificate.fingerprint(hashes.SHA256()).hex(":").upper()

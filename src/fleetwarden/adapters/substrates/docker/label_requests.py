@@ -1,0 +1,82 @@
+"""What a workload's labels ask of healing and updating, also those that were written for autoheal or Watchtower."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+
+from fleetwarden.adapters.substrates.docker import labels
+from fleetwarden.domain.registry.labels import HEAL, UPDATE, LabelRequests
+
+__all__ = ["WATCHTOWER", "as_boolean", "heals", "requests_of"]
+
+WATCHTOWER = "com.centurylinklabs.watchtower."
+_AUTOHEAL, _AUTOHEAL_RESTARTS = "autoheal", "autoheal.restart.enable"
+_ENABLE, _MONITOR_ONLY, _NO_PULL = (WATCHTOWER + name for name in ("enable", "monitor-only", "no-pull"))
+_BOOLEANS = dict.fromkeys(("1", "t", "true"), True) | dict.fromkeys(("0", "f", "false", "off"), False)
+_HONOURED = (_AUTOHEAL, labels.AUTOHEAL_TIMEOUT, labels.PRE_UPDATE)
+_FLAGS = (_ENABLE, _MONITOR_ONLY, _NO_PULL)
+_WITHOUT_EFFECT = {  # on whether an update is safe; any other label of Watchtower may guard one
+    "depends-on": "use Compose's depends_on with restart: true",
+    "scope": "use a selector",
+    "lifecycle.pre-check": "no command runs at a poll",
+    "lifecycle.post-check": "no command runs at a poll",
+}
+_SUBSTITUTES = {
+    "no-pull": "an update is always pulled",
+    "lifecycle.post-update": "use Compose's post_start",
+    "stop-signal": "use Compose's stop_signal",
+}
+
+
+def as_boolean(text: str | None) -> bool | None:
+    """In any of Watchtower's spellings."""
+    return None if text is None else _BOOLEANS.get(text.strip().lower())
+
+
+def heals(found: Mapping[str, str], opt_in: Collection[str] | None) -> bool:
+    """`opt_in` is the selector's: what only a label switches on. Without it, autoheal's labels only select."""
+    if labels.HEAL in found or opt_in is None:
+        return as_boolean(found.get(labels.HEAL, "true")) is True
+    wanted = as_boolean(found.get(_AUTOHEAL, str(HEAL not in opt_in)))
+    return wanted is True and as_boolean(found.get(_AUTOHEAL_RESTARTS)) is not False
+
+
+def requests_of(
+    found: Mapping[str, str], opt_in: Collection[str] | None, selected_by: Collection[str]
+) -> LabelRequests:
+    """`selected_by` has the labels that its selector requires: it has taken those into account."""
+    own = {name: value for name, value in found.items() if name.startswith((WATCHTOWER, f"{_AUTOHEAL}."))}
+    asks_update = next((name for name in (_ENABLE, _MONITOR_ONLY) if as_boolean(found.get(name))), "")
+    refuses = as_boolean(found.get(_ENABLE)) is False and _ENABLE not in selected_by
+    notes = {name: _note(name, value, opt_in) for name, value in sorted(own.items()) if name not in selected_by}
+    if labels.HEAL in found and as_boolean(found[labels.HEAL]) is None:
+        notes[labels.HEAL] = "expected true or false, so it is not healed"
+    if opt_in is None and as_boolean(found.get(_AUTOHEAL)) is False and heals(found, None):
+        notes[_AUTOHEAL] = f"use {labels.HEAL}=false" * (_AUTOHEAL not in selected_by)
+    unhonoured = {name: note for name, note in notes.items() if note}
+    guards = (
+        name for name in unhonoured if name.startswith(WATCHTOWER) and name[len(WATCHTOWER) :] not in _WITHOUT_EFFECT
+    )
+    return LabelRequests(
+        heal=next((name for name in (labels.HEAL, _AUTOHEAL) if as_boolean(found.get(name))), ""),
+        update=asks_update,
+        no_update=refuses or (not asks_update and UPDATE in (opt_in or ())),
+        notify_only=as_boolean(found.get(_MONITOR_ONLY)) is True,
+        unhonoured=unhonoured,
+        guards=tuple(guards),
+        hook=labels.PRE_UPDATE if found.get(labels.PRE_UPDATE) else "",
+    )
+
+
+def _note(name: str, value: str, opt_in: Collection[str] | None) -> str:
+    """What to know about a label that has no effect here, or "" if it has its effect or asks for none."""
+    short = name.removeprefix(WATCHTOWER)
+    if name in _HONOURED or not value or (short.startswith("lifecycle.") and short.endswith("-timeout")):
+        return ""
+    if name == _AUTOHEAL_RESTARTS:
+        return f"use {labels.HEAL}=false" * (opt_in is None and as_boolean(value) is False)
+    if name in _FLAGS and as_boolean(value) is None:
+        return "expected true or false"
+    if name in _FLAGS and not (name == _NO_PULL and as_boolean(value)):
+        return ""
+    return (_WITHOUT_EFFECT | _SUBSTITUTES).get(short, "fleetwarden does not know it")

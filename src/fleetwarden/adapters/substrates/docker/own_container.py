@@ -1,0 +1,19 @@
+"""The container that the plane itself runs in."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+__all__ = ["own_container_id"]
+
+MOUNTS = Path("/proc/self/mountinfo")
+
+
+def own_container_id() -> str:
+    """Its id, from the mount of /etc/hostname; "" outside one."""
+    try:
+        found = re.search(r"/([0-9a-f]{64})/hostname /etc/hostname ", MOUNTS.read_text(errors="replace"))
+    except OSError:
+        return ""
+    return "" if found is None else found[1]

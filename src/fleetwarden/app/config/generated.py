@@ -1,0 +1,106 @@
+"""The configuration that `up --from` runs and `init --by-label` writes: ordinary files, made from a few settings."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+
+from fleetwarden.adapters.files.yaml_tree import parse
+from fleetwarden.adapters.notifications.channel import destination
+from fleetwarden.adapters.notifications.shoutrrr import translated
+from fleetwarden.app.settings import CLIENT_VARIABLES, ENV_FILE, Settings
+from fleetwarden.domain.errors import Misconfigured
+from fleetwarden.domain.notifications.parser import Target
+from fleetwarden.domain.policy.parser import read_policy
+from fleetwarden.domain.registry.labels import HEAL, UPDATE
+
+__all__ = ["SOURCES", "generate", "notify_urls"]
+
+SOURCES = ("docker", "swarm")
+_URL_SEPARATOR = re.compile(r"\s+|,(?=[A-Za-z][\w+.-]*://)")
+_PLAIN = re.compile(r"[\w/.:,@-]+")
+_TWENTY = "rate_limit: {max: 20, window_s: 1h}, blast_radius: {max_targets: 20, window_s: 1h}"
+_ALL = "blast_radius: {max_targets: 500, window_s: 1h}"
+
+
+def generate(source: str, settings: Settings, environment: Mapping[str, str]) -> dict[str, str]:
+    """The text of each file, by its name. Raises Misconfigured."""
+    if source not in SOURCES:
+        hint = f"for another source, write files: fleetwarden init --from {source}"
+        raise Misconfigured(f"--from {source} cannot run from labels; expected {' or '.join(SOURCES)}", hint=hint)
+    if source == "swarm" and settings.fleet_trust_clone:
+        raise Misconfigured("FLEET_TRUST_CLONE does not apply to Swarm", hint="remove it")
+    urls = {f"notify-{number}": url for number, url in enumerate(notify_urls(settings), 1)}
+    targets = "".join(f"  {name}: {{url_file: {name}.url}}\n" for name in urls)
+    notify = f"version: 1\n\ntargets:\n{targets}\nroutes:\n  - {{to: [{', '.join(urls)}]}}\n"
+    return {
+        "fleet.yml": _registry(source, settings),
+        "policy.yml": _policy(settings, environment.get("TZ", "").removeprefix(":") or "UTC"),
+        ENV_FILE: _settings(settings, environment),
+        **({"notify.yml": notify} if urls else {}),
+        **{f"{name}.url": f"{url}\n" for name, url in urls.items()},
+    }
+
+
+def notify_urls(settings: Settings) -> Iterator[str]:
+    """Those of FLEET_NOTIFY, in the syntax of notify.yml. Raises Misconfigured, and never quotes one."""
+    given = "" if settings.fleet_notify is None else settings.fleet_notify.get_secret_value().strip("\"'")
+    for number, written in enumerate(filter(None, _URL_SEPARATOR.split(given)), 1):
+        name = f"entry {number} of FLEET_NOTIFY"
+        try:
+            url = translated(written)
+        except ValueError:
+            raise Misconfigured(f"{name} is not a valid URL", hint="such as ntfy://HOST/TOPIC") from None
+        destination(Path(), Target(name=name, url=url))
+        yield url
+
+
+def _registry(source: str, settings: Settings) -> str:
+    opt_in = ", ".join(each for each in (HEAL, UPDATE) if each not in settings.fleet_unlabelled)
+    lines = [
+        f"from: {source}",
+        f"opt_in: [{opt_in}]  # these need a label",
+        f"follow: {{track: digest, interval_s: {settings.fleet_update_interval:.12g}}}  # unless a label names a track",
+    ]
+    if source == "swarm":
+        lines.append("registry_auth: true  # the nodes pull with the plane's docker login")
+    else:
+        lines.append("hooks: true  # a label may set a backup, a migration job or a snapshot")
+        lines += ["trust_clone: true  # also update without the Compose files"] * settings.fleet_trust_clone
+    return "version: 1\n\ndiscover:\n  - " + "\n    ".join(lines) + "\n"
+
+
+def _policy(settings: Settings, zone: str) -> str:
+    rules = ['{kind: "*_service", target: "*", tier: approval_required, ' + _TWENTY + "}"]
+    automatic = 'target: "*", tier: auto_notify'
+    if HEAL in settings.fleet_auto:
+        rules += [f"{{kind: restart_service, {automatic}, {_TWENTY}}}", f"{{kind: start_service, {automatic}, {_ALL}}}"]
+    if UPDATE in settings.fleet_auto:
+        hours = json.dumps({"hours": settings.fleet_update_hours, "zone": zone})
+        window = f",\n     maintenance_window: {hours}" if settings.fleet_update_hours else ""
+        rules += [
+            f"{{kind: deploy_service, source: follow, {automatic}, {_ALL}{window}}}",
+            f"{{kind: rollback_service, {automatic}, {_ALL}}}",
+        ]
+    elif settings.fleet_update_hours:
+        raise Misconfigured(
+            "FLEET_UPDATE_HOURS limits automatic updates", hint="add update to FLEET_AUTO, or remove it"
+        )
+    listed = "".join(f"  - {rule}\n" for rule in rules)
+    text = f"version: 1\n\nrules:\n{listed}\noptions:\n  allow_self_approval: true  # one person can approve\n"
+    try:
+        read_policy(parse(text, "policy.yml"), text_digest="")
+    except Misconfigured as error:
+        reasons = "; ".join(problem.reason for problem in error.problems)
+        raise Misconfigured(f"FLEET_UPDATE_HOURS or TZ is invalid: {reasons}") from error
+    return text
+
+
+def _settings(settings: Settings, environment: Mapping[str, str]) -> str:
+    own = {"FLEET_RECONCILER": "true", "FLEET_RECONCILER_INTERVAL": "10", "FLEET_ACTUATOR": "docker"}
+    own |= {"FLEET_DATA_DIR": str(settings.fleet_data_dir)}
+    own |= {name: environment[name] for name in CLIENT_VARIABLES if environment.get(name)}
+    quoted = {name: value if _PLAIN.fullmatch(value) else f"'{value}'" for name, value in own.items()}
+    return "".join(f"{name}={value}\n" for name, value in quoted.items())

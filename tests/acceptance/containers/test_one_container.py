@@ -1,0 +1,170 @@
+"""The README's one container, in its real image and at default timings, beside PostgreSQL, Redis and a migrating shop."""
+
+import json
+import re
+import shutil
+import subprocess
+import time
+from contextlib import ExitStack, closing
+from pathlib import Path
+
+import pytest
+
+from tests.acceptance.cli.browser import PHONE, chromium_page
+from tests.acceptance.containers.base_images import load_base_images
+from tests.docker_rig import IMAGE, NEXT_IMAGE, ROOT, code_blocks
+from tests.guarantees import year
+from tests.guarantees.soak.images import folder_layer
+from tests.guarantees.soak.sites import NEEDS, REGISTRY, site_for
+from tests.guarantees.story import COMPOSE
+from tests.guarantees.year.releases import Release, releases_of
+from tests.guarantees.year.stack import Client, Stack
+from tests.ntfy import ntfy_server
+
+NEEDED = (*NEEDS[COMPOSE], "debootstrap", "ntfy", "chromium")
+pytestmark = [pytest.mark.deep, *map(pytest.mark.needs, NEEDED)]
+EDITS, START = code_blocks(ROOT / "README.md")[:2]
+WATCHTOWER = "com.centurylinklabs.watchtower."
+UPDATED = {f"{WATCHTOWER}enable": "true", "fleetwarden.rollout.jobs": "run"}
+LABELS = {
+    "db": {"autoheal": "true", f"{WATCHTOWER}monitor-only": "true"},
+    "web": {"autoheal": "true", **UPDATED},
+    "worker": UPDATED,
+    "nginx": {"fleetwarden.heal": "true"},
+}
+PATIENCE_S = 400
+
+
+class LabelledStack(Stack):
+    def _definition(self):
+        definition = super()._definition()
+        for name, labels in LABELS.items():
+            definition["services"][name]["labels"] = labels
+        return definition
+
+
+class Host:
+    def __init__(self, site, folder, ntfy):
+        self.rig, self.checkout, self.ntfy = site.rig, folder / "checkout", ntfy
+        self.address = self.rig.docker("network", "inspect", "bridge", "-f", "{{(index .IPAM.Config 0).Subnet}}")
+        self.url = f"https://{self.address.partition('.0/')[0]}.1:8800"
+
+    def install(self, projects):
+        self.checkout.mkdir()
+        for name in ("src", "deploy", "docs"):
+            shutil.copytree(ROOT / name, self.checkout / name, ignore=shutil.ignore_patterns("__pycache__"))
+        for name in ("compose.yml", ".dockerignore", "requirements.lock", "pyproject.toml", "README.md", "LICENSE"):
+            shutil.copy(ROOT / name, self.checkout)
+        text, own = (self.checkout / "compose.yml").read_text(), {"/srv": projects, "ntfy.example": self.ntfy.address}
+        assert len(EDITS) <= 5
+        for line in EDITS:
+            edited = line.replace("https://host.example:8800", self.url)
+            for example, value in own.items():
+                edited = edited.replace(example, str(value))
+            text, count = re.subn(rf"(?m)^( +){line.partition(':')[0]}:.*", rf"\1{edited}", text)
+            assert count == 1, line
+        (self.checkout / "compose.yml").write_text(text)
+        self.start()
+
+    def start(self):
+        self.rig.shell(START, self.checkout, DOCKER_SOCKET=self.rig.address.removeprefix("unix://"))
+
+    def run(self, *words):
+        return self.rig.docker("exec", "fleetwarden", "fleetwarden", *words)
+
+    def items(self, *words):
+        return json.loads(self.run(*words, "--json"))["items"]
+
+    def log(self):
+        return " ".join(self.rig.shell(["docker logs fleetwarden 2>&1"], "/").split())
+
+    def messages(self):
+        return "\n".join(f"{each['title']} {each.get('click')}" for each in self.ntfy.messages("oncall"))
+
+    def until(self, holds):
+        end = time.monotonic() + PATIENCE_S
+        while not (found := holds()):
+            assert time.monotonic() < end, f"{self.log()}\n{self.messages()}\n{self.run('updates')}"
+            time.sleep(1)
+        return found
+
+
+def start_wiki(rig, folder):
+    """A project outside the mounted folder."""
+    image = "{}:{}/wiki".format(*REGISTRY)
+    rig.shell([f"docker tag {IMAGE} {image}", f"docker push {image}"], "/")
+    wiki = {"image": image, "restart": "unless-stopped", "labels": {"fleetwarden.follow": "digest"}}
+    folder.mkdir()
+    (folder / "compose.yml").write_text(json.dumps({"services": {"wiki": wiki}}))
+    rig.shell(["docker compose up -d"], folder)
+    return image
+
+
+def approve_in_another_namespace(host, link, folder):
+    pid = Path(host.rig.folder, "state/pid").read_text().strip()
+    [namespace] = host.rig.inspect(".NetworkSettings.SandboxKey", "wiki-wiki-1")
+    inside = f"/proc/{pid}/root{namespace.removeprefix('/var')}"
+    (launcher := folder / "chromium").write_text(
+        f'#!/bin/sh\nexec nsenter --net={inside} {shutil.which("chromium")} "$@"'
+    )
+    launcher.chmod(0o755)
+    with chromium_page(host.url, program=launcher, ignore_https_errors=True, **PHONE) as page:
+        page.goto(link)
+        page.get_by_label("Token").fill(host.rig.docker("exec", "fleetwarden", "cat", "admin.token"))
+        page.get_by_role("button", name="Sign in").click()
+        page.locator("article").get_by_role("button", name="Approve").click()
+        page.get_by_text("No approval is pending").wait_for()
+
+
+def test_the_readme_heals_updates_and_survives_its_own_upgrade(tmp_path):
+    with ExitStack() as stack:
+        site = stack.enter_context(site_for(COMPOSE))
+        rig, host = site.rig, Host(site, tmp_path, stack.enter_context(ntfy_server(tmp_path)))
+        load_base_images(rig)
+        site.images.add_layer(folder_layer(Path(year.__path__[0], "app")))
+        (projects := tmp_path / "projects").mkdir(mode=0o700)
+        shop, first = LabelledStack(site, projects, "shop", 8081), Release()
+        subprocess.run(["chown", "-R", "1000:1000", projects], check=True)
+        shop.pull_and_up(first)
+        wiki = start_wiki(rig, tmp_path / "wiki")
+        host.install(projects)
+        shop.client = stack.enter_context(closing(Client(shop.port)))
+
+        host.until(lambda: f"lacks the mount {tmp_path}/wiki:{tmp_path}/wiki:ro" in host.log())
+        assert "Heals unasked: shop-db, shop-nginx, shop-web " in host.log()
+        assert "Updates unasked: shop-web, shop-worker, wiki-wiki Only notifies of updates: shop-db" in host.log()
+        assert "lacks the mount" in host.run("doctor")
+
+        hung = rig.started("shop-web-1")
+        [pid] = rig.inspect(".State.Pid", "shop-web-1")
+        rig.docker("run", "--rm", "--pid=host", IMAGE, "kill", "-STOP", pid)
+        host.until(lambda: rig.started("shop-web-1") != hung and shop.serves(first))
+        host.until(lambda: re.search(r"restart.* shop-web", host.messages()))
+
+        broken, good = releases_of([("crash_at_boot", ""), ("short_migration", "")])
+        shop.publish(broken)
+        host.run("updates", "check")
+        host.until(lambda: "failed" in {each["state"] for each in host.items("updates")} and shop.serves(first))
+        host.until(lambda: re.search(r"shop-web .*(failed|did not come up)", host.messages()))
+
+        rig.shell([f"docker tag {NEXT_IMAGE} {wiki}", f"docker push {wiki}", f"docker tag {IMAGE} {wiki}"], "/")
+        shop.publish(good)
+        host.run("updates", "check")
+        approve_in_another_namespace(
+            host, host.until(lambda: re.search(r"\S+/approvals", host.messages()))[0], tmp_path
+        )
+        host.until(lambda: shop.serves(good) and "wiki-wiki-1" in rig.docker("ps", "--format={{.Names}}").split())
+        host.until(lambda: rig.shell(["docker exec wiki-wiki-1 printenv VERSION || :"], "/") == "2")
+
+        before, fingerprint = host.items("executions"), re.search(r"fingerprint (\S+)", host.log())[1]
+        version = host.checkout / "src/fleetwarden/__init__.py"
+        version.write_text(re.sub(r'__version__ = ".*"', '__version__ = "99.0.0"', version.read_text()))
+        host.start()
+        assert host.run("--version") == "fleetwarden 99.0.0"
+        assert {each["id"] for each in before} <= {each["id"] for each in host.items("executions")}
+        host.until(lambda: fingerprint in host.log())
+        host.until(lambda: {each["state"] for each in host.items("updates")} == {"current"})
+        acknowledged = {order.key for order in shop.client.orders.copy() if order.release}
+        assert acknowledged <= shop.shipped().keys()
+        assert shop.serves(good)
+        print(host.log(), host.messages())
