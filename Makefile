@@ -9,7 +9,7 @@ BIN := .venv/bin
 UV ?= uv
 
 .DEFAULT_GOAL := help
-.PHONY: help up down test test-integration test-deep trial soak year lint format types contracts docs bench bench-deps lock clean venv venv-dev
+.PHONY: help up down test test-integration test-deep trial soak year lint format types contracts docs dist bench bench-deps lock clean venv venv-dev
 
 help: ## this list
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 18
@@ -56,6 +56,9 @@ contracts: venv-dev ## the layers, as import contracts
 
 docs: venv-dev ## regenerate the CLI, HTTP and settings references
 	@$(BIN)/python -P scripts/reference.py
+
+dist: venv ## the wheel, the image and the chart, in dist/; needs docker and helm (ARGS="wheel" selects)
+	@$(BIN)/python -P scripts/dist.py $(ARGS)
 
 bench: bench-deps ## the tables of the performance page, also written to .benchmarks/ (ARGS="-k words" selects)
 	@$(BIN)/python scripts/components.py ensure

@@ -228,6 +228,15 @@ COMPONENTS = {
             conda=True,
         ),
         Component(
+            name="actionlint",
+            used_for="checking the hosted workflows",
+            packages=("actionlint",),
+            elsewhere="actionlint on PATH",
+            find=lambda: _on_path(str(CONDA / "actionlint/bin/actionlint")) or _on_path("actionlint"),
+            usable=lambda: _on_path("micromamba") is not None,
+            conda=True,
+        ),
+        Component(
             name="glewlwyd",
             used_for="single sign-on through a real identity provider",
             packages=("dbconfig-sqlite3", "glewlwyd"),

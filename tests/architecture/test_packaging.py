@@ -1,21 +1,29 @@
-"""The wheel builds offline and includes the package's data files."""
+"""What `make dist` builds, and the hosted workflows that call it."""
 
 from __future__ import annotations
 
+import re
 import subprocess
 import sys
 import zipfile
 from pathlib import Path
+
+import pytest
+import yaml
+
+import fleetwarden
+from scripts.components import COMPONENTS
+from scripts.dist import semantic
 
 ROOT = Path(__file__).resolve().parents[2]
 
 
 def test_the_wheel_contains_every_package_file(tmp_path: Path) -> None:
     """YAML, templates, static files and migrations are read at run time, so an install needs them all."""
-    build = [sys.executable, "-m", "hatchling", "build", "--target", "wheel", "--directory", str(tmp_path)]
+    build = [sys.executable, "-P", "scripts/dist.py", "wheel", "--folder", tmp_path]
     built = subprocess.run(build, cwd=ROOT, capture_output=True, text=True, check=False)
     assert built.returncode == 0, built.stdout + built.stderr
-    (wheel,) = tmp_path.glob("*.whl")
+    (wheel,) = tmp_path.glob(f"*/fleetwarden-{fleetwarden.__version__}-*.whl")
     with zipfile.ZipFile(wheel) as archive:
         shipped = set(archive.namelist())
     package = ROOT / "src" / "fleetwarden"
@@ -26,3 +34,21 @@ def test_the_wheel_contains_every_package_file(tmp_path: Path) -> None:
     }
     assert files - shipped == set()
     assert any(name.endswith("licenses/LICENSE") for name in shipped)
+
+
+def test_the_chart_has_the_version_of_the_package_and_a_release_needs_its_tag():
+    chart, version = yaml.safe_load((ROOT / "deploy/helm/fleetwarden/Chart.yaml").read_text()), fleetwarden.__version__
+    assert (chart["version"], chart["appVersion"]) == (semantic(version), version)
+    assert list(map(semantic, ("1.2.3", "1.2.3rc1", "1.2.3.dev0"))) == ["1.2.3", "1.2.3-rc1", "1.2.3-dev0"]
+    command = [sys.executable, "-P", "scripts/dist.py", "--tag", "v0.0.1"]
+    assert "the tag is v0.0.1" in subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False).stderr
+
+
+@pytest.mark.needs("actionlint")
+def test_the_workflows_are_valid_and_call_existing_targets():
+    files = sorted((ROOT / ".github/workflows").iterdir())
+    linted = subprocess.run([COMPONENTS["actionlint"].find(), *files], capture_output=True, text=True, check=False)
+    assert linted.returncode == 0, linted.stdout + linted.stderr
+    targets = set(re.findall(r"^([a-z-]+):", (ROOT / "Makefile").read_text(), re.MULTILINE))
+    release, test = (yaml.safe_load(file.read_text())["jobs"] for file in files)
+    assert {*test["test"]["strategy"]["matrix"]["target"], re.findall(r"make (\w+)", str(release))[0]} <= targets

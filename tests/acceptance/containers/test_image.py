@@ -1,15 +1,19 @@
 """The deployment recipes, run as their pages print them.  A Debian root file system stands in for the public images."""
 
+import os
 import re
 import shutil
+import sys
+from pathlib import Path
 
 import pytest
 import yaml
 
+from fleetwarden import __version__
 from tests.acceptance.cli.world import AUTO, eventually
 from tests.acceptance.containers.base_images import load_base_images
 from tests.architecture.test_deploy import base_images, compose, unit
-from tests.docker_rig import NEXT_IMAGE, ROOT, code_blocks
+from tests.docker_rig import NEXT_IMAGE, ROOT, TOOLS, code_blocks
 
 pytestmark = [pytest.mark.needs("docker"), pytest.mark.needs("debootstrap"), pytest.mark.deep]
 BUILD, HEAL, FULL = code_blocks(ROOT / "docs/how-to/run-in-containers.md")
@@ -96,6 +100,17 @@ def test_the_plane_runs_behind_tls_on_postgresql_and_keeps_its_services_when_rec
     eventually(runs)
     rig.shell(["docker compose up -d --wait --force-recreate --no-deps plane"], fleet.parent)
     eventually(runs)
+
+
+@pytest.mark.needs("kubernetes")
+def test_make_dist_builds_an_image_and_a_chart_of_one_version(rig, tmp_path, kubernetes_cluster):
+    path = f"{Path(TOOLS, 'kubernetes/bin')}:{os.environ['PATH']}"
+    rig.shell([f"{sys.executable} -P scripts/dist.py --folder {tmp_path}"], ROOT, PATH=path, HOME=tmp_path)
+    folder, name = tmp_path / __version__, f"fleetwarden:{__version__}"
+    rig.shell(["sha256sum --check SHA256SUMS", f"docker rmi {name}", "docker load <*-image.tar"], folder)
+    assert rig.docker("run", "--rm", name, "--version") == f"fleetwarden {__version__}"
+    assert rig.docker("run", "--rm", "--entrypoint=docker", name, "compose", "version")
+    assert name in rig.shell(["helm template *.tgz --set image.repository=fleetwarden"], folder, PATH=path)
 
 
 def test_the_systemd_recipe_starts_a_plane_that_commands_can_find(rig):

@@ -1,4 +1,4 @@
-"""The README's one container, in its real image and at default timings, beside PostgreSQL, Redis and a migrating shop."""
+"""The README's one container, in its real image and at default timings, beside a real shop with its data."""
 
 import json
 import re

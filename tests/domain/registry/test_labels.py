@@ -148,3 +148,45 @@ def test_a_label_sets_a_backup_only_where_hooks_are_allowed_and_else_stops_updat
     web = fleet.services["web"]
     assert problem in warnings
     assert (web.rollout.before is None, web.follow is None) == (bool(problem), bool(problem))
+
+
+@pytest.mark.parametrize(
+    ("selector", "labels", "result", "overruled"),
+    [
+        ("digest", {"follow": "off"}, None, ""),
+        ("digest", {"follow": "false"}, None, ""),
+        ("off", {"follow": "digest"}, None, "track"),
+        ("digest", {"follow": "{track: digest, min_age_s: 7d}"}, {"min_age_s": 604_800}, ""),
+        ("digest", {"follow.notify_only": "true"}, {"notify_only": True}, ""),
+        ("{track: minor, at_most: latest}", {"follow": "digest"}, {"track": "digest", "at_most": ""}, ""),
+        ("{track: major, exclude: a}", {"follow": "{track: patch, exclude: b}"}, {"exclude": ("a", "b")}, ""),
+        ("{track: patch, min_age_s: 60}", {"follow.min_age_s": "5"}, {"min_age_s": 60}, "min_age_s"),
+        ("{track: patch, notify_only: true}", {"follow.notify_only": "false"}, {"notify_only": True}, "notify_only"),
+        ("patch", {"follow": "{track: patch, interval_s: 5}"}, {"interval_s": 3_600}, "interval_s"),
+    ],
+)
+def test_a_label_counts_against_its_selector_where_it_is_more_cautious(selector, labels, result, overruled):
+    fleet, warnings = labelled(labels, selector=f", follow: {selector}")
+    follow = fleet.services["web"].follow
+    assert (follow and {key: getattr(follow, key) for key in result}) == result
+    assert warnings == (overruled and f"discover: web: label follow.{overruled} is ignored, since the selector sets it")
+
+
+@pytest.mark.parametrize(("label", "window_s"), [("1h", 3_600), ("10", 600)])
+def test_a_label_can_only_lengthen_the_selectors_watch(label, window_s):
+    fleet, _ = labelled({"watch.window_s": label}, selector=", watch: {window_s: 10m}")
+    assert fleet.services["web"].watch.window_s == window_s
+
+
+@pytest.mark.parametrize(("later", "lost"), [(", follow: digest, mode: observe", "follow, mode"), ("", "")])
+def test_a_later_selector_that_would_make_a_difference_is_named(later, lost):
+    fleet = read(f"discover:\n- {{from: docker, selector: a}}\n- {{from: docker, selector: b{later}}}")
+    found = [Selected(name="web", entry={"name": "web", **COMPOSE})]
+    warnings = "".join(map(str, with_selected(fleet, [found, found], BUILT_IN, (), parse).warnings))
+    assert (f"web: the selector in line 3 applies first, and this one's {lost} does not" in warnings) == bool(warnings)
+    assert bool(warnings) == bool(lost)
+
+
+@pytest.mark.parametrize("entry", ["docker, opt_in: heal", "docker, opt_in: [repair]", "kubernetes, opt_in: []"])
+def test_an_invalid_opt_in(entry):
+    assert "opt_in" in read(f"discover: [{{from: {entry}}}]").problems[0].reason

@@ -52,7 +52,9 @@ def notify_urls(settings: Settings) -> Iterator[str]:
         try:
             url = translated(written)
         except ValueError:
-            raise Misconfigured(f"{name} is not a valid URL", hint="such as ntfy://HOST/TOPIC") from None
+            url = ""
+        if "://" not in url:
+            raise Misconfigured(f"{name} is not a valid URL", hint="such as ntfy://HOST/TOPIC")
         destination(Path(), Target(name=name, url=url))
         yield url
 

@@ -1,0 +1,122 @@
+"""`up --from`: a plane without files, on a real engine."""
+
+import json
+import shutil
+import signal
+import sys
+
+import pytest
+
+from tests.acceptance.cli.world import eventually
+from tests.docker_rig import IMAGE, NEXT_IMAGE
+from tests.guarantees.soak.link import serving
+from tests.registries import login_file, real_registry
+from tests.webhook import Webhook
+
+pytestmark = pytest.mark.needs("docker")
+WATCHTOWER = "com.centurylinklabs.watchtower."
+QUICK = {"FLEET_HTTP_PORT": "0", "FLEET_RECONCILER_INTERVAL": "0.3", "FLEET_CONFIG_POLL_S": "0.3"}
+
+
+@pytest.fixture
+def bare(world):
+    shutil.rmtree(world.config)
+    world.config = world.folder
+    world.env |= {**QUICK, "FLEET_DATA_DIR": str(world.data)}
+    return world
+
+
+def names(world):
+    return {service["name"] for service in world.ask("/status")["services"]}
+
+
+def test_only_what_is_labelled_for_it_is_healed_and_files_continue_the_history(bare, rig):
+    _, [healed] = rig.compose("a", replicas=1, labels={"autoheal": "true", f"{WATCHTOWER}monitor-only": "true"})
+    _, [followed] = rig.compose("b", replicas=1, labels={"fleetwarden.follow": "digest"})
+    rig.compose("c", replicas=1, probe=False, labels={"fleetwarden.follow": "off"})
+    assert "cannot reach Docker" in bare.run("up", "--from", "docker", DOCKER_HOST=f"unix://{rig.folder}/x").err
+    with serving(Webhook()) as webhook:
+        variables = {"FLEET_AUTO": "heal", "FLEET_NOTIFY": webhook.url, "WATCHTOWER_SCHEDULE": "0 0 4 * * *"}
+        plane = bare.up("--from", "docker", until="FLEET_UPDATE_HOURS", **variables)
+        assert "Heals unasked: a-web\n" in plane.text
+        assert names(bare) == {"a-web", "b-web"}
+        assert "holds" in bare.run("up", "--from", "docker").err
+        before = rig.started(followed)
+        for name in (healed, followed):
+            rig.make_unhealthy(name)
+        eventually(lambda: rig.answers(healed) and "healing is off" in str(bare.ask("/incidents")))
+        eventually(lambda: "b-web is down" in str(webhook.accepted))
+        assert rig.started(followed) == before
+        assert bare.run("restart", "b-web", "--reason", "by hand").code == 0
+        eventually(lambda: rig.answers(followed))
+        assert bare.run("init", "--from", "docker", "--by-label", **variables).code == 0
+    assert plane.ends(signal.SIGTERM) == 0
+    assert "would ignore .env, fleet.yml" in bare.run("up", "--from", "docker").err
+    del bare.env["FLEET_DATA_DIR"]
+    bare.up()
+    assert names(bare) == {"a-web", "b-web"} == {each["target"] for each in bare.ask("/executions")["items"]}
+
+
+def test_unlabelled_containers_are_managed_unless_they_are_casual_or_were_stopped_before(bare, rig):
+    _, [web] = rig.compose("a", replicas=1, probe=False)
+    rig.docker("stop", rig.compose("old", replicas=1, probe=False)[1][0])
+    rig.docker("run", "--detach", "--network=none", "--name=shell", IMAGE)
+    rig.docker("run", "--detach", "--network=none", "--name=server", "--restart=always", IMAGE)
+    variables = {"FLEET_AUTO": "heal", "FLEET_UNLABELLED": "heal", "FLEET_HTTP_TLS_SELF_SIGNED": "true"}
+    assert bare.run("init", "unused", "--from", "docker", "--by-label", "--follow", "minor").code == 2
+    plane = bare.up("--from", "docker", until="Heals", **variables)
+    assert {service["name"] for service in bare.json("status")["services"]} == {"a-web", "server"}
+    assert bare.shell(f"{sys.executable} -m fleetwarden._ready").code == 0
+    rig.crash(web)
+    eventually(lambda: bare.json("executions")["items"] and rig.inspect(".State.Status", web) == ["running"])
+    assert plane.ends(signal.SIGTERM) == 0
+    assert bare.shell(f"{sys.executable} -m fleetwarden._ready").code == 1
+    assert "add --from" in bare.run("up").err
+
+
+@pytest.mark.needs("registry")
+def test_each_cautious_label_keeps_its_container_from_an_update(bare, rig, tmp_path):
+    labels = {
+        "plain": {},
+        "monitored": {f"{WATCHTOWER}monitor-only": "true"},
+        "unpulled": {f"{WATCHTOWER}no-pull": "true"},
+        "delayed": {"fleetwarden.follow.min_age_s": "7d"},
+        "off": {"fleetwarden.follow": "false", "autoheal": "true"},
+    }
+    with real_registry(tmp_path / "registry", rig.folder) as registry:
+        login = login_file(tmp_path / "logins", registry.host)
+        registry.push("app", "latest", "1")
+        rig.docker("--config", login.parent, "pull", image := f"{registry.host}/app:latest")
+        for name, own in labels.items():
+            given = [f"--label={key}={value}" for key, value in ({f"{WATCHTOWER}enable": "true"} | own).items()]
+            rig.docker("run", "--detach", "--network=none", f"--name={name}", *given, image)
+        registry.push("app", "latest", "2")
+        bare.env["DOCKER_CONFIG"] = str(login.parent)
+        bare.up("--from", "docker", FLEET_AUTO="update")
+        wanted = {"plain": "updating", "monitored": "available", "unpulled": "held", "delayed": "waiting"}
+        eventually(lambda: {each["service"]: each["state"] for each in bare.ask("/updates")["items"]} == wanted)
+        eventually(lambda: any(each["ok"] for each in bare.ask("/executions")["items"]))
+        assert [rig.version(name) for name in labels] == ["2", "1", "1", "1", "1"]
+        login.write_text(json.dumps({}))
+        bare.planes[0].ends(signal.SIGTERM)
+        bare.up("--from", "docker")
+        bare.run("updates", "check")
+        eventually(lambda: "the plane has no login" in " ".join(bare.run("doctor").out.split()))
+
+
+def test_swarm_services_are_selected_by_their_labels(bare, rig):
+    rig.swarm("api", "--label=autoheal=true", replicas=1)
+    rig.swarm("other", replicas=1, image=NEXT_IMAGE)
+    plane = bare.up("--from", "swarm", until="Updates")
+    assert (names(bare), "since FLEET_AUTO lacks heal: api" in plane.text) == ({"api"}, True)
+
+
+def test_init_keeps_the_labels_that_it_finds(bare, rig):
+    rig.compose("a", replicas=1, probe=False, labels={"fleetwarden.follow": "digest"})
+    rig.compose("b", replicas=1, probe=False)
+    assert bare.run("init", "--from", "docker").code == 0
+    bare.up()
+    assert {each["name"]: each["mode"] for each in bare.ask("/status")["services"]} == dict.fromkeys(
+        ("a-web", "b-web"), "dry_run"
+    )
+    eventually(lambda: [each["service"] for each in bare.ask("/updates")["items"]] == ["a-web"])

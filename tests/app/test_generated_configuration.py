@@ -1,0 +1,91 @@
+"""The files that `up --from` makes of its variables."""
+
+import ssl
+
+import pytest
+
+from fleetwarden.adapters.files.certificate import ensure_certificate
+from fleetwarden.app.config.generated import generate
+from fleetwarden.app.config.predecessors import leftover_variables
+from fleetwarden.app.diagnostics.doctor import examine_files
+from fleetwarden.app.settings import load_settings
+from fleetwarden.domain.errors import Misconfigured
+from fleetwarden.domain.identifiers import SECOND
+
+EVERYTHING = {
+    "FLEET_AUTO": "heal, Update",
+    "FLEET_UNLABELLED": "heal",
+    "FLEET_NOTIFY": "telegram://1:a@telegram?chats=1,2,discord://token@1\n https://h.example/hook",
+    "FLEET_UPDATE_INTERVAL": "1d",
+    "FLEET_UPDATE_HOURS": "04:00-06:00",
+    "TZ": "Europe/Berlin",
+}
+
+
+def generated(tmp_path, source="docker", **variables):
+    return generate(source, load_settings(None, variables, working_dir=tmp_path / "a b"), variables)
+
+
+@pytest.mark.parametrize("source", ["docker", "swarm"])
+def test_the_files_are_valid_and_name_the_same_data_folder(tmp_path, source):
+    files = generated(tmp_path, source, **EVERYTHING)
+    for name, text in files.items():
+        (tmp_path / name).write_text(text)
+    examined = examine_files(tmp_path, {})
+    assert [each.told for each in examined.findings if each.level != "ok"] == []
+    assert examined.settings.fleet_data_dir == tmp_path / "a b/.fleetwarden"
+    assert [files[f"notify-{number}.url"] for number in (1, 2)] == ["tgram://1:a/1/2\n", "discord://1/token\n"]
+
+
+def test_without_variables_everything_asks(tmp_path):
+    files = generated(tmp_path)
+    assert ("auto" in files["policy.yml"], "notify.yml" in files) == (False, False)
+
+
+@pytest.mark.parametrize(
+    ("variables", "error"),
+    [
+        ({"FLEET_AUTO": "true"}, "expected heal, update or both"),
+        ({"FLEET_NOTIFY": "https://h.example/a nosuch://hunter2secret@h"}, "entry 2 of FLEET_NOTIFY"),
+        ({"FLEET_NOTIFY": "smtp://h:hunter2secret/"}, "entry 1 of FLEET_NOTIFY"),
+        ({"FLEET_NOTIFY": "hunter2secret"}, "entry 1 of FLEET_NOTIFY"),
+        ({"FLEET_UPDATE_HOURS": "04:00-06:00"}, "add update to FLEET_AUTO"),
+        ({**EVERYTHING, "FLEET_UPDATE_HOURS": "0 0 4 * * *"}, "FLEET_UPDATE_HOURS or TZ is invalid"),
+        ({**EVERYTHING, "TZ": "Mars/Olympus"}, "FLEET_UPDATE_HOURS or TZ is invalid"),
+    ],
+)
+def test_a_bad_variable_is_named_and_no_secret_is_quoted(tmp_path, variables, error):
+    with pytest.raises(Misconfigured) as raised:
+        generated(tmp_path, **variables)
+    text = f"{raised.value} {raised.value.problems} {raised.value.hint}"
+    assert (error in text, "hunter2secret" in text) == (True, False), text
+
+
+def test_commands_find_the_generated_folder_only_while_there_are_no_files(tmp_path):
+    (tmp_path / ".fleetwarden/generated").mkdir(parents=True)
+    settings = load_settings(None, {"FLEET_AUTO": "heal"}, working_dir=tmp_path)
+    assert (settings.generated, settings.warnings) == (True, ())
+    (tmp_path / "fleet").mkdir()
+    (tmp_path / "fleet/policy.yml").touch()
+    settings = load_settings(None, {"FLEET_AUTO": "heal"}, working_dir=tmp_path)
+    assert (settings.generated, "FLEET_AUTO has no effect" in str(settings.warnings)) == (False, True)
+
+
+def test_the_variables_of_watchtower_and_autoheal_are_named_without_their_values():
+    names = ("WATCHTOWER_NOTIFICATION_URL", "WEBHOOK_URL", "WATCHTOWER_DEBUG", "PATH")
+    assert list(leftover_variables(dict.fromkeys(names, "secret"))) == [
+        "WATCHTOWER_DEBUG has no effect",
+        "WATCHTOWER_NOTIFICATION_URL, WEBHOOK_URL have no effect: put its URL into FLEET_NOTIFY",
+    ]
+
+
+def test_the_certificate_is_kept_until_it_lacks_a_host_or_is_about_to_expire(tmp_path):
+    file, now, day = tmp_path / "tls.pem", 1_800_000_000 * SECOND, 86_400 * SECOND
+    first = ensure_certificate(file, ["nas", "192.0.2.1"], now)
+    assert ensure_certificate(file, ["nas"], now + 700 * day) == first
+    second = ensure_certificate(file, ["büro.example"], now)
+    assert len({first, second, ensure_certificate(file, ["büro.example"], now + 800 * day)}) == 3
+    file.write_text("damaged")
+    ensure_certificate(file, ["nas"], now)
+    ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(file)
+    assert file.stat().st_mode & 0o777 == 0o600
