@@ -224,6 +224,12 @@ def test_the_first_release_that_exits_with_0_is_kept_once_its_rollback_is_reject
     assert (first, last) == ("failed", "success")
 
 
+def test_the_rollback_of_such_a_worker_passes_its_watch():
+    worker = Shape("worker", probed_by="", released_by="follow")
+    result = outcome(single(COMPOSE, worker, (3, "recycling", FOREVER), (100, "release", 0, "times_out")))
+    assert (result.serving, result.watches) == (["good"], ["failed", "success"])
+
+
 def test_a_crash_of_such_a_worker_still_fails_its_watch():
     worker = Shape("worker", probed_by="", released_by="follow")
     events = (3, "recycling", FOREVER), (100, "release", 0, "good"), (260, "crash", 0, 1)

@@ -100,3 +100,13 @@ def test_a_slow_stop_by_hand_is_no_outage(world, rig):
     rig.docker("exec", "web", "touch", "/draining")
     eventually(lambda: world.ask("/services/web")["availability"] == "stopped_by_hand")
     assert (causes(world), actions(world)) == ({}, [])
+
+
+def test_a_start_is_noticed_before_the_next_full_pass(world, rig):
+    rig.docker("create", "--network=none", "--name=app", IMAGE)
+    world.write("fleet.yml", "version: 1\nservices: [{name: app, docker: {container: app}}]")
+    world.up(FLEET_RECONCILER_INTERVAL="3600")
+    eventually(lambda: "created" in str(world.ask("/status")))
+    rig.docker("start", "app")
+    eventually(lambda: world.ask("/status")["services"][0]["status"] == "up")
+    assert world.ask("/incidents")["items"] == []

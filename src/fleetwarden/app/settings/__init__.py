@@ -352,9 +352,9 @@ class Settings(
         return self.config_dir == self.fleet_data_dir / GENERATED
 
     @property
-    def certificate_file(self) -> Path | None:
-        """The one that the plane serves. A self-signed one has its key too."""
-        return self.fleet_data_dir / SELF_SIGNED if self.fleet_http_tls_self_signed else self.fleet_http_tls_cert_file
+    def certificate_file(self) -> Path:
+        """The one that a plane with TLS serves. A self-signed one has its key too."""
+        return self.fleet_http_tls_cert_file or self.fleet_data_dir / SELF_SIGNED
 
     def config_file(self, name: str) -> Path:
         """The path of a configuration file such as `policy.yml`, which may also be spelt `.yaml`."""

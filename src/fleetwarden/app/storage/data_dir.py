@@ -155,7 +155,7 @@ def prepare_data_folder(settings: Settings) -> Path:
 
 def keep_self_signed(settings: Settings, clock: Clock) -> str:
     """Make or renew the self-signed certificate, if one is wanted, and return its fingerprint."""
-    if not settings.fleet_http_tls_self_signed or settings.certificate_file is None:
+    if not settings.fleet_http_tls_self_signed:
         return ""
     from fleetwarden.adapters.files.certificate import ensure_certificate
 

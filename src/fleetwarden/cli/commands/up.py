@@ -222,6 +222,7 @@ class _Serving:
 
     def _serve(self) -> None:
         settings = self._settings
+        secure = settings.fleet_http_tls_self_signed or settings.fleet_http_tls_cert_file
         try:
             from fleetwarden.web.server import Beyond, serve
 
@@ -233,7 +234,9 @@ class _Serving:
                 on_shutdown=self._wanted.set,
                 ends=self._ends,
                 beyond=Beyond(
-                    settings.certificate_file, settings.fleet_http_tls_key_file, settings.fleet_http_proxy or ()
+                    settings.certificate_file if secure else None,
+                    settings.fleet_http_tls_key_file,
+                    settings.fleet_http_proxy or (),
                 ),
             )
         except BaseException as error:  # noqa: BLE001  handed to the main thread, which says it

@@ -13,6 +13,8 @@ from fleetwarden.ports.stores import Store
 
 __all__ = ["without_recycling"]
 
+_UNJUDGED = (Phase.ROLLING, Phase.WATCHING)
+
 
 def without_recycling(store: Store, seen: Mapping[str, ObservedService]) -> dict[str, ObservedService]:
     """The observations in which clean exits no longer count as `restarts`. Raises StoreUnavailable."""
@@ -24,8 +26,8 @@ def without_recycling(store: Store, seen: Mapping[str, ObservedService]) -> dict
 
 
 def _by_design(history: History, observed: ObservedService) -> bool:
-    releases = filter(None, map(history.of_revision, observed.recycling))
-    return any(each.accepted or not (each.has_failed or each.phase is Phase.WATCHING) for each in releases)
+    releases = (each for each in history.effective if any(map(each.revision.matches, observed.recycling)))
+    return any(each.accepted or not (each.has_failed or each.phase in _UNJUDGED) for each in releases)
 
 
 def _crashes_only(observed: ObservedService) -> ObservedService:

@@ -35,10 +35,11 @@ from fleetwarden.controllers.runtime.preview import preview_transaction
 from fleetwarden.controllers.runtime.reports import keep_report
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Evidence, Kind, LeaseFence, Source
+from fleetwarden.domain.availability.judgement import judge
 from fleetwarden.domain.blocks import ON_REQUEST_ONLY, Block, Cause
 from fleetwarden.domain.fleet import DesiredState, Fleet, Mode, ObservedService, Presence, Service
 from fleetwarden.domain.health import trouble
-from fleetwarden.domain.identifiers import JsonValue, Micros, plain
+from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, plain
 from fleetwarden.domain.lifecycles import ApprovalState
 from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.reconciliation.impact import with_impact
@@ -64,6 +65,7 @@ __all__ = ["CADENCE", "Forecast", "Plan", "ReconcileReport", "ReconcileStatus", 
 
 log = structlog.get_logger(__name__)
 CADENCE = "fleet_reconciler"
+OBSERVED_AGAIN: Micros = 20 * SECOND
 _OVER_LIMIT = "deferred"
 INTENT_CODES = {
     "goes": "prepared",
@@ -195,6 +197,7 @@ class Reconciler:
         self._lock = Lock()
         self._statuses: dict[str, ReconcileStatus] = {}
         self._retry_at: dict[str, Micros] = {}
+        self._again_at: dict[str, Micros] = {}
         self._over_limit: set[str] = set()  # services that a pass left out at its action limit
         self._targeted: set[str] = set()  # services of targeted passes since the last full one began
         self.paused = False
@@ -214,11 +217,11 @@ class Reconciler:
         return covered_by(self._fence)(name)
 
     def take_due(self, now: Micros) -> set[str]:
-        """The services whose backoff has ended; each is returned once."""
+        """The services whose backoff has ended, or whose outage is to be observed again; each is returned once."""
         with self._lock:
-            due = {name for name, at in self._retry_at.items() if at <= now}
-            for name in due:
-                del self._retry_at[name]
+            due = {name for times in (self._retry_at, self._again_at) for name, at in times.items() if at <= now}
+            self._retry_at = {name: at for name, at in self._retry_at.items() if at > now}
+            self._again_at = {name: at for name, at in self._again_at.items() if at > now}
         return due
 
     def related(self, names: Collection[str]) -> set[str]:
@@ -326,7 +329,16 @@ class Reconciler:
         done = self._propose(services, scope, observation, unready, fence, most=self._actions_max - drained)
         self._approvals.review(configuration, observation, fence, only)
         self._record(done, whole=whole)
+        self._observe_again(own, observation)
         return self._report(observation.at, services, done, drained, configuration, unready, envelopes)
+
+    def _observe_again(self, names: Collection[str], observation: Observation) -> None:
+        """No event announces a start, and an outage must not page on what was seen in the moment of an exit."""
+        seen = filter(None, map(observation.seen.get, names))
+        down = (each for each in seen if each.instances and not each.ready and judge(None, each).is_outage)
+        due = {each.name: each.observed_at + OBSERVED_AGAIN for each in down}
+        with self._lock:
+            self._again_at = {name: at for name, at in self._again_at.items() if name not in names} | due
 
     def _record(self, done: _Done, *, whole: bool) -> None:
         """Keep a pass's results. A full pass leaves the statuses from targeted passes that ended after it began."""
