@@ -8,7 +8,7 @@ import pytest
 PROGRAM = """
 import sys
 from pathlib import Path
-import fleetwarden.cli, fleetwarden.web.server
+import fleetwarden.cli, fleetwarden.web.server, fleetwarden.app.diagnostics.doctor
 from fleetwarden.app.auth.identity import local_admin
 from fleetwarden.app.bootstrap import Plane
 from fleetwarden.app.settings import load_settings

@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 from fleetwarden.domain.autoscaling.cooldown import CooldownState, cooldown
 from fleetwarden.domain.autoscaling.parser import read_block
 from fleetwarden.domain.autoscaling.tracking.columns import Reason, Seen, Words, compile_blocks
-from fleetwarden.domain.autoscaling.tracking.recommendation import with_rates
+from fleetwarden.domain.autoscaling.tracking.rates import with_rates
 from fleetwarden.domain.autoscaling.tracking.vectorized import evaluate, new_memory
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.parsing.nodes import located

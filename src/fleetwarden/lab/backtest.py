@@ -17,7 +17,7 @@ from numpy.typing import NDArray
 
 from fleetwarden.domain.autoscaling.cooldown import CooldownState, cooldown
 from fleetwarden.domain.autoscaling.tracking.columns import Reason, Words, ceil_exact
-from fleetwarden.domain.autoscaling.tracking.recommendation import with_rates
+from fleetwarden.domain.autoscaling.tracking.rates import with_rates
 from fleetwarden.domain.autoscaling.tracking.scalar import ScalarTracker, TickInput
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.identifiers import SECOND, Micros

@@ -145,7 +145,7 @@ def test_the_readme_heals_updates_and_survives_its_own_upgrade(tmp_path):
         shop.publish(broken)
         host.run("updates", "check")
         host.until(lambda: "failed" in {each["state"] for each in host.items("updates")} and shop.serves(first))
-        host.until(lambda: re.search(r"shop-web .*(failed|did not come up)", host.messages()))
+        host.until(lambda: re.search(r"shop-w\w+ \S+ failed", host.messages()))
 
         rig.shell([f"docker tag {NEXT_IMAGE} {wiki}", f"docker push {wiki}", f"docker tag {IMAGE} {wiki}"], "/")
         shop.publish(good)

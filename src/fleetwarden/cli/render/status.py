@@ -123,7 +123,7 @@ def why(item: core.Service, now: Any) -> str:
     """Explain why no action is being taken on the service."""
     reason = localised(str(item.get("reason") or ""), now)
     waiting = item.get("approval")
-    if waiting and waiting["short_id"] not in reason:
+    if waiting and waiting["status"] == "pending" and waiting["short_id"] not in reason:
         if item.get("reason_code") in _ASKED:
             return f"waiting for approval {waiting['short_id']}: {reason}"
         return f"{reason} · {waiting['short_id']} waits for approval: {asked_for(waiting)}"  # a different action

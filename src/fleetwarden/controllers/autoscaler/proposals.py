@@ -16,7 +16,7 @@ from fleetwarden.domain.actions import ActionRequest, Evidence, Kind, Source
 from fleetwarden.domain.autoscaling.cooldown import CooldownState, CooldownView, cooldown
 from fleetwarden.domain.autoscaling.parser import NATIVE
 from fleetwarden.domain.autoscaling.tracking.columns import BlockTable, Reason, Verdicts
-from fleetwarden.domain.autoscaling.tracking.recommendation import next_increase_s, with_rates
+from fleetwarden.domain.autoscaling.tracking.rates import next_increase_s, with_rates
 from fleetwarden.domain.contract.lifecycle import SignalSummaryRef
 from fleetwarden.domain.fleet import Mode, ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, digest, seconds

@@ -17,7 +17,7 @@ from fleetwarden.controllers.autoscaler.shadow_runs import SEEN_FACT, in_shadow,
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.autoscaling.shadow import ShadowRun
 from fleetwarden.domain.autoscaling.tracking.columns import BlockTable, Reason, Seen, Verdicts
-from fleetwarden.domain.autoscaling.tracking.recommendation import with_rates
+from fleetwarden.domain.autoscaling.tracking.rates import with_rates
 from fleetwarden.domain.autoscaling.tracking.state import Ints
 from fleetwarden.domain.errors import FleetError
 from fleetwarden.domain.fleet import Service

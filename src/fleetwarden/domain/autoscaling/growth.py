@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from functools import lru_cache
 
-from fleetwarden.domain.autoscaling.tracking.recommendation import limited, next_increase_s
+from fleetwarden.domain.autoscaling.tracking.rates import limited, next_increase_s
 from fleetwarden.domain.specs.scaling import Behavior, ScalingBlock, Select, Step
 
 __all__ = ["growth_time_s"]
