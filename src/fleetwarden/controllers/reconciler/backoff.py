@@ -14,6 +14,7 @@ from fleetwarden.controllers.admission.callers import account_of_approval
 from fleetwarden.controllers.admission.context import PolicyInputs
 from fleetwarden.controllers.admission.gate import DeferralCheck
 from fleetwarden.controllers.reconciler.failed_revisions import NeededRollback, rollback_before
+from fleetwarden.controllers.state.watch_start import had_no_effect
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, OutboxRecord
 from fleetwarden.domain.blocks import Block, Cause
 from fleetwarden.domain.fleet import InstanceStatus, ObservedService, Service
@@ -268,7 +269,9 @@ def _own_streak(request: ActionRequest, streaks: Sequence[Streak], watched: Mapp
 
 
 def _was_futile(tx: Tx, repair: ActionRequest) -> bool:
-    """Whether the last attempt never made it healthy. One that helped for a while is worth repeating soon."""
+    """Whether the last attempt ran and never made it healthy. Any other is worth repeating soon."""
+    if any(record.settled_by and had_no_effect(record) for record in tx.outbox.list(Page(target=repair.target, limit=1))):
+        return False
     return not any(watch.healthy for watch in tx.watches.list(Page(target=repair.target, limit=1)))
 
 
