@@ -406,6 +406,8 @@ class Oracle:
             killed = stop.phase == "starting" and protected and visible and age_s < ALLOWANCE_S
             self._require(not killed, "killed_start", shape.name, f"{stop.build.tag} was stopped after {age_s:.0f} s")
             repaired = stop.phase == "serving" and {each["kind"] for each in recent} == {"restart_service"}
+            reverted = any("reverted the replacement" in (each["detail"] or "") for each in recent)
+            repaired = repaired and (seen_ready or not reverted)  # the extra copy of a change that has failed
             blind = self._kinds_needed(shape.name, stop.at - self._lag_s, stop.at) & UNOBSERVABLE
             repaired = repaired and not (blind and not all(self._ready_between(shape.needs, stop.at - PAGE_S, stop.at)))
             self._require(not repaired, "killed_serving", shape.name, f"was restarted at {stop.at - self._began:.0f} s")
@@ -608,6 +610,8 @@ class Oracle:
         unjudged = bad and not (judged and (reported or offered or any(tag in str(rolled_back) for tag in bad)))
         pulled = self.story.platform == KUBERNETES and shape.released_by == "follow" and state == "none"
         unjudged = unjudged and not (pulled and any(name in _failing(each) for each in incidents))
+        deploys = self.world.get(f"/actions?state=running&target={name}&kind=deploy_service")["items"]
+        unjudged = unjudged and not (deploys and any(name in _failing(each) for each in incidents))
         self._require(not unjudged or state in ("paused", "pending"), "unjudged", name, f"keeps crashing in {bad}")
         explained = "rollout" in self._kinds(name, 0) or self._may_be_split(name) or self._has_failed_dependant(name)
         explained = explained or self._began_to_recycle_in_release(name)

@@ -14,9 +14,9 @@ from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.images import parse_reference
 from fleetwarden.domain.specs.follow import Track
 from fleetwarden.domain.updates.tags import is_version
-from fleetwarden.ports.substrates import Discoverer, Discovery
+from fleetwarden.ports.substrates import Discoverer, Discovery, SubstrateProvider
 
-__all__ = ["Discovered", "discover"]
+__all__ = ["Discovered", "discover", "opt_in_providers"]
 
 FOLLOW_HINT = "\n# For image updates, add to a service:  follow: {track: minor, at_most: latest}\n"
 DRY_RUN_GROUP = """\
@@ -87,6 +87,11 @@ class Discovered:
         own = {"FLEET_ACTUATOR": self.substrate, **self.client_variables, **self.found.variables}
         block = "".join(f"{name}={value}\n" for name, value in own.items())
         return "".join(block if line.startswith("FLEET_ACTUATOR=") else line for line in starter.splitlines(True))
+
+
+def opt_in_providers() -> dict[str, SubstrateProvider]:
+    """By source: the providers whose selectors can leave healing and updating to labels."""
+    return {source: each for each in providers().values() for source in getattr(each, "opt_in_sources", ())}
 
 
 def discover(name: str, environment: Mapping[str, str], **flags: str | None) -> Discovered:

@@ -4,22 +4,23 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 from fleetwarden.adapters.files.yaml_tree import parse
 from fleetwarden.adapters.notifications.channel import destination
 from fleetwarden.adapters.notifications.shoutrrr import translated
+from fleetwarden.app.config.discover import opt_in_providers
 from fleetwarden.app.settings import CLIENT_VARIABLES, ENV_FILE, Settings
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.notifications.parser import Target
 from fleetwarden.domain.policy.parser import read_policy
 from fleetwarden.domain.registry.labels import HEAL, UPDATE
 
-__all__ = ["SOURCES", "generate", "notify_urls"]
+__all__ = ["generate", "notify_urls"]
 
-SOURCES = ("docker", "swarm")
 _URL_SEPARATOR = re.compile(r"\s+|,(?=[A-Za-z][\w+.-]*://)")
+_TRUST_CLONE = "trust_clone"
 _PLAIN = re.compile(r"[\w/.:,@-]+")
 _TWENTY = "rate_limit: {max: 20, window_s: 1h}, blast_radius: {max_targets: 20, window_s: 1h}"
 _ALL = "blast_radius: {max_targets: 500, window_s: 1h}"
@@ -27,18 +28,20 @@ _ALL = "blast_radius: {max_targets: 500, window_s: 1h}"
 
 def generate(source: str, settings: Settings, environment: Mapping[str, str]) -> dict[str, str]:
     """The text of each file, by its name. Raises Misconfigured."""
-    if source not in SOURCES:
+    known = opt_in_providers()
+    if (provider := known.get(source)) is None:
         hint = f"for another source, write files: fleetwarden init --from {source}"
-        raise Misconfigured(f"--from {source} cannot run from labels; expected {' or '.join(SOURCES)}", hint=hint)
-    if source == "swarm" and settings.fleet_trust_clone:
-        raise Misconfigured("FLEET_TRUST_CLONE does not apply to Swarm", hint="remove it")
+        raise Misconfigured(f"--from {source} cannot run from labels; expected {' or '.join(known)}", hint=hint)
+    flags = getattr(provider, "selector_flags", {}).get(source, ())
+    if settings.fleet_trust_clone and _TRUST_CLONE not in flags:
+        raise Misconfigured(f"FLEET_TRUST_CLONE does not apply to {source}", hint="remove it")
     urls = {f"notify-{number}": url for number, url in enumerate(notify_urls(settings), 1)}
     targets = "".join(f"  {name}: {{url_file: {name}.url}}\n" for name in urls)
     notify = f"version: 1\n\ntargets:\n{targets}\nroutes:\n  - {{to: [{', '.join(urls)}]}}\n"
     return {
-        "fleet.yml": _registry(source, settings),
+        "fleet.yml": _registry(source, flags, settings),
         "policy.yml": _policy(settings, environment.get("TZ", "").removeprefix(":") or "UTC"),
-        ENV_FILE: _settings(settings, environment),
+        ENV_FILE: _settings(provider.name, settings, environment),
         **({"notify.yml": notify} if urls else {}),
         **{f"{name}.url": f"{url}\n" for name, url in urls.items()},
     }
@@ -59,18 +62,14 @@ def notify_urls(settings: Settings) -> Iterator[str]:
         yield url
 
 
-def _registry(source: str, settings: Settings) -> str:
+def _registry(source: str, flags: Sequence[str], settings: Settings) -> str:
     opt_in = ", ".join(each for each in (HEAL, UPDATE) if each not in settings.fleet_unlabelled)
     lines = [
         f"from: {source}",
         f"opt_in: [{opt_in}]  # these need a label",
         f"follow: {{track: digest, interval_s: {settings.fleet_update_interval:.12g}}}  # unless a label names a track",
     ]
-    if source == "swarm":
-        lines.append("registry_auth: true  # the nodes pull with the plane's docker login")
-    else:
-        lines.append("hooks: true  # a label may set a backup, a migration job or a snapshot")
-        lines += ["trust_clone: true  # also update without the Compose files"] * settings.fleet_trust_clone
+    lines += [f"{flag}: {str(flag != _TRUST_CLONE or settings.fleet_trust_clone).lower()}" for flag in flags]
     return "version: 1\n\ndiscover:\n  - " + "\n    ".join(lines) + "\n"
 
 
@@ -100,8 +99,8 @@ def _policy(settings: Settings, zone: str) -> str:
     return text
 
 
-def _settings(settings: Settings, environment: Mapping[str, str]) -> str:
-    own = {"FLEET_RECONCILER": "true", "FLEET_RECONCILER_INTERVAL": "10", "FLEET_ACTUATOR": "docker"}
+def _settings(substrate: str, settings: Settings, environment: Mapping[str, str]) -> str:
+    own = {"FLEET_RECONCILER": "true", "FLEET_RECONCILER_INTERVAL": "10", "FLEET_ACTUATOR": substrate}
     own |= {"FLEET_DATA_DIR": str(settings.fleet_data_dir)}
     own |= {name: environment[name] for name in CLIENT_VARIABLES if environment.get(name)}
     quoted = {name: value if _PLAIN.fullmatch(value) else f"'{value}'" for name, value in own.items()}

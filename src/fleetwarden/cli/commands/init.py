@@ -65,10 +65,10 @@ def init(
     texts = {name: (shipped / template).read_text(encoding="utf-8") for name, template, _ in WRITTEN}
     summary = []
     if source is not None:
-        from fleetwarden.app.config.discover import discover
+        from fleetwarden.app.config.discover import discover, opt_in_providers
 
         result = discover(source, os.environ, **flags)
-        by_selector = result.has_labels and follow is None and result.substrate == "docker"
+        by_selector = result.has_labels and follow is None and source in opt_in_providers()
         registry = result.as_selector(source, flags) if by_selector else result.registry(dry_run=True, follow=follow)
         texts |= {"fleet.yml": registry, ".env": result.settings(texts[".env"])}
         count = len(result.found.services)

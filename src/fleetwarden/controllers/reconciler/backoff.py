@@ -270,7 +270,9 @@ def _own_streak(request: ActionRequest, streaks: Sequence[Streak], watched: Mapp
 
 def _was_futile(tx: Tx, repair: ActionRequest) -> bool:
     """Whether the last attempt ran and never made it healthy. Any other is worth repeating soon."""
-    if any(record.settled_by and had_no_effect(record) for record in tx.outbox.list(Page(target=repair.target, limit=1))):
+    if any(
+        record.settled_by and had_no_effect(record) for record in tx.outbox.list(Page(target=repair.target, limit=1))
+    ):
         return False
     return not any(watch.healthy for watch in tx.watches.list(Page(target=repair.target, limit=1)))
 
