@@ -454,7 +454,7 @@ class Oracle:
         for at, message in self.world.messages:
             if message["summary"].startswith("Resolved") and (name := message["service"]) in names:
                 since = at - self._lag_s - PROBES_S
-                true = any(self._ready_between(name, since, at)) or self._kinds(name, since, at) & DELIBERATE
+                true = any(self._ready_between(name, since, at + 1)) or self._kinds(name, since, at) & DELIBERATE
                 self._require(
                     true or self._was_warned_of_guess(self.story.shape(name)), "false_resolve", name, message["summary"]
                 )
@@ -677,11 +677,11 @@ class Oracle:
         text = f"is down beside {_shown(twin)}" + ", which has a newer release" * behind
         text += "".join(map(self._went_back, names))
         paged = "older schema" in text and any(shape.name in _members(each) for each in self._open_incidents())
-        # After a snapshot, only the first member runs until it has been ready.
+        # After a snapshot, only one replica of the first member runs until it has been ready.
         first = self.story.application(shape.name)[0]
         waits = self._stops_for_snapshot(shape) and not any(run.ready for run in self.world.runs(first))
         held = held or (
-            waits and first != shape.name and any(shape.name in _members(x) for x in self._open_incidents())
+            waits and (first != shape.name or shape.replicas > 1) and any(shape.name in _members(x) for x in self._open_incidents())
         )
         self._require(held or chance or (paged and self._kept_failing(names)), "worse_than_twin", shape.name, text)
 

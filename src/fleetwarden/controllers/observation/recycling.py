@@ -27,7 +27,9 @@ def without_recycling(store: Store, seen: Mapping[str, ObservedService]) -> dict
 
 def _by_design(history: History, observed: ObservedService) -> bool:
     releases = (each for each in history.effective if any(map(each.revision.matches, observed.recycling)))
-    return any(each.accepted or not (each.has_failed or each.phase in _UNJUDGED) for each in releases)
+    return any(
+        each.accepted or each.phase is Phase.KEPT or not (each.failure or each.phase in _UNJUDGED) for each in releases
+    )
 
 
 def _crashes_only(observed: ObservedService) -> ObservedService:
