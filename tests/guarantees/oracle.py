@@ -681,7 +681,9 @@ class Oracle:
         first = self.story.application(shape.name)[0]
         waits = self._stops_for_snapshot(shape) and not any(run.ready for run in self.world.runs(first))
         held = held or (
-            waits and (first != shape.name or shape.replicas > 1) and any(shape.name in _members(x) for x in self._open_incidents())
+            waits
+            and (first != shape.name or shape.replicas > 1)
+            and any(shape.name in _members(x) for x in self._open_incidents())
         )
         self._require(held or chance or (paged and self._kept_failing(names)), "worse_than_twin", shape.name, text)
 

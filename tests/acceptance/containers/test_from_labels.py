@@ -104,6 +104,25 @@ def test_each_cautious_label_keeps_its_container_from_an_update(bare, rig, tmp_p
         eventually(lambda: "the plane has no login" in " ".join(bare.run("doctor").out.split()))
 
 
+def test_dependencies_are_observed_and_mistyped_labels_are_named(bare, rig):
+    def service(labels=(), **more):
+        return {"image": IMAGE, "network_mode": "none", "labels": labels, **more}
+
+    services = {
+        "db": service(),
+        "pooler": service(depends_on=["db"]),
+        "web": service(["fleetwarden.follow=digest"], depends_on=["pooler"]),
+        "typo": service(["fleetwarden.heall=true"]),
+        "yes": service(["autoheal=yes"]),
+        "other": service(),
+    }
+    rig.docker("compose", "-p", "a", "-f", "-", "up", "--detach", stdin=json.dumps({"services": services}))
+    text = " ".join(bare.up("--from", "docker", until="FLEET_NOTIFY", FLEET_AUTO="heal").text.split())
+    assert names(bare) == {f"a-{name}" for name in services.keys() - {"other"}}
+    for part in ("did you mean", "a-yes: label autoheal is not", "Heals unasked: none", "Without a health check"):
+        assert part in text
+
+
 def test_swarm_services_are_selected_by_their_labels(bare, rig):
     rig.swarm("api", "--label=autoheal=true", replicas=1)
     rig.swarm("other", replicas=1, image=NEXT_IMAGE)

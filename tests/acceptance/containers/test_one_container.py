@@ -153,8 +153,8 @@ def test_the_readme_heals_updates_and_survives_its_own_upgrade(tmp_path):
         approve_in_another_namespace(
             host, host.until(lambda: re.search(r"\S+/approvals", host.messages()))[0], tmp_path
         )
-        host.until(lambda: shop.serves(good) and "wiki-wiki-1" in rig.docker("ps", "--format={{.Names}}").split())
-        host.until(lambda: rig.shell(["docker exec wiki-wiki-1 printenv VERSION || :"], "/") == "2")
+        host.until(lambda: shop.serves(good))
+        host.until(lambda: "VERSION=2" in rig.shell(["docker exec wiki-wiki-1 env || :"], "/"))
 
         before, fingerprint = host.items("executions"), re.search(r"fingerprint (\S+)", host.log())[1]
         version = host.checkout / "src/fleetwarden/__init__.py"
@@ -167,4 +167,3 @@ def test_the_readme_heals_updates_and_survives_its_own_upgrade(tmp_path):
         acknowledged = {order.key for order in shop.client.orders.copy() if order.release}
         assert acknowledged <= shop.shipped().keys()
         assert shop.serves(good)
-        print(host.log(), host.messages())

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import shutil
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING
@@ -19,7 +20,7 @@ if TYPE_CHECKING:
 
 __all__ = ["prepare", "report"]
 
-NAMED_MAX = 30
+NAMED_MAX, NOTES_MAX = 30, 10
 _PATHS = ("FLEET_REGISTRY_PATH", "ACTION_POLICY_PATH")
 _HEADER = "# Written anew at each start. For files that you can edit: fleetwarden init --from SOURCE --by-label\n"
 WATCHTOWER_LOGINS = Path("/config.json")
@@ -63,11 +64,16 @@ def prepare(call: Call, source: str) -> None:
 
 def report(call: Call, settings: Settings, fleet: Fleet) -> None:
     """It resolves Compose files, which may take a while."""
+    from fleetwarden.app.config.discover import discover
     from fleetwarden.app.config.predecessors import leftover_variables
     from fleetwarden.app.diagnostics.doctor import examine_substrates
 
     for line in _managed(settings, fleet):
         call.progress(line)
+    with suppress(FleetError):  # the warnings above have it
+        for source, options in (each.query for each in fleet.selectors):
+            for note in discover(source, os.environ, **dict(options)).found.notes[-NOTES_MAX:]:
+                call.progress(note)
     warnings = [*_unset(settings), *leftover_variables(os.environ)]
     for warning in (*warnings, *(each.told for each in examine_substrates(settings, os.environ, fleet))):
         call.progress(f"! {warning}", tone="warn")

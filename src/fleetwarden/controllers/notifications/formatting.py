@@ -36,7 +36,8 @@ def message_of(delivery: Delivery, sender: str, link: str = "", *, with_output: 
     lines += [_readable(line.summary) + _repeats(line) for line in others]
     if beyond := delivery.count - sum(line.count for line in delivery.lines):
         lines.append(f"and {beyond} more notices: fleetwarden journal list --kind notice")
-    lines.append(f"-- fleetwarden on {sender}, {_readable(rfc3339(first.at))}, message {delivery.id}")
+    at = rfc3339(min(line.at for line in delivery.lines))
+    lines.append(f"-- fleetwarden on {sender}, {_readable(at)}, message {delivery.id}")
     more = f" (and {delivery.count - 1} more)" if delivery.count > 1 else ""
     label = "resolved" if fields.resolved else delivery.severity
     body, key = "\n".join(lines), _key(delivery)
@@ -55,7 +56,7 @@ def message_of(delivery: Delivery, sender: str, link: str = "", *, with_output: 
         "output": output or None,
         "blocked_by": blocked_by or None,
         "count": delivery.count,
-        "time": rfc3339(first.at),
+        "time": at,
         "message": delivery.id,
     }
     return Message(

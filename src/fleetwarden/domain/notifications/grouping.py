@@ -242,18 +242,17 @@ def _message(target: str, notice: RoutedNotice, due: Micros, now: Micros) -> Del
 
 
 def _joined(message: Delivery, notice: RoutedNotice) -> Delivery:
-    lines = list(message.lines)
+    lines, worst = list(message.lines), min(message.severity, notice.severity, key=_WORST_FIRST.index)
     for place, line in enumerate(lines):
         if line.summary == notice.summary:
             lines[place] = msgspec.structs.replace(line, count=line.count + 1)
             break
     else:
-        if len(lines) < LINES_MAX:
-            lines.append(Line(at=notice.at, summary=notice.summary))
-    worst = min(message.severity, notice.severity, key=_WORST_FIRST.index)
+        place = len(lines) if worst == message.severity else 0  # the title is the first line
+        lines.insert(place, Line(at=notice.at, summary=notice.summary))
     return msgspec.structs.replace(
         message,
-        lines=tuple(lines),
+        lines=tuple(lines[:LINES_MAX]),
         count=message.count + 1,
         last_entry=max(message.last_entry, notice.entry),
         severity=worst,

@@ -250,10 +250,14 @@ def _labelled(
     requests, hooks = msgspec.convert(values.get(REQUESTS, {}), LabelRequests), selector.settings.get("hooks") is True
     wanted, problems = settings_from(values.get(LABELS, {}), parse, hooks=hooks)
     accepted, own = dict(selector.settings), dict[str, Service]()
+    partial = isinstance(wanted.get("follow"), dict) and "track" not in wanted["follow"]
+    if partial and requests.no_update:  # a delay or a filter switches nothing on
+        problems["follow"] = "it names no track, and no other label asks for updates"
+        del wanted["follow"]
+    elif partial and (track := _track(selector)):
+        wanted["follow"] = {"track": track, **wanted["follow"]}
     if requests.no_update and "follow" not in wanted:
         accepted.pop("follow", None)
-    if isinstance(partial := wanted.get("follow"), dict) and "track" not in partial and (track := _track(selector)):
-        wanted["follow"] = {"track": track, **partial}
     for name, value in wanted.items():
         service, problems[name] = _build(selector, values, {**accepted, name: value}, parsers)
         if service is not None and name in selector.settings and not is_off(value):

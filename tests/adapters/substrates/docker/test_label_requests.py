@@ -59,6 +59,12 @@ def test_enable_false_ends_updates_unless_our_own_label_asks_for_them():
     assert not requests_of({f"{WATCHTOWER}enable": "false"}, None, [f"{WATCHTOWER}enable"]).no_update
 
 
+def test_a_label_without_a_track_switches_no_updates_on():
+    for selector in ("selector: a, follow: digest", "opt_in: [heal, update]"):
+        web, warnings = selected({"enable": "false"}, selector, {"follow.min_age_s": "0"})
+        assert (web.follow, "names no track" in warnings) == (None, True)
+
+
 @pytest.mark.parametrize(
     ("watchtower", "own", "track"),
     [({}, None, None), ({"enable": "true"}, None, "digest"), ({}, {"follow": "major"}, "major")],

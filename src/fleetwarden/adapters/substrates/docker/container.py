@@ -208,7 +208,7 @@ class Container(Record):
     @property
     def ended_like_a_job(self) -> bool:
         """Whether it ended after a short run, with no restart policy, health check or label that makes it a server."""
-        server = self.restarts or self.health or self.labels.get(labels.JOB) == "false"
+        server = self.restarts or self.health or labels.is_server(self.labels)
         return self.state == "exited" and not server and self.run_length < JOB_RUN_MAX
 
     @property

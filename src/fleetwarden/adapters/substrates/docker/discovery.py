@@ -54,7 +54,8 @@ def discover(source: str, environment: Mapping[str, str], options: Mapping[str, 
         required = [term.partition("=")[0] for term in terms if "!=" not in term]
         requests = {spec: requests_of(found, opt_in, required) for spec, found in newest.items()}
         chosen, unlabelled = _opted_in(newest, requests, settings, opt_in)
-        dormant = _dormant(engine, listed, unlabelled)
+        behind = set() if opt_in is None else (_needed_by(listed, chosen) & newest.keys()) - chosen
+        chosen, dormant = chosen | behind, _dormant(engine, listed, unlabelled | behind)
         origin = _origin(engine) if source == "docker" and endpoint.startswith((LOCAL, "unix:")) else ""
     entries: dict[str, Json] = {}
     ids, names = {}, {}
@@ -98,13 +99,29 @@ def _opted_in(
         return set(found), set()
     labelled, unlabelled = set(), set()
     for spec, asked in requests.items():
-        follow = [value for name, value in settings.get(spec, {}).items() if name.partition(".")[0] == "follow"]
         off = as_boolean(settings.get(spec, {}).get("follow")) is False
-        if asked.heal or ((asked.update or follow) and not off):
+        if asked.heal or ((asked.update or spec in settings or asked.unhonoured) and not off):  # a mistake is named
             labelled.add(spec)
         elif heals(found[spec], opt_in) or not (asked.no_update or off):
             unlabelled.add(spec)
     return labelled | unlabelled, unlabelled
+
+
+def _needed_by(listed: Sequence[Listed], specs: Collection[DockerSpec]) -> set[DockerSpec]:
+    """Their dependencies, also indirect ones. Unless those are observed, their outage would count against a release."""
+    needs = [(labels.specs_of(each.name, each.labels or {})[-1], _declared_by(each, listed)) for each in listed]
+    found = set(specs)
+    while more := {each for spec, declared in needs if spec in found for each in declared} - found:
+        found |= more
+    return found - jobs_among(listed)
+
+
+def _declared_by(entry: Listed, listed: Sequence[Listed]) -> dict[DockerSpec, str]:
+    """Its dependencies, with their conditions."""
+    declared = labels.dependencies(entry.labels or {})
+    if entry.network_owner and (owner := owner_among(listed, entry.network_owner)):
+        declared.setdefault(labels.specs_of(owner.name, owner.labels or {})[-1], "")
+    return declared
 
 
 def _dormant(engine: Engine, listed: Sequence[Listed], specs: Collection[DockerSpec]) -> set[DockerSpec]:
@@ -154,7 +171,8 @@ def _settings(
                 raise
             config = {}
         inherited[image] = settings_among(config.get("Labels") or {}, labels.RESERVED)
-    return {spec: dict(own.items() - inherited[images.get(spec, "")].items()) for spec, own in newest.items() if own}
+    own = {spec: dict(each.items() - inherited[images.get(spec, "")].items()) for spec, each in newest.items() if each}
+    return {spec: each for spec, each in own.items() if each}
 
 
 def _unchecked(entry: Listed) -> DockerSpec | None:
@@ -168,10 +186,7 @@ def _dependencies(listed: Sequence[Listed], names: Mapping[DockerSpec, str], *, 
     lasting = {spec for spec, entry in specs if not _has_ended(entry, patient=repeated)} - jobs_among(listed)
     needs: dict[str, list[str]] = {}
     for spec, entry in specs:
-        declared = list(labels.dependencies(entry.labels or {}))
-        if entry.network_owner and (owner := owner_among(listed, entry.network_owner)):
-            declared.append(labels.specs_of(owner.name, owner.labels or {})[-1])
-        needed = {names[each] for each in declared if each in lasting and each in names}
+        needed = {names[each] for each in _declared_by(entry, listed) if each in lasting and each in names}
         if needed and spec in names:
             needs[names[spec]] = sorted(needed.union(needs.get(names[spec], ())))[:DEPENDENCIES_MAX]
     cyclic = refuse_cycles(needs)  # labels from different versions of a file

@@ -333,7 +333,7 @@ class Endpoint:
     def may_pass_for_a_job(self, container: Container) -> bool:
         """Whether an early exit would be taken for the end of a job, although nothing declares it as one."""
         declared = any(spec in self._jobs for spec in labels.specs_of(container.name, container.labels))
-        server = container.restarts or container.health or container.labels.get(labels.JOB) == "false"
+        server = container.restarts or container.health or labels.is_server(container.labels)
         return not (declared or server) and self._others_restart(container)
 
     def project_of(self, container: Container) -> dict[str, list[Container]]:

@@ -17,7 +17,7 @@ _HONOURED = (_AUTOHEAL, labels.AUTOHEAL_TIMEOUT, labels.PRE_UPDATE)
 _FLAGS = (_ENABLE, _MONITOR_ONLY, _NO_PULL)
 _WITHOUT_EFFECT = {  # on whether an update is safe; any other label of Watchtower may guard one
     "depends-on": "use Compose's depends_on with restart: true",
-    "scope": "use a selector",
+    "scope": "a scope selects nothing; use fleetwarden.follow",
     "lifecycle.pre-check": "no command runs at a poll",
     "lifecycle.post-check": "no command runs at a poll",
 }
@@ -51,6 +51,8 @@ def requests_of(
     notes = {name: _note(name, value, opt_in) for name, value in sorted(own.items()) if name not in selected_by}
     if labels.HEAL in found and as_boolean(found[labels.HEAL]) is None:
         notes[labels.HEAL] = "expected true or false, so it is not healed"
+    if opt_in is not None and _AUTOHEAL in found and as_boolean(found[_AUTOHEAL]) is None:
+        notes[_AUTOHEAL] = "expected true or false"
     if opt_in is None and as_boolean(found.get(_AUTOHEAL)) is False and heals(found, None):
         notes[_AUTOHEAL] = f"use {labels.HEAL}=false" * (_AUTOHEAL not in selected_by)
     unhonoured = {name: note for name, note in notes.items() if note}

@@ -64,6 +64,10 @@ def is_on_trial(name: str, labels: Mapping[str, str]) -> bool:
     return name.endswith(NEW) and AWAITED_BY in labels and labels[AWAITED_BY] == labels.get(ACTION)
 
 
+def is_server(labels: Mapping[str, str]) -> bool:
+    return labels.get(JOB) == "false" or labels.get(HEAL) == "true"
+
+
 def config_hash(labels: Mapping[str, str]) -> str:
     """Identifies the service in the Compose files that a container was made from."""
     return labels.get(CONFIG_HASH) or labels.get(RESTORED_HASH, "")
