@@ -263,6 +263,8 @@ class Oracle:
                 continue
             runs = self.world.runs(name)
             held = (name in paused or "freeze" in kinds) and sum(run.ready for run in runs) >= shape.replicas
+            # Its exits with 0 count only in a watch, and none can judge it while its dependency is down.
+            held = held or (shape.needs in reported and any(run.build.behaviour == "quits" for run in runs))
             settled = self._is_as_declared(shape, 60)
             shrinks = shape.autoscaled and len(runs) > self._needed(shape)
             self._settled += (name,) * (settled and not shrinks)

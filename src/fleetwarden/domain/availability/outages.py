@@ -51,7 +51,8 @@ def is_overdue(shortage: Shortage, service: Service, observed: ObservedService |
         for each in (() if observed is None else observed.instances)
         if each.starting_since is not None and each.status is not InstanceStatus.UNKNOWN and not each.recovering
     ]
-    return shortage.seen_at >= max([due, *ends])
+    quiet = (each.quiet_until for each in (() if observed is None else observed.instances))
+    return shortage.seen_at >= max([due, *ends, *quiet])
 
 
 def outage_among(service: Service, seen: Mapping[str, ObservedService]) -> str:

@@ -6,7 +6,6 @@ from msgspec.structs import replace
 
 from fleetwarden.domain.actions import ActionRequest, Kind, OutboxRecord
 from fleetwarden.domain.fleet import Inactive, InstanceStatus, ObservedInstance, ObservedService, ServiceStatus
-from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.rollout_state import Rollout
 
 __all__ = ["in_rollout", "may_proceed", "supersedes"]
@@ -66,8 +65,8 @@ def in_rollout(observed: ObservedService, running: OutboxRecord) -> ObservedServ
 
 
 def _in_snapshot(observed: ObservedService, rollout: Rollout, action: str) -> ObservedService:
-    """Its replicas count as starting, with the time of the copy as their declared period."""
-    period_s, detail = (rollout.quiet_until - rollout.stopped_at) / SECOND, f"stopped for the snapshot of {action}"
+    """Its replicas count as starting, and are expected to until the copy is over."""
+    detail = f"stopped for the snapshot of {action}"
 
     def stopped(replica: ObservedInstance) -> ObservedInstance:
         if replica.status is InstanceStatus.UP or replica.id in rollout.replaced:
@@ -75,7 +74,7 @@ def _in_snapshot(observed: ObservedService, rollout: Rollout, action: str) -> Ob
         if replica.id != rollout.replica:
             replica = replace(replica, status=InstanceStatus.STARTING, detail=detail, inactive=None, restart_due="")
         since = replica.starting_since or rollout.stopped_at
-        return replace(replica, starting_since=since, start_period_s=max(replica.start_period_s, period_s))
+        return replace(replica, starting_since=since, quiet_until=rollout.quiet_until)
 
     status = ServiceStatus.UP if observed.status is ServiceStatus.UP else ServiceStatus.DEGRADED
     detail = "; ".join(filter(None, (detail, rollout.waiting)))
