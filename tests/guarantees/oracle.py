@@ -578,6 +578,17 @@ class Oracle:
                     not build or failed_since or migrated, "wrong_target", shape.name, "has no rollback target"
                 )
 
+    def _check_blame(self, shape, failed):
+        """A sound release does not fail for a dependency that was not even running."""
+        own = [each for each in self.story.events if each.service in self.story.application(shape.name)]
+        if not shape.needs or any(each.value not in ("good", "migrates") for each in own):
+            return
+        for watch in (each for each in failed if each["on_fail"] == "rollback"):
+            ended = _time(watch["ended_at"])
+            absent = not any(self._runs_between(shape.needs, ended - 30, ended))
+            hidden = self._kinds(shape.needs, 0, ended) & {"remove", *UNOBSERVABLE}
+            self._require(not absent or hidden, "false_failure", shape.name, f"failed {watch['id']} for {shape.needs}")
+
     def _began_to_recycle_in_release(self, name):
         """Unless a release has been accepted with such exits, they cannot be told from those of one that quits."""
         events = [each for each in self.story.events if each.service == name]
@@ -593,13 +604,14 @@ class Oracle:
 
     def _check_verdicts(self, shape, incidents):
         name, kinds = shape.name, self._kinds(shape.name)
+        failed = self.world.get(f"/watches?state=failed&target={name}&limit=500")["items"]
+        self._check_blame(shape, failed)
         if kinds & {*DELIBERATE, *UNOBSERVABLE} or self._kinds_needed(name, self.world.now() - 2 * WATCH_S):
             return
         if not all(
             all(self._ready_between(each, self.world.now() - WATCH_S)) for each in self.story.dependencies(name)
         ):
             return
-        failed = self.world.get(f"/watches?state=failed&target={name}&limit=500")["items"]
         bad = {run.build.tag for run in self.world.runs(name) if run.build.behaviour == "late"}
         judged = any(each["on_fail"] == "rollback" or each["kind"] == "rollback_service" for each in failed[:200])
         state = self.world.get(f"/services/{name}/rollout")["state"]

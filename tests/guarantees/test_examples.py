@@ -242,6 +242,13 @@ def test_a_release_that_quits_does_not_excuse_the_next_one():
     assert outcome(single(COMPOSE, worker, *events)).watches[:2] == ["failed", "failed"]
 
 
+def test_a_release_is_not_blamed_for_a_database_that_a_reboot_has_left_down():
+    story = single(COMPOSE, replace(APP, released_by="follow"), (3, "release", 0, "migrates"), (250, "power_cut", 200))
+    story = replace(story, shapes=(replace(DB, restart_policy=False), *story.shapes[1:]))
+    result = outcome(story)
+    assert ("rollback" in result.actions, "failed" in result.watches) == (False, False)
+
+
 def test_an_unpaused_database_is_left_alone():
     result = outcome(single(COMPOSE, DB, (3, "pause", 8)))
     assert (result.actions, result.pages) == ([], [])

@@ -38,9 +38,8 @@ _SUBSTITUTES = {  # by the start of a name, the longest first
 def leftover_variables(environment: Mapping[str, str]) -> Iterator[str]:
     by_substitute: dict[str, list[str]] = {}
     for name in sorted(environment):
-        if (
-            substitute := next((text for start, text in _SUBSTITUTES.items() if name.startswith(start)), None)
-        ) is not None:
+        matching = (text for start, text in _SUBSTITUTES.items() if name.startswith(start) and name != "DOCKER_SOCKET")
+        if (substitute := next(matching, None)) is not None:
             by_substitute.setdefault(substitute, []).append(name)
     for substitute, names in by_substitute.items():
         yield f"{', '.join(names)} {'have' if names[1:] else 'has'} no effect: {substitute}".removesuffix(": ")

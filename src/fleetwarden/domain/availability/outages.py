@@ -59,7 +59,8 @@ def outage_among(service: Service, seen: Mapping[str, ObservedService]) -> str:
     """Names a dependency that has replicas and none ready, which would explain a failure of the service, or ""."""
     for observed in (seen[name] for name in service.depends_on if name in seen):
         availability, doubtful = judge(None, observed), any(each.check_unproven for each in observed.instances)
-        down = availability.is_outage and (availability.is_known or is_stopping(observed))
+        known = availability.is_known or availability is Availability.EXITED or is_stopping(observed)
+        down = availability.is_outage and known
         if observed.total and down and not (observed.ready or doubtful):
             return f"its dependency {observed.name} is down"
     return ""

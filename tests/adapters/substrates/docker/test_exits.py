@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from fleetwarden.adapters.substrates.docker import discovery
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.fleet import Presence
 from fleetwarden.domain.reconciliation.planner import converge
@@ -58,6 +59,18 @@ def test_a_selector_keeps_a_dependency_that_is_between_two_runs(bench, rig):
     rig.docker("stop", "web-db-1")
     found = bench.provider.discover("docker", bench.environment, {"selector": "com.docker.compose.project"}).services
     assert (rig.inspect(".State.ExitCode", "web-db-1"), found[1].get("depends_on")) == (["0"], ["web-db"])
+
+
+@pytest.mark.parametrize(("volumes", "needed"), [(["/data"], ["web-db"]), ([], None)])
+def test_a_database_that_has_shut_down_stays_a_dependency(bench, rig, monkeypatch, volumes, needed):
+    monkeypatch.setattr(discovery, "SERVED", 0)
+    monkeypatch.setattr(discovery, "_JUST_NOW", "never")
+    web = {"depends_on": ["db"], "stop_grace_period": "1s"}
+    stack(rig, "up", "--detach", db={"volumes": volumes}, web=web)
+    eventually(lambda: rig.answers("web-db-1"))
+    rig.docker("stop", "web-db-1")
+    found = bench.provider.discover("docker", bench.environment, {"selector": "com.docker.compose.project"}).services
+    assert (rig.inspect(".State.ExitCode", "web-db-1"), found[1].get("depends_on")) == (["0"], needed)
 
 
 def test_the_retry_limit_of_a_restart_policy_is_respected(bench, rig):

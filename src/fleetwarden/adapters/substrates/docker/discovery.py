@@ -20,7 +20,7 @@ from fleetwarden.adapters.substrates.docker.own_container import own_container_i
 from fleetwarden.adapters.substrates.docker.spec import LOCAL, DockerSpec, endpoint_problem
 from fleetwarden.adapters.substrates.docker.swarm import SwarmService
 from fleetwarden.domain.errors import Misconfigured
-from fleetwarden.domain.identifiers import digest, name_problem
+from fleetwarden.domain.identifiers import SECOND, Micros, digest, name_problem
 from fleetwarden.domain.reconciliation.dependencies import DEPENDENCIES_MAX, refuse_cycles
 from fleetwarden.domain.registry.labels import LabelRequests, settings_among
 from fleetwarden.domain.registry.selectors import OPT_IN
@@ -29,6 +29,8 @@ from fleetwarden.ports.substrates import Discovery
 __all__ = ["discover"]
 
 _TERM = re.compile(r"[\w./-]+(!?=(?!=).*)?")
+SERVED: Micros = 60 * SECOND  # a longer run is taken for a server's
+_JUST_NOW = "second"  # in the status of a container that has exited within a minute
 _ALIVE = ("running", "restarting", "paused")
 _Candidate = tuple[DockerSpec, Mapping[str, str], str]  # with its labels, and the reason to skip it or ""
 
@@ -56,6 +58,7 @@ def discover(source: str, environment: Mapping[str, str], options: Mapping[str, 
         chosen, unlabelled = _opted_in(newest, requests, settings, opt_in)
         behind = set() if opt_in is None else (_needed_by(listed, chosen) & newest.keys()) - chosen
         chosen, dormant = chosen | behind, _dormant(engine, listed, unlabelled | behind)
+        ended = _ended(engine, listed, patient=repeated)
         origin = _origin(engine) if source == "docker" and endpoint.startswith((LOCAL, "unix:")) else ""
     entries: dict[str, Json] = {}
     ids, names = {}, {}
@@ -66,7 +69,7 @@ def discover(source: str, environment: Mapping[str, str], options: Mapping[str, 
         entries[name] = {"name": name, "docker": _block(spec) | connection}
         entries[name]["docker"] |= {} if heals(newest[spec], opt_in) else {"heal": False}
         ids[name], names[spec] = f"{endpoint} {spec.selector}", name
-    for name, needed in _dependencies(listed, names, repeated=repeated).items():
+    for name, needed in _dependencies(listed, names, ended).items():
         entries[name]["depends_on"] = needed
     notes = {f"Skipped {spec.selector}: {reason}." for spec, _, reason in matching if spec not in newest}
     if unchecked := sorted({names[each] for entry in listed if (each := _unchecked(entry)) and each in names}):
@@ -130,22 +133,28 @@ def _dormant(engine: Engine, listed: Sequence[Listed], specs: Collection[DockerS
     lasting = {
         spec
         for spec, each in alive
-        if spec in specs and (spec.project or "health" in each.status or _restarts(_Lookup(each.id, engine)))
+        if spec in specs
+        if spec.project
+        or "health" in each.status
+        or ((found := _inspected(_Lookup(each.id, each.state, engine))) and found.restarts)
     }
     return {spec for spec in specs if not spec.swarm} - lasting
 
 
 @dataclass(frozen=True, slots=True)
 class _Lookup:
+    """An inspection is reused for a minute, while the container's state stays the same."""
+
     container_id: str
+    state: str
     engine: Engine = field(compare=False)
     minute: int = field(default_factory=lambda: int(monotonic() // 60))
 
 
-@lru_cache(maxsize=1_024)
-def _restarts(lookup: _Lookup) -> bool:
+@lru_cache(maxsize=256)
+def _inspected(lookup: _Lookup) -> Container | None:
     body = lookup.engine.find(f"/containers/{lookup.container_id}/json")
-    return body is not None and Container.from_inspection(body).restarts
+    return None if body is None else Container.from_inspection(body)
 
 
 def _images(listed: Sequence[Listed], services: Sequence[Json]) -> Iterator[tuple[DockerSpec, str]]:
@@ -180,10 +189,12 @@ def _unchecked(entry: Listed) -> DockerSpec | None:
     return labels.specs_of(entry.name, entry.labels or {})[-1] if running else None
 
 
-def _dependencies(listed: Sequence[Listed], names: Mapping[DockerSpec, str], *, repeated: bool) -> dict[str, list[str]]:
+def _dependencies(
+    listed: Sequence[Listed], names: Mapping[DockerSpec, str], ended: Collection[str]
+) -> dict[str, list[str]]:
     """Compose's `depends_on` and shared networks, among the named workloads. Those that end are omitted."""
     specs = [(labels.specs_of(entry.name, entry.labels or {})[-1], entry) for entry in listed]
-    lasting = {spec for spec, entry in specs if not _has_ended(entry, patient=repeated)} - jobs_among(listed)
+    lasting = {spec for spec, entry in specs if entry.id not in ended} - jobs_among(listed)
     needs: dict[str, list[str]] = {}
     for spec, entry in specs:
         needed = {names[each] for each in _declared_by(entry, listed) if each in lasting and each in names}
@@ -193,9 +204,21 @@ def _dependencies(listed: Sequence[Listed], names: Mapping[DockerSpec, str], *, 
     return {name: needed for name, needed in needs.items() if name not in cyclic}
 
 
-def _has_ended(entry: Listed, *, patient: bool) -> bool:
-    """A server also exits with 0 while it is restarted. A selector, which looks again, gives it a minute."""
-    return entry.status.startswith("Exited (0)") and not (patient and "second" in entry.status)
+def _ended(engine: Engine, listed: Sequence[Listed], *, patient: bool) -> set[str]:
+    """The ids of the dependencies that have exited with 0 and seem to be meant to.
+
+    A server does so too while it is restarted, for which a selector gives it a minute. So does a database when it is
+    shut down: if that were no dependency any more, its outage would count against a release.
+    """
+    needed = {spec for each in listed for spec in _declared_by(each, listed)}
+    exited = (each for each in listed if each.status.startswith("Exited (0)"))
+    return {
+        each.id
+        for each in exited
+        if labels.specs_of(each.name, each.labels or {})[-1] in needed and not (patient and _JUST_NOW in each.status)
+        if (found := _inspected(_Lookup(each.id, each.state, engine))) is None
+        or not (found.has_volume and found.run_length >= SERVED)
+    }
 
 
 def _origin(engine: Engine) -> str:
