@@ -41,9 +41,9 @@ from fleetwarden.app.diagnostics.callers import examine_callers
 from fleetwarden.app.diagnostics.checks import Diagnosis
 from fleetwarden.app.diagnostics.corrections import examine_corrections
 from fleetwarden.app.diagnostics.metrics import Metrics
+from fleetwarden.app.diagnostics.outgoing import examine_deliveries, examine_updates
 from fleetwarden.app.diagnostics.overrides import examine_overrides
 from fleetwarden.app.diagnostics.sso import examine_running
-from fleetwarden.app.diagnostics.updates import examine_updates
 from fleetwarden.app.fleet.circuit_breaker import condition_of
 from fleetwarden.app.fleet.explain import Explainer
 from fleetwarden.app.fleet.handover import HandoverOperations
@@ -632,6 +632,7 @@ class Plane:
                 *examine_callers(tx, self.configuration.current(), self.sso.providers.file.current()),
                 *examine_overrides(tx, self.configuration.current()),
                 *examine_updates(tx),
+                *examine_deliveries(tx),
                 *examine_corrections(
                     self.configuration.current(), self.autoscaling.sources.document(), self.sightings.last()
                 ),

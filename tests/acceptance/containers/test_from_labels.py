@@ -10,6 +10,7 @@ import pytest
 from tests.acceptance.cli.world import eventually
 from tests.docker_rig import IMAGE, NEXT_IMAGE
 from tests.guarantees.soak.link import serving
+from tests.prometheus import free_port
 from tests.registries import login_file, real_registry
 from tests.webhook import Webhook
 
@@ -39,7 +40,7 @@ def test_only_what_is_labelled_for_it_is_healed_and_files_continue_the_history(b
         variables = {"FLEET_AUTO": "heal", "FLEET_NOTIFY": webhook.url, "WATCHTOWER_SCHEDULE": "0 0 4 * * *"}
         plane = bare.up("--from", "docker", until="FLEET_UPDATE_HOURS", **variables)
         assert "Heals unasked: a-web\n" in plane.text
-        assert names(bare) == {"a-web", "b-web"}
+        assert (names(bare), [body["kind"] for _, body in webhook.accepted]) == ({"a-web", "b-web"}, ["test"])
         assert "holds" in bare.run("up", "--from", "docker").err
         before = rig.started(followed)
         for name in (healed, followed):
@@ -123,10 +124,21 @@ def test_dependencies_are_observed_and_mistyped_labels_are_named(bare, rig):
         assert part in text
 
 
+def test_a_target_that_cannot_be_reached_is_reported(bare, rig):
+    _, [name] = rig.compose("a", replicas=1, labels={"autoheal": "true"})
+    plane = bare.up(
+        "--from", "docker", until="nobody is notified", FLEET_NOTIFY=f"gotify://127.0.0.1:{free_port()}/Token"
+    )
+    rig.make_unhealthy(name)
+    eventually(lambda: "messages to notify-1 are not delivered" in plane.text)
+    for command in ("status", "doctor"):
+        assert "connect" in bare.run(command).out.lower().partition("are not delivered")[2][:200]
+
+
 def test_swarm_services_are_selected_by_their_labels(bare, rig):
     rig.swarm("api", "--label=autoheal=true", replicas=1)
-    rig.swarm("other", replicas=1, image=NEXT_IMAGE)
-    plane = bare.up("--from", "swarm", until="Updates")
+    rig.swarm("other", "--container-label=autoheal=true", replicas=1, image=NEXT_IMAGE)
+    plane = bare.up("--from", "swarm", until="move them under deploy: other")
     assert (names(bare), "since FLEET_AUTO lacks heal: api" in plane.text) == ({"api"}, True)
 
 

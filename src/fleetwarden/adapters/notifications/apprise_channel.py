@@ -172,6 +172,8 @@ class _Listening(logging.Handler):
             return ""
         pieces = [piece for piece in _pieces(address) if len(piece) >= 6]
         kept = [redact(line) for line in self._said if not any(piece.lower() in line.lower() for piece in pieces)]
+        if not kept and any("connection error" in line.lower() for line in self._said):
+            return ": cannot connect to its host"
         return f": {'; '.join(kept)[:SAID_MAX]}" if kept else ""
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 
 import msgspec
 
@@ -11,14 +12,20 @@ from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.config.check import notify_warnings
 from fleetwarden.app.responses.notifications import Sent
 from fleetwarden.controllers.notifications.formatting import message_of
-from fleetwarden.domain.errors import FleetError, NotFound
+from fleetwarden.domain.errors import FleetError, NotFound, StoreUnavailable
 from fleetwarden.domain.identifiers import JsonValue, rfc3339
 from fleetwarden.domain.notifications.grouping import Delivery, Fields, Line
 from fleetwarden.domain.redaction import redact
 from fleetwarden.ports.notices import Channel, TargetCount
-from fleetwarden.ports.stores import Store
+from fleetwarden.ports.stores import Store, Tx
 
-__all__ = ["NotificationOperations", "message_view"]
+__all__ = ["NotificationOperations", "failing_targets", "message_view"]
+
+
+def failing_targets(tx: Tx) -> list[str]:
+    """One line for each target whose oldest undelivered message has failed."""
+    oldest = (each for target in tx.deliveries.open_targets() for each in tx.deliveries.open(target, limit=1))
+    return [f"messages to {each.target} are not delivered: {each.error}" for each in oldest if each.error]
 
 
 class NotificationOperations:
@@ -60,8 +67,10 @@ class NotificationOperations:
         }
 
     def warnings(self) -> list[str]:
-        """Return warnings about the notification configuration."""
+        """Return warnings about the notification configuration, and the targets that fail."""
         rejections = [f"{NOTIFY} is rejected, {self._file.stays}: {problem}" for problem in self._file.problems]
+        with suppress(StoreUnavailable):
+            rejections += self._store.read(failing_targets) if self._file.current().targets else ()
         return rejections + notify_warnings(self._file.current(), self._file.folder)
 
     def counts(self) -> Sequence[TargetCount]:

@@ -12,9 +12,11 @@ from typing import TYPE_CHECKING
 
 from fleetwarden.cli.context import Call
 from fleetwarden.domain.errors import FleetError, Misconfigured
+from fleetwarden.domain.identifiers import digest
 from fleetwarden.domain.registry.labels import HEAL, UPDATE
 
 if TYPE_CHECKING:
+    from fleetwarden.app.bootstrap import Plane
     from fleetwarden.app.settings import Settings
     from fleetwarden.domain.fleet import Fleet
 
@@ -23,6 +25,7 @@ __all__ = ["prepare", "report"]
 NAMED_MAX, NOTES_MAX = 30, 10
 _PATHS = ("FLEET_REGISTRY_PATH", "ACTION_POLICY_PATH")
 _HEADER = "# Written anew at each start. For files that you can edit: fleetwarden init --from SOURCE --by-label\n"
+_TESTED, TESTED_MAX = "notify.tested", 64  # in the data folder: the digests of URLs
 WATCHTOWER_LOGINS = Path("/config.json")
 
 
@@ -62,19 +65,20 @@ def prepare(call: Call, source: str) -> None:
     del call.settings
 
 
-def report(call: Call, settings: Settings, fleet: Fleet) -> None:
+def report(call: Call, plane: Plane) -> None:
     """It resolves Compose files, which may take a while."""
     from fleetwarden.app.config.discover import discover
     from fleetwarden.app.config.predecessors import leftover_variables
     from fleetwarden.app.diagnostics.doctor import examine_substrates
 
+    settings, fleet = plane.settings, plane.configuration.current().fleet
     for line in _managed(settings, fleet):
         call.progress(line)
     with suppress(FleetError):  # the warnings above have it
         for source, options in (each.query for each in fleet.selectors):
             for note in discover(source, os.environ, **dict(options)).found.notes[-NOTES_MAX:]:
                 call.progress(note)
-    warnings = [*_unset(settings), *leftover_variables(os.environ)]
+    warnings = [*_unset(settings), *_unreached(plane), *leftover_variables(os.environ)]
     for warning in (*warnings, *(each.told for each in examine_substrates(settings, os.environ, fleet))):
         call.progress(f"! {warning}", tone="warn")
 
@@ -97,6 +101,25 @@ def _managed(settings: Settings, fleet: Fleet) -> Iterator[str]:
 
 def _listed(names: list[str]) -> str:
     return ", ".join(names[:NAMED_MAX]) + f" and {len(names) - NAMED_MAX} more" * (len(names) > NAMED_MAX)
+
+
+def _unreached(plane: Plane) -> Iterator[str]:
+    """Send a test message to each target that has never accepted one."""
+    from fleetwarden.app.auth.identity import local_admin
+    from fleetwarden.app.storage.data_dir import write_secret
+
+    record = plane.settings.fleet_data_dir / _TESTED
+    tested = record.read_text(encoding="ascii", errors="replace").split() if record.exists() else []
+    for file in sorted(plane.settings.config_dir.glob("*.url")):
+        if (url := digest(file.read_bytes())) in tested:
+            continue
+        try:
+            error = plane.messages.test(local_admin(), file.stem)["error"]
+            write_secret(record, " ".join(tested := [*tested[-TESTED_MAX:], *[url] * (error is None)]))
+        except FleetError as failure:
+            error = failure.message
+        if error:
+            yield f"nobody is notified through FLEET_NOTIFY: {error}; reach a container by its published port"
 
 
 def _unset(settings: Settings) -> Iterator[str]:

@@ -12,6 +12,7 @@ import signal
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from itertools import count
 from threading import Event, Thread
 from types import FrameType
 from typing import TYPE_CHECKING, Annotated, Any, Self
@@ -35,6 +36,7 @@ READY_WITHIN_S = 20.0  # for the screen only: what takes longer goes on becoming
 DRAIN_S = 30.0
 SERVER_END_S = 15.0
 POLL_S = 0.2
+DELIVERY_ROUNDS = 15  # of a second each, between two looks for failing messages
 LARGE_POLL_S = 2.0  # a look at a large fleet costs more
 # Each statement gives the interpreter up, and a thread that computes meanwhile (a large file, a page) keeps it so long.
 # Beside such a thread an action of 74 statements takes 0.5 s with Python's own 5 ms, and 0.02 s with this; the thread
@@ -152,8 +154,7 @@ def _run(call: Call, settings: Settings, ending: _Ending) -> int:
             if fingerprint:
                 call.progress(f"Its certificate is self-signed, with the SHA-256 fingerprint {fingerprint}")
             if settings.generated:
-                fleet = plane.configuration.current().fleet
-                Thread(target=from_labels.report, args=(call, settings, fleet), name="report", daemon=True).start()
+                Thread(target=from_labels.report, args=(call, plane), name="report", daemon=True).start()
             if not announcement.taken:
                 warning = f"! another plane answers for this data folder; this one: --url {serving.url}"
                 call.progress(warning, tone="warn")
@@ -178,10 +179,13 @@ def _still_running(plane: Plane) -> int:
 
 
 def _wait(call: Call, plane: Plane, ending: _Ending, serving: _Serving) -> None:
-    """Print actions and new approvals until shutdown is requested or the server exits."""
+    """Print actions, new approvals and failing messages until shutdown is requested or the server exits."""
     from fleetwarden.app.listing import Tail
+    from fleetwarden.app.notifications.operations import failing_targets
     from fleetwarden.cli.render.up import show_activity
 
+    failing: list[str] = []
+    rounds = count()
     tails = Tail(plane.store, "executions"), Tail(plane.store, "approvals")
     while not ending.wanted.is_set() and serving.is_alive():
         if ending.reread.is_set():
@@ -189,6 +193,10 @@ def _wait(call: Call, plane: Plane, ending: _Ending, serving: _Serving) -> None:
             plane.wakes.wake("configuration")
         with suppress(FleetError):  # a store outage is logged and reported by the health checks
             show_activity(call.screen, tails[0].items(), tails[1].items(), call.command)
+            if next(rounds) % DELIVERY_ROUNDS == 0:
+                known, failing = failing, plane.store.read(failing_targets)
+                for line in (each for each in failing if each not in known):
+                    call.progress(f"! {line}", tone="warn")
         plane.clock.wait(ending.wanted, 1.0)
 
 

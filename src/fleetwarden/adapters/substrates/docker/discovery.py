@@ -72,6 +72,8 @@ def discover(source: str, environment: Mapping[str, str], options: Mapping[str, 
     for name, needed in _dependencies(listed, names, ended).items():
         entries[name]["depends_on"] = needed
     notes = {f"Skipped {spec.selector}: {reason}." for spec, _, reason in matching if spec not in newest}
+    if misplaced := sorted(body["Spec"]["Name"] for body in services if _has_container_labels(body["Spec"])):
+        notes.add(f"The labels of a task's containers have no effect; move them under deploy: {', '.join(misplaced)}.")
     if unchecked := sorted({names[each] for entry in listed if (each := _unchecked(entry)) and each in names}):
         notes.add(
             f"Without a health check, a hang goes unnoticed or is blamed on a dependant; "
@@ -182,6 +184,11 @@ def _settings(
         inherited[image] = settings_among(config.get("Labels") or {}, labels.RESERVED)
     own = {spec: dict(each.items() - inherited[images.get(spec, "")].items()) for spec, each in newest.items() if each}
     return {spec: each for spec, each in own.items() if each}
+
+
+def _has_container_labels(spec: Json) -> bool:
+    names = (spec["TaskTemplate"].get("ContainerSpec") or {}).get("Labels") or {}
+    return any(name.startswith((WATCHTOWER, "autoheal", "fleetwarden.follow", labels.HEAL)) for name in names)
 
 
 def _unchecked(entry: Listed) -> DockerSpec | None:
