@@ -317,14 +317,15 @@ class Oracle:
         texts = [each["text"] for _, each in self.world.messages if each["service"] == name]
         return any(f"its dependant {each} " in text for each in failing for text in texts)
 
-    def _is_behind_its_job(self, name):
+    def _is_behind_its_job(self, name, *, of_last_run=False):
         """It runs an earlier build than a migration job has, and nothing says that this is safe."""
         members = self.story.application(name)
         if not any(each.job and each.image_of in members for each in self.story.shapes):
             return False
         unsafe = not (self._stops_for_snapshot(self.story.shape(name)) or self._is_reversible(members))
         newest = max(each.number for each in self.world.jobs())
-        return unsafe and any(run.build.number < newest for run in self.world.runs(name))
+        runs = next(runs for _, runs in reversed(self._states[name]) if runs) if of_last_run else self.world.runs(name)
+        return unsafe and any(run.build.number < newest for run in runs)
 
     def _is_reversible(self, names):
         return all(("reversible", True) in self.story.shape(name).rollout for name in names)
@@ -699,6 +700,8 @@ class Oracle:
             and (first != shape.name or shape.replicas > 1)
             and any(shape.name in _members(x) for x in self._open_incidents())
         )
+        cut = "power_cut" in self._kinds("", 0) and self._is_behind_its_job(shape.name, of_last_run=True)
+        held = held or (cut and any(shape.name in _members(each) for each in self._open_incidents()))
         self._require(held or chance or (paged and self._kept_failing(names)), "worse_than_twin", shape.name, text)
 
     def _awaits_deploy(self):
