@@ -417,7 +417,7 @@ class _Replacement:
             return Step(verb=Verb.COMMIT)
         if Verb.RESTORE in done_at or self._replica.leftover:
             return Step(verb=Verb.RESTORE)
-        if new is None and self._rollout.stopped_old and Verb.START in done_at and self._is_recreated():
+        if new is None and Verb.START in done_at and self._is_recreated():
             reason = f"another tool has recreated {_named(self._replica.id)}"
             self._rollout = _released(halted(self._rollout, SUPERSEDED, reason))
             return None
@@ -465,7 +465,9 @@ class _Replacement:
         return self._elapsed(TARGET_CHANGED, seconds)
 
     def _is_recreated(self) -> bool:
-        return self._replica.creates and not _is(self._replica.old, Life.EXITED)
+        """Whether a copy runs although the old one had ended, by a step or before the rollout."""
+        ended = self._rollout.stopped_old or not self._rollout.start_first
+        return ended and self._replica.creates and not _is(self._replica.old, Life.EXITED)
 
     def _is_ready(self) -> bool:
         new = self._replica.new
