@@ -249,6 +249,16 @@ def test_a_release_is_not_blamed_for_a_database_that_a_reboot_has_left_down():
     assert ("rollback" in result.actions, "failed" in result.watches) == (False, False)
 
 
+@pytest.mark.parametrize("lasts_s", [100, 400])
+@pytest.mark.parametrize("failure", ["crash", "times_out"])
+def test_a_release_that_exits_without_its_database_gets_time_to_come_back(failure, lasts_s):
+    web = replace(APP, probed_by="", released_by="follow")
+    story = single(COMPOSE, web, (3, "release", 0, "migrates"), (150, "failing_starts", lasts_s + 8, failure))
+    result = outcome(replace(story, events=(story.events[0], Event(150, "stop", "db", lasts_s), story.events[1])))
+    assert (result.actions, result.serving, "failed" in result.watches) == (["deploy"], ["migrates"], False)
+    assert not any("Roll it back now" in page for page in result.pages)
+
+
 def test_an_unpaused_database_is_left_alone():
     result = outcome(single(COMPOSE, DB, (3, "pause", 8)))
     assert (result.actions, result.pages) == ([], [])

@@ -14,7 +14,7 @@ from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.versions import remedy_of
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, OutboxRecord, Source
 from fleetwarden.domain.availability.judgement import has_failed
-from fleetwarden.domain.availability.outages import Shortage
+from fleetwarden.domain.availability.outages import Shortage, outage_among
 from fleetwarden.domain.blocks import Block, Cause
 from fleetwarden.domain.fleet import Mode, ObservedService, Presence, Service, ServiceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros
@@ -82,6 +82,7 @@ def situations(
             service=service,
             observed=observed,
             needs=_needs(service, services),
+            outage=outage_among(service, seen),
             block=block,
             approvals=pending,
             running=running or (granted if block is None or not block.info.postpones else None),

@@ -22,7 +22,7 @@ from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.watch_finish import PENDING, FollowUpResult, end_watch, notify_watch
 from fleetwarden.controllers.state.watch_start import WORK_KIND, had_no_effect, retry_follow_up
 from fleetwarden.domain.actions import Kind, LeaseFence
-from fleetwarden.domain.availability.outages import RECONNECT, outage_among
+from fleetwarden.domain.availability.outages import outage_among, recovery_time
 from fleetwarden.domain.errors import FleetError, StoreUnavailable
 from fleetwarden.domain.fleet import Fleet, InstanceStatus, ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, Micros
@@ -321,7 +321,8 @@ class _Batch:
             adopted = _of_version(adopted, service, probe.version)
         outage = "" if service is None else outage_among(service, self._seen)
         if outage:  # it also gets time to reconnect
-            adopted = msgspec.structs.replace(adopted, grace_until=max(adopted.grace_until, now + RECONNECT))
+            until = now + recovery_time(self._seen.get(watch.service))
+            adopted = msgspec.structs.replace(adopted, grace_until=max(adopted.grace_until, until))
         probe, findings = with_crashes(adopted, probe, self._seen.get(watch.service))
         values = self._values.get(watch.service, {})
         probe, states = checked(adopted, probe, checks, values, self._baselines.of(adopted))
@@ -423,6 +424,7 @@ class _Batch:
         poll = int((terms.poll_s if block.poll_s is None else block.poll_s) * SECOND)
         grace = int(terms.grace_s * SECOND) if block.grace_s is None else int(block.grace_s * SECOND)
         inherited = watch.changes_version and watch.kind not in versions.ROLLOUTS and watch.action_seq is not None
+        grace = max(grace, watch.findings.recovery_time)
         settling = watch.settled + min(grace, window // 2)
         return msgspec.structs.replace(
             watch,

@@ -11,10 +11,12 @@ from fleetwarden.domain.fleet import InstanceStatus, ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.records import Record
 
-__all__ = ["OUTAGE_MIN", "RECONNECT", "Shortage", "continued", "is_overdue", "outage_among"]
+__all__ = ["OUTAGE_MIN", "RECONNECT", "Shortage", "continued", "is_overdue", "outage_among", "recovery_time"]
 
 OUTAGE_MIN: Micros = 60 * SECOND  # a start, or a restart of an engine or a plane, may take this long
 RECONNECT: Micros = 60 * SECOND  # twice the default interval of a Docker health check
+BACKOFF_MAX: Micros = 60 * SECOND  # of Docker's restart policies
+CRASH_MAX_S = 30.0  # a longer run did not end for want of a dependency
 
 
 class Shortage(Record):
@@ -53,6 +55,15 @@ def is_overdue(shortage: Shortage, service: Service, observed: ObservedService |
     ]
     quiet = (each.quiet_until for each in (() if observed is None else observed.instances))
     return shortage.seen_at >= max([due, *ends, *quiet])
+
+
+def recovery_time(observed: ObservedService | None) -> Micros:
+    """How long it may go on failing once its dependency is back.
+
+    If it has been exiting, its platform may be in the longest backoff, and a run has to outlast the crashed ones.
+    """
+    crashed = [each.crashed_after_s or 0 for each in (() if observed is None else observed.instances) if each.restarts]
+    return RECONNECT + (BACKOFF_MAX + int(2 * min(max(crashed), CRASH_MAX_S) * SECOND) if crashed else 0)
 
 
 def outage_among(service: Service, seen: Mapping[str, ObservedService]) -> str:

@@ -88,6 +88,7 @@ class Situation(Record):
     - `running`: the request that is being executed. `changing`: the observation may show that, and no failure.
     - `release`: its last release that failed. `remedy`: the rollback for that one.
     - `rollback`: its latest release, if that is a rollback. `superseded`: it is a newer one than `release`.
+    - `outage`: names a dependency that is down.
     - `shared`: the pending approval of another member's rollback, which covers this one's.
     - `application`: the id of the release of several services that it is being updated or judged in.
     - `split`: another member of its application, which has gone back to a different release.
@@ -106,6 +107,7 @@ class Situation(Record):
     service: Service
     observed: ObservedService | None
     needs: tuple[str, ...] = ()
+    outage: str = ""
     block: Block | None = None
     approvals: tuple[ActionApproval, ...] = ()
     running: ActionRequest | None = None
@@ -531,8 +533,9 @@ def _plan(situation: Situation, observed: ObservedService, release: Release | No
         progress = "Restarts have not helped and are backing off"
         steps.append(remedies.inspect(name))
     if situation.watched is not None and running is None:
-        progress = "Its watch has no verdict yet"
-        steps.insert(sum(step.action is Remedy.APPROVE for step in steps), remedies.roll_back(name, ""))
+        progress = "Its watch has no verdict" + (f", since {situation.outage}" if situation.outage else " yet")
+        place = sum(step.action is Remedy.APPROVE for step in steps)
+        steps[place:place] = [] if situation.outage else [remedies.roll_back(name, "")]
     if release is not None and running is None:
         if (
             release.undecided

@@ -82,7 +82,7 @@ def _beyond_labels(rollout: Mapping[str, JsonValue], *, hooks: bool) -> str:
 
 
 def _unknown(name: str) -> str:
-    return f"a label can set only {', '.join(SETTINGS)}{close(name, (*SETTINGS, HEAL))}"
+    return f"a label can set only {', '.join((*SETTINGS, HEAL))}{close(name, (*SETTINGS, HEAL))}"
 
 
 def _put(values: dict[str, JsonValue], label: str, text: str, parse: ParseYaml) -> str:

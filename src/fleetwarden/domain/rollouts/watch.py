@@ -107,6 +107,7 @@ class Findings(Record, omit_defaults=True):
     restarts: Mapping[str, int] = {}
     crashes: int = 0
     excused: bool = False  # a crash was not counted, as in the outage of a dependency
+    recovery_time: Micros = 0  # its least grace period, since the watch before it ended in the outage of a dependency
     overdue: bool = False  # it was reported for having no ready replica at the end of its window
     aborted: bool = False  # by a person; only in watches from before schema 0022
     partial: bool = False  # its version runs on some replicas only, so it can fail and cannot be verified
