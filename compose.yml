@@ -14,10 +14,10 @@ services:
       FLEET_HOST: fleetwarden      # stays the same when the container is replaced
       FLEET_HTTP_HOST: 0.0.0.0
       FLEET_HTTP_TLS_SELF_SIGNED: "true"
-      DOCKER_CONFIG: /
+      DOCKER_CONFIG: /logins
     volumes:
       - /srv:/srv:ro               # the folder of your Compose projects, at the same path
-      # - ~/.docker/config.json:/config.json:ro     # the logins of private registries
+      # - ~/.docker/config.json:/logins/config.json:ro     # the logins of private registries
       - ${DOCKER_SOCKET:-/var/run/docker.sock}:/var/run/docker.sock     # this is root on the host
       - state:/var/lib/fleetwarden
     network_mode: host             # it reaches every container, and the registries that the engine reaches

@@ -102,6 +102,7 @@ def test_a_slow_stop_by_hand_is_no_outage(world, rig):
     assert (causes(world), actions(world)) == ({}, [])
 
 
+@pytest.mark.deep
 def test_a_start_is_noticed_before_the_next_full_pass(world, rig):
     rig.docker("create", "--network=none", "--name=app", IMAGE)
     world.write("fleet.yml", "version: 1\nservices: [{name: app, docker: {container: app}}]")

@@ -58,6 +58,7 @@ def test_only_what_is_labelled_for_it_is_healed_and_files_continue_the_history(b
     assert names(bare) == {"a-web", "b-web"} == {each["target"] for each in bare.ask("/executions")["items"]}
 
 
+@pytest.mark.deep
 def test_unlabelled_containers_are_managed_unless_they_are_casual_or_were_stopped_before(bare, rig):
     _, [web] = rig.compose("a", replicas=1, probe=False)
     rig.docker("stop", rig.compose("old", replicas=1, probe=False)[1][0])
@@ -124,6 +125,7 @@ def test_dependencies_are_observed_and_mistyped_labels_are_named(bare, rig):
         assert part in text
 
 
+@pytest.mark.deep
 def test_a_target_that_cannot_be_reached_is_reported(bare, rig):
     _, [name] = rig.compose("a", replicas=1, labels={"autoheal": "true"})
     plane = bare.up(
@@ -135,6 +137,7 @@ def test_a_target_that_cannot_be_reached_is_reported(bare, rig):
         assert "connect" in bare.run(command).out.lower().partition("are not delivered")[2][:200]
 
 
+@pytest.mark.deep
 def test_swarm_services_are_selected_by_their_labels(bare, rig):
     rig.swarm("api", "--label=autoheal=true", replicas=1)
     rig.swarm("other", "--container-label=autoheal=true", replicas=1, image=NEXT_IMAGE)

@@ -253,8 +253,13 @@ class SimulatedWorld(ExitStack):
 
     def _release(self, shape, build, *, outside):
         self.registry.push(shape, build)
-        if shape.released_by == "hand" and not outside and self.plane is None:  # no plane takes the command
-            return
+        if shape.released_by == "hand" and not outside:
+            if self.plane is None:  # no plane takes the command
+                return
+            self.managed.declared[shape.name] = build
+            code, output = self.command("deploy", shape.name, reference_of(shape, build), "--reason", "a story")
+            if code and "try again later" in output:  # the person is told to try again
+                return
         for name in self.story.application(shape.name):
             if name == shape.name or not self.twin.applications[name].faults & {"stop", "pause", "remove"}:
                 self.twin.up(self.story.shape(name), build)
@@ -263,9 +268,6 @@ class SimulatedWorld(ExitStack):
         elif shape.released_by == "file":
             self._declared[shape.name] = build
             self._configure()
-        elif shape.released_by == "hand":
-            self.managed.declared[shape.name] = build
-            self.command("deploy", shape.name, reference_of(shape, build), "--reason", "a story")
 
     def runs(self, service, *, twin=False):
         return (self.twin if twin else self.managed).runs(service)

@@ -127,5 +127,6 @@ def _unset(settings: Settings) -> Iterator[str]:
         yield "nobody is notified of an outage or an approval: set FLEET_NOTIFY"
     elif settings.fleet_public_url is None:
         yield "messages have no link to the console: set FLEET_PUBLIC_URL"
-    if WATCHTOWER_LOGINS.is_file() and "DOCKER_CONFIG" not in os.environ:
-        yield f"the logins in {WATCHTOWER_LOGINS} are not used: set DOCKER_CONFIG=/"
+    used = Path(os.environ.get("DOCKER_CONFIG") or "~/.docker", "config.json")
+    if WATCHTOWER_LOGINS.is_file() and used != WATCHTOWER_LOGINS:
+        yield f"the logins in {WATCHTOWER_LOGINS} are not used: mount that file at {used}"

@@ -113,6 +113,8 @@ class ComposeFiles:
 
     def __init__(self, environment: Mapping[str, str]) -> None:
         self._environment = {name: environment[name] for name in _INHERITED if name in environment}
+        if self._environment.get("DOCKER_CONFIG") == "/":  # as in Watchtower's container; the CLI fails with it
+            del self._environment["DOCKER_CONFIG"]
         self._known: dict[tuple[str, ...], tuple[float, Declared]] = {}
         self._resolving: dict[tuple[str, ...], Event] = {}
 
