@@ -77,7 +77,7 @@ def discover(source: str, environment: Mapping[str, str], options: Mapping[str, 
     if unchecked := sorted({names[each] for entry in listed if (each := _unchecked(entry)) and each in names}):
         notes.add(
             f"Without a health check, a hang goes unnoticed or is blamed on a dependant; "
-            f"unless it is a job, add a health block to: {', '.join(unchecked)}."
+            f"unless it is a job, add one to: {', '.join(unchecked)}."
         )
     pinned = {"DOCKER_CONTEXT": context} if (context := engine.connection.context) else {}
     return Discovery(
