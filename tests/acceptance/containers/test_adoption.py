@@ -121,7 +121,7 @@ def test_compose_dependencies_are_imported_except_those_on_jobs(world, rig):
     found = yaml.safe_load(world.run("discover", "docker").out)["services"]
     assert [entry["name"] for entry in found] == ["shop-cache", "shop-db", "shop-migrate", "shop-web"]
     assert [entry.get("depends_on") for entry in found] == [None, None, None, ["shop-cache", "shop-db"]]
-    assert "add a health block to: shop-cache, shop-db, shop-web." in world.run("discover", "docker").out
+    assert "add one to: shop-cache, shop-db, shop-web." in world.run("discover", "docker").out
     declared = {"name": "database", "docker": {"compose": {"project": "shop", "service": "db"}}}
     selector = {"from": "docker", "selector": "com.docker.compose.project", "prefix": "h1-"}
     world.write("fleet.yml", json.dumps({"version": 1, "services": [declared], "discover": [selector]}))
