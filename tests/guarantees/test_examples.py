@@ -259,6 +259,17 @@ def test_a_release_that_exits_without_its_database_gets_time_to_come_back(failur
     assert not any("Roll it back now" in page for page in result.pages)
 
 
+@pytest.mark.parametrize("unseen", [(140, "plane_outage", 120), (140, "engine_outage", 400)])
+def test_it_gets_that_time_also_if_the_plane_did_not_see_the_outage(unseen):
+    web, back = replace(APP, probed_by="", released_by="follow"), unseen[0] + unseen[2]
+    story = single(
+        COMPOSE, web, (3, "release", 0, "migrates"), unseen, (150, "failing_starts", back - 130, "times_out")
+    )
+    events = sorted((*story.events, Event(back - 20, "crash", "db", 0, 137)), key=lambda each: each.at)
+    result = outcome(replace(story, events=tuple(events)))
+    assert (result.actions, result.serving, "failed" in result.watches) == (["deploy"], ["migrates"], False)
+
+
 def test_an_unpaused_database_is_left_alone():
     result = outcome(single(COMPOSE, DB, (3, "pause", 8)))
     assert (result.actions, result.pages) == ([], [])

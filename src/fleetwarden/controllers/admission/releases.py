@@ -19,7 +19,7 @@ from fleetwarden.controllers.state.watch_finish import end_watch
 from fleetwarden.controllers.state.watch_start import GRACE_S, follow_up_again, open_watch
 from fleetwarden.domain.actions import Kind, LeaseFence, Source
 from fleetwarden.domain.availability.judgement import has_failed, is_healthy
-from fleetwarden.domain.availability.outages import outage_among, recovery_time
+from fleetwarden.domain.availability.outages import outage_among
 from fleetwarden.domain.fleet import Fleet, ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.lifecycles import ApprovalState, Phase
@@ -123,7 +123,7 @@ class ReleaseDetector:
                 partial=release.partial and len(Running.of(observed).revisions) > 1,
                 restored=release is not history.latest,
                 unchecked=unchecked,
-                recovery_time=recovery_time(observed) if earlier and earlier.grace_until > earlier.deadline else 0,
+                resumes=(earlier.findings.resumes or earlier.started) if earlier and judges else 0,
             ),
         )
         watch = open_watch(tx, draft, tx.watches.running(history.service))

@@ -22,7 +22,7 @@ from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.watch_finish import PENDING, FollowUpResult, end_watch, notify_watch
 from fleetwarden.controllers.state.watch_start import WORK_KIND, had_no_effect, retry_follow_up
 from fleetwarden.domain.actions import Kind, LeaseFence
-from fleetwarden.domain.availability.outages import outage_among, recovery_time
+from fleetwarden.domain.availability.outages import outage_among, recovery_time, restarted_at
 from fleetwarden.domain.errors import FleetError, StoreUnavailable
 from fleetwarden.domain.fleet import Fleet, InstanceStatus, ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, Micros
@@ -316,13 +316,11 @@ class _Batch:
             self._tx.watches.change(adopted)
             self._later(item, adopted)
             return None
+        outage = "" if service is None else outage_among(service, self._seen)
+        adopted = self._with_time_to_recover(adopted, service, down=bool(outage))
         probe = probe_observation(adopted, self._seen.get(watch.service), now)
         if not adopted.version and probe.version and SEVERAL not in probe.version:
             adopted = _of_version(adopted, service, probe.version)
-        outage = "" if service is None else outage_among(service, self._seen)
-        if outage:  # it also gets time to reconnect
-            until = now + recovery_time(self._seen.get(watch.service))
-            adopted = msgspec.structs.replace(adopted, grace_until=max(adopted.grace_until, until))
         probe, findings = with_crashes(adopted, probe, self._seen.get(watch.service))
         values = self._values.get(watch.service, {})
         probe, states = checked(adopted, probe, checks, values, self._baselines.of(adopted))
@@ -356,6 +354,14 @@ class _Batch:
             self._same[probe.sight.usable, probe.sight is Sight.HEALTHY].append(watch.seq)
         self._later(item, after)
         return None
+
+    def _with_time_to_recover(self, watch: DeployWatch, service: Service | None, *, down: bool) -> DeployWatch:
+        """Extend its grace past the outage of a dependency, or past a restart of one since the release."""
+        restarted = restarted_at(service, self._seen) if service is not None and watch.changes_version else 0
+        back = self._now if down else restarted if restarted > (watch.findings.resumes or watch.started) else 0
+        if not back or (until := back + recovery_time(self._seen.get(watch.service))) <= watch.grace_until:
+            return watch
+        return msgspec.structs.replace(watch, grace_until=until)
 
     def _explained(self, watch: DeployWatch, ends: WatchVerdict, service: Service | None) -> WatchVerdict:
         unjudged = (
@@ -424,7 +430,6 @@ class _Batch:
         poll = int((terms.poll_s if block.poll_s is None else block.poll_s) * SECOND)
         grace = int(terms.grace_s * SECOND) if block.grace_s is None else int(block.grace_s * SECOND)
         inherited = watch.changes_version and watch.kind not in versions.ROLLOUTS and watch.action_seq is not None
-        grace = max(grace, watch.findings.recovery_time)
         settling = watch.settled + min(grace, window // 2)
         return msgspec.structs.replace(
             watch,

@@ -11,7 +11,16 @@ from fleetwarden.domain.fleet import InstanceStatus, ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.records import Record
 
-__all__ = ["OUTAGE_MIN", "RECONNECT", "Shortage", "continued", "is_overdue", "outage_among", "recovery_time"]
+__all__ = [
+    "OUTAGE_MIN",
+    "RECONNECT",
+    "Shortage",
+    "continued",
+    "is_overdue",
+    "outage_among",
+    "recovery_time",
+    "restarted_at",
+]
 
 OUTAGE_MIN: Micros = 60 * SECOND  # a start, or a restart of an engine or a plane, may take this long
 RECONNECT: Micros = 60 * SECOND  # twice the default interval of a Docker health check
@@ -64,6 +73,12 @@ def recovery_time(observed: ObservedService | None) -> Micros:
     """
     crashed = [each.crashed_after_s or 0 for each in (() if observed is None else observed.instances) if each.restarts]
     return RECONNECT + (BACKOFF_MAX + int(2 * min(max(crashed), CRASH_MAX_S) * SECOND) if crashed else 0)
+
+
+def restarted_at(service: Service, seen: Mapping[str, ObservedService]) -> Micros:
+    """When all replicas of a dependency had last been started, or 0. It shows an outage that no observation has."""
+    starts = ([each.started_at or 0 for each in seen[name].instances] for name in service.depends_on if name in seen)
+    return max((min(each, default=0) for each in starts), default=0)
 
 
 def outage_among(service: Service, seen: Mapping[str, ObservedService]) -> str:
