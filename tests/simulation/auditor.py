@@ -630,7 +630,7 @@ class Auditor:
 
     def _seen_step(self, key: str, target: str, called: int) -> int:
         row = self._record(key) or {}
-        seen = json.loads(row.get("request") or "{}").get("evidence", {}).get("observed_at", 0)
+        seen = json.loads(row.get("request") or "{}").get("evidence", {}).get("observed_at") or 0
         looks = self.looks.get(self.setup.substrate_of[target], [])
         return next((step for at, step in looks if at >= seen), called)  # an observation is dated at its start
 

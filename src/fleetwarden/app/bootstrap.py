@@ -330,6 +330,7 @@ class Plane:
             acting=self.acting,
             actions_max=settings.fleet_reconciler_max_actions,
             watch_window_s=settings.deploy_watch_window,
+            interval_s=settings.fleet_reconciler_interval,
             foreign_hold_s=settings.foreign_hold_s,
             condition=condition_of(settings, store),
             intents=IntentDispatcher(store, files, self.gate, limits=intent_limits(settings)),

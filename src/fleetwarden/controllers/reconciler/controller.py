@@ -174,6 +174,7 @@ class Reconciler:
         intents: IntentDispatcher | None = None,
         condition: Condition | None = None,
         watch_window_s: float = 300.0,
+        interval_s: float = 0.0,
     ) -> None:
         self._ids = ids
         self._store = store
@@ -185,6 +186,7 @@ class Reconciler:
         self._deferrals = deferrals
         self._refusal = refusal
         self._acting = acting
+        self._passes_are_rare = interval_s * SECOND > OBSERVED_AGAIN
         self._actions_max = actions_max
         self._drift = DriftDetector(store, hold_s=foreign_hold_s)
         self._releases = ReleaseDetector(store, window_s=watch_window_s)
@@ -329,7 +331,7 @@ class Reconciler:
         done = self._propose(services, scope, observation, unready, fence, most=self._actions_max - drained)
         self._approvals.review(configuration, observation, fence, only)
         self._record(done, whole=whole)
-        self._observe_again(own, observation)
+        self._observe_again(own if self._passes_are_rare else (), observation)
         return self._report(observation.at, services, done, drained, configuration, unready, envelopes)
 
     def _observe_again(self, names: Collection[str], observation: Observation) -> None:
