@@ -1,4 +1,4 @@
-"""What `make dist` builds, and the hosted workflows that call it."""
+"""The artifacts of `make dist`, and the hosted workflows that call it."""
 
 from __future__ import annotations
 

@@ -202,7 +202,7 @@ Duties = Annotated[tuple[str, ...], BeforeValidator(validators.duties)]
 
 
 class LabelSettings(BaseModel):
-    """What `up --from` and `init --by-label` generate a configuration from."""
+    """The inputs of the configuration that `up --from` and `init --by-label` generate."""
 
     fleet_auto: Duties = Field(
         default=(),

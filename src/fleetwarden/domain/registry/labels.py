@@ -29,7 +29,7 @@ _OWN_ADDRESS = re.compile(r"https?://\{address\}(:\d+)?([/?].*)?")
 
 
 class LabelRequests(Record, omit_defaults=True):
-    """What a workload asks for with labels that are not settings, such as those of other tools."""
+    """The requests in labels that are not settings, such as those of other tools."""
 
     heal: str = ""  # the label that asks for repairs
     update: str = ""  # the label that asks for updates

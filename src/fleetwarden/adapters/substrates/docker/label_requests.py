@@ -1,4 +1,4 @@
-"""What a workload's labels ask of healing and updating, also those that were written for autoheal or Watchtower."""
+"""Read the requests for healing and updates in a workload's labels, also in those of autoheal and Watchtower."""
 
 from __future__ import annotations
 
