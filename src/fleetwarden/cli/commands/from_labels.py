@@ -24,7 +24,7 @@ __all__ = ["prepare", "report"]
 
 NAMED_MAX, NOTES_MAX = 30, 10
 _PATHS = ("FLEET_REGISTRY_PATH", "ACTION_POLICY_PATH")
-_HEADER = "# Written anew at each start. For files that you can edit: fleetwarden init --from SOURCE --by-label\n"
+_HEADER = "# Regenerated at each start. For files that you can edit: fleetwarden init --from SOURCE --by-label\n"
 _TESTED, TESTED_MAX = "notify.tested", 64  # in the data folder: the digests of URLs
 WATCHTOWER_LOGINS = Path("/config.json")
 

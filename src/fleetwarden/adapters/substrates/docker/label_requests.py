@@ -71,7 +71,7 @@ def requests_of(
 
 
 def _note(name: str, value: str, opt_in: Collection[str] | None) -> str:
-    """What to know about a label that has no effect here, or "" if it has its effect or asks for none."""
+    """The warning for a label without effect, or "" if it is honoured or requests nothing."""
     short = name.removeprefix(WATCHTOWER)
     if name in _HONOURED or not value or (short.startswith("lifecycle.") and short.endswith("-timeout")):
         return ""
