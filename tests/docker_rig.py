@@ -161,7 +161,7 @@ class Rig:
         return sorted(self.docker("volume", "ls", "--quiet").split())
 
     def version(self, name):
-        return self.docker("exec", name, "sh", "-c", "echo $VERSION")
+        return self._output_of(name, "echo $VERSION")
 
     def inspect(self, field, *names):
         return self.docker("inspect", "--format", "{{" + field + "}}", *names).split()
@@ -176,7 +176,11 @@ class Rig:
         self.docker("exec", "--detach", name, "killall", "-9", "httpd")
 
     def answers(self, name):
-        return self.docker("exec", name, "sh", "-c", f"{PROBE} || true") == "1"
+        return self._output_of(name, PROBE) == "1"
+
+    def _output_of(self, name, command):
+        """Empty while the container is being restarted or replaced, so that a test can wait for it."""
+        return self.script("run", "sh", "-c", 'docker exec "$0" sh -c "$1" || true', name, command)
 
     def clear(self):
         script = "" if PODMAN else "docker service ls -q | xargs -r docker service rm"
