@@ -37,6 +37,13 @@ def test_the_same_kind_about_the_same_subject_is_one_message_with_a_count() -> N
     assert (api.subject, api.count, worker.kind) == ("api", 1, "worker")
 
 
+def test_a_group_leads_with_its_most_severe_notice_also_when_it_is_full() -> None:
+    news = [told(entry, severity="info", text=f"step {entry}") for entry in range(LINES_MAX)]
+    [group] = fold("oncall", [], [*news, told(20, text="it failed"), told(21, severity="warning", text="late")], NOW)
+    assert (group.severity, group.count, len(group.lines)) == ("error", LINES_MAX + 2, LINES_MAX)
+    assert [line.summary for line in group.lines[:2]] == ["it failed", "step 0"]
+
+
 def test_what_waits_is_joined_and_what_was_tried_is_left_as_it_is() -> None:
     [first] = numbered(fold("oncall", [], [told(1)], NOW))
     [joined] = fold("oncall", [first], [told(2, severity="error")], NOW + SECOND)
