@@ -6,7 +6,14 @@ from collections import Counter
 from concurrent.futures import ProcessPoolExecutor
 
 from tests.guarantees.simulated.world import play
-from tests.guarantees.story import generate, generate_application, generate_releases, shrink
+from tests.guarantees.story import (
+    generate,
+    generate_application,
+    generate_outages,
+    generate_rare_passes,
+    generate_releases,
+    shrink,
+)
 
 
 def _judged(story):
@@ -40,10 +47,15 @@ if __name__ == "__main__":
     parser.add_argument("end", type=int, nargs="?")
     parser.add_argument("--processes", type=int, default=1)
     parser.add_argument("--rule", help="shrink to a failure of this rule")
-    parser.add_argument("--releases", action="store_true", help="histories of several releases of one service")
-    parser.add_argument("--application", action="store_true", help="histories of services that share an image")
+    for flag, generator, subject in (
+        ("--releases", generate_releases, "several releases of one service"),
+        ("--application", generate_application, "services that share an image"),
+        ("--outages", generate_outages, "a release whose database has outages"),
+        ("--rare-passes", generate_rare_passes, "the general histories under the reconciler's built-in interval"),
+    ):
+        parser.add_argument(flag, dest="generator", action="store_const", const=generator, help=f"play {subject}")
     given = parser.parse_args()
-    generator = generate_releases if given.releases else generate_application if given.application else generate
+    generator = given.generator or generate
     if given.end is None:
         sys.exit(_show(generator(given.first), given.rule))
     sys.exit(_survey(generator, range(given.first, given.end), given.processes))

@@ -4,14 +4,16 @@ import json
 
 from tests.guarantees.story import PROCESS
 
-OBSERVATION_S = 10
 JOBS_PER_REPLICA = 10
-SETTINGS = {
-    "FLEET_RECONCILER": "true",
-    "FLEET_RECONCILER_INTERVAL": str(OBSERVATION_S),
-    "FLEET_AUTOSCALER": "true",
-    "FLEET_AUTOSCALER_INTERVAL": "15",
-}
+
+
+def settings(story):
+    return {
+        "FLEET_RECONCILER": "true",
+        "FLEET_RECONCILER_INTERVAL": str(story.observation_s),
+        "FLEET_AUTOSCALER": "true",
+        "FLEET_AUTOSCALER_INTERVAL": "15",
+    }
 
 
 def entry(story, shape, version, *, mistyped=False, **substrate):

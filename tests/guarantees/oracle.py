@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from itertools import pairwise
 
-from tests.guarantees.configuration import JOBS_PER_REPLICA, OBSERVATION_S
+from tests.guarantees.configuration import JOBS_PER_REPLICA
 from tests.guarantees.story import COMPOSE, KUBERNETES, MIGRATION_S, PROCESS, SWARM
 
 PAGE_S, FROZEN_PAGE_S, ALLOWANCE_S, WATCH_S = 60, 300, 900, 300
@@ -82,7 +82,7 @@ class Oracle:
         self._periods = {}  # by event: its beginning and end
         self._states = defaultdict(list)  # by service: each change, as (time, its runs)
         self._outages, self._settled, self._settled_at, self._lines = {}, (), math.inf, []
-        self._lag_s = OBSERVATION_S + world.slack_s
+        self._lag_s = self.story.observation_s + world.slack_s
         self.observe()
 
     def began(self, event):
@@ -158,7 +158,7 @@ class Oracle:
     def _follow_outage(self, shape, runs):
         now, kinds = self.world.now(), self._kinds(shape.name)
         serves = (any(run.ready for run in runs) or self._served_briefly(shape)) and not kinds & UNOBSERVABLE
-        lag = OBSERVATION_S
+        lag = self.story.observation_s
         outages = (period for event, period in self._periods.items() if event.kind == "engine_outage")
         last_seen = {
             kind for first, last in outages if last > now for kind in self._kinds(shape.name, first - lag, first)
@@ -167,7 +167,7 @@ class Oracle:
             self._outages.pop(shape.name, None)
             return
         outage = self._outages.setdefault(shape.name, Outage(now, now + PAGE_S))
-        if runs and shape.probed_by and (not outage.started or now <= outage.since + OBSERVATION_S):
+        if runs and shape.probed_by and (not outage.started or now <= outage.since + self.story.observation_s):
             newest = max(run.started_at for run in runs)
             known = (run for _, each in self._states[shape.name] for run in each if run.started_at == newest)
             outage.started = not any(run.ready for run in known)  # else its restart is the first start
@@ -179,7 +179,7 @@ class Oracle:
         if "freeze" in kinds:
             outage.due = max(outage.due, min(now, outage.since + FROZEN_PAGE_S))
         own_probes = shape.probed_by == "plane" or self.story.platform == PROCESS
-        if not outage.judged and now > outage.due + OBSERVATION_S + self._lag_s + PROBES_S * own_probes:
+        if not outage.judged and now > outage.due + self.story.observation_s + self._lag_s + PROBES_S * own_probes:
             outage.judged = True
             missing = self._missing_page(shape)
             self._require(not missing, "silent_outage", shape.name, f"is out for {now - outage.since:.0f} s, {missing}")
@@ -580,13 +580,13 @@ class Oracle:
                 )
 
     def _check_blame(self, shape, failed):
-        """A sound release does not fail for a dependency that was not even running."""
+        """A sound release does not fail for a dependency that was not even running, or that made it exit."""
         own = [each for each in self.story.events if each.service in self.story.application(shape.name)]
         if not shape.needs or any(each.value not in ("good", "migrates") for each in own):
             return
         for watch in (each for each in failed if each["on_fail"] == "rollback"):
             ended = _time(watch["ended_at"])
-            absent = not any(self._runs_between(shape.needs, ended - 30, ended))
+            absent = shape.exits_alone or not any(self._runs_between(shape.needs, ended - 30, ended))
             hidden = self._kinds(shape.needs, 0, ended) & {"remove", *UNOBSERVABLE}
             self._require(not absent or hidden, "false_failure", shape.name, f"failed {watch['id']} for {shape.needs}")
 

@@ -10,6 +10,7 @@ from random import Random
 PROCESS, COMPOSE, SWARM, KUBERNETES = "process", "compose", "swarm", "kubernetes"
 FOREVER = math.inf
 MIGRATION_S = 100
+BUILT_IN_INTERVAL_S = 120
 BYSTANDER = "bystander"  # no event touches it
 BUILDS = {
     "good": "serves",
@@ -34,6 +35,7 @@ class Shape:
     replicas: int = 1
     volume: bool = False
     needs: str = ""  # it serves only while that service does
+    exits_alone: bool = False  # without that service it exits with 1, and a start does so after 15 s
     probed_by: str = "platform"  # or "plane", or "" without a health check
     start_period_s: int = 30
     restart_policy: bool = True
@@ -73,6 +75,7 @@ class Story:
     events: tuple[Event, ...]
     restarts_per_hour: int = 20
     needs_approval: tuple[str, ...] = ()  # of restart, deploy and rollback
+    observation_s: int = 10  # the reconciler's interval
 
     __repr__ = _brief
 
@@ -200,6 +203,11 @@ def generate(seed, platform=None, *, span_s=600, kinds=KINDS):
     return story
 
 
+def generate_rare_passes(seed):
+    """The story of `generate` under the reconciler's built-in interval, which `init` shortens."""
+    return replace(generate(seed), observation_s=BUILT_IN_INTERVAL_S)
+
+
 def generate_releases(seed):
     """Several releases of one service, some far enough apart for a verdict, and what happens in their watches."""
     random = Random(f"releases {seed}")
@@ -267,6 +275,34 @@ def generate_application(seed):
         if not any(0 <= each.at - gap.at <= gap.lasts_s for gap in absent) or each.kind != "release"
     )
     return replace(story, events=tuple(sorted(present, key=lambda event: event.at)))
+
+
+def generate_outages(seed):
+    """A release of a service that exits without its database, which has outages before the verdict."""
+    random = Random(f"outages {seed}")
+    web = Shape(
+        "web",
+        replicas=random.choice((1, 1, 2)),
+        needs="db",
+        exits_alone=True,
+        probed_by=random.choice(("", "platform")),
+        start_period_s=150,
+        released_by=random.choice(("file", "hand", "follow")),
+    )
+    database = Shape("db", volume=True, probed_by=random.choice(("", "platform", "platform")))
+    release = Event(3, "release", "web", 0, random.choice(("good", "good", "migrates", "migrates", "late")))
+    interval_s = random.choice((10, BUILT_IN_INTERVAL_S))
+    story = Story(COMPOSE, (database, web, Shape(BYSTANDER)), (release,), observation_s=interval_s)
+    at = random.choice((0, 60, 130))
+    for _ in range(random.randint(1, 3)):
+        at += random.choice((17, 34, 71, 143))
+        name = random.choice(("crash_all", "recovery", "stop", "failing_starts", "power_cut", "plane_outage"))
+        kind = KINDS[name]
+        lasts_s = random.choice([each for each in kind.lasts_s if each < FOREVER])
+        if _is_possible(story, database, name, at):
+            event = Event(at, name, "" if kind.fleet_wide else "db", lasts_s, random.choice(kind.values))
+            story = replace(story, events=(*story.events, event))
+    return story
 
 
 def _with_pooler(story):

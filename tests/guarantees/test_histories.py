@@ -6,7 +6,16 @@ from pathlib import Path
 import pytest
 
 from tests.guarantees.simulated.world import play
-from tests.guarantees.story import COMMON, KINDS, generate, generate_application, generate_releases, shrink
+from tests.guarantees.story import (
+    COMMON,
+    KINDS,
+    generate,
+    generate_application,
+    generate_outages,
+    generate_rare_passes,
+    generate_releases,
+    shrink,
+)
 
 IN_CI = 200
 # Rare overlaps of common events, valid while the generator's draws for those are unchanged.
@@ -25,6 +34,7 @@ OF_APPLICATIONS = (
     (259, 298, 333, 346, 359, 406, 451, 462, 483, 595, 716, 724, 732, 742, 835),
     (955, 996, 1164, 1171, 1256, 1309, 1332, 1455, 1456, 1459, 1562, 1590, 1723, 1806),
 )
+OF_OUTAGES = (31, 36, 38, 34, 122, 167, 188, 336)  # unchecked recoveries, resumed watches, and unseen restarts
 
 
 @pytest.mark.parametrize(
@@ -70,6 +80,34 @@ def test_the_guarantees_hold_for_services_that_share_an_image(seeds):
     for seed in seeds:
         findings, trace = play(generate_application(seed))
         assert not findings, f"{trace}\nshrink it: python -m tests.guarantees --application {seed}"
+
+
+@pytest.mark.parametrize(
+    "seeds",
+    [
+        pytest.param(OF_OUTAGES, marks=pytest.mark.slow),
+        *(pytest.param(range(first, first + 50), marks=pytest.mark.deep) for first in range(0, 200, 50)),
+    ],
+    ids=str,
+)
+def test_the_guarantees_hold_through_outages_of_a_database(seeds):
+    for seed in seeds:
+        findings, trace = play(generate_outages(seed))
+        assert not findings, f"{trace}\nshrink it: python -m tests.guarantees --outages {seed}"
+
+
+@pytest.mark.parametrize(
+    "seeds",
+    [
+        pytest.param((6, 43), marks=pytest.mark.slow),
+        *(pytest.param(range(first, first + 50), marks=pytest.mark.deep) for first in (0, 50)),
+    ],
+    ids=str,
+)
+def test_the_guarantees_hold_under_the_built_in_interval(seeds):
+    for seed in seeds:
+        findings, trace = play(generate_rare_passes(seed))
+        assert not findings, f"{trace}\nshrink it: python -m tests.guarantees --rare-passes {seed}"
 
 
 def test_the_fixed_seeds_have_every_kind_of_event():

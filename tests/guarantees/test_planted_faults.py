@@ -9,12 +9,13 @@ from fleetwarden.adapters.substrates.docker import checks, container, swarm
 from fleetwarden.app.monitoring import alert_rules
 from fleetwarden.controllers.incidents import recorder
 from fleetwarden.controllers.observation import allowances
-from fleetwarden.controllers.reconciler import backoff
+from fleetwarden.controllers.reconciler import backoff, controller
+from fleetwarden.controllers.rollouts import watcher
 from fleetwarden.domain.fleet import Inactive
 from fleetwarden.domain.incidents import faults, lifecycle, remedies
 from fleetwarden.domain.rollouts import steps
 from tests.guarantees.simulated.world import play
-from tests.guarantees.story import generate
+from tests.guarantees.story import generate, generate_outages, generate_rare_passes
 
 
 def an_outage_needs_a_failed_replica(patch):
@@ -81,6 +82,18 @@ def an_offered_command_does_not_parse(patch):
     patch(remedies, "for_block", lambda *given: replace(offer(*given), command="fleetwarden deploy web --version 1"))
 
 
+def an_outage_pages_on_one_observation(patch):
+    patch(controller.Reconciler, "_observe_again", lambda *_: None)
+
+
+def a_release_has_no_time_to_reconnect(patch):
+    patch(watcher, "recovery_time", lambda _: 0)
+
+
+GENERATORS = {
+    an_outage_pages_on_one_observation: generate_rare_passes,
+    a_release_has_no_time_to_reconnect: generate_outages,
+}
 PLANTED = [
     (an_outage_needs_a_failed_replica, "silent_outage", 27),
     (a_page_names_only_the_root_cause, "silent_outage", 42),
@@ -96,6 +109,8 @@ PLANTED = [
     (an_incident_never_resolves, "stale_incident", 0),
     (an_incident_resolves_by_age, "false_resolve", 3),
     (an_offered_command_does_not_parse, "bad_step", 1),
+    (an_outage_pages_on_one_observation, "needless_page", 6),
+    (a_release_has_no_time_to_reconnect, "false_failure", 34),
 ]
 
 
@@ -103,5 +118,5 @@ PLANTED = [
 @pytest.mark.parametrize(("plant", "rule", "seed"), PLANTED)
 def test_a_planted_fault_is_caught(monkeypatch, plant, rule, seed):
     plant(monkeypatch.setattr)
-    stories = map(generate, chain([seed], range(200)))
+    stories = map(GENERATORS.get(plant, generate), chain([seed], range(200)))
     assert any(each.rule == rule for story in stories for each in play(story)[0])

@@ -32,9 +32,8 @@ class Process:
 
     @property
     def responds(self):
-        needed = self.application.needed
         up = self.ready_at <= self.application.now() < self.ends_at and not self.paused
-        return up and (needed is None or any(each.responds for each in needed.processes))
+        return up and self.application.has_dependency
 
     def exit(self, code):
         if self.alive:
@@ -68,6 +67,15 @@ class Application:
         self.spoilt = False  # by a start during the current restore
         self.faults = set()  # the kinds of the events that last
 
+    @property
+    def has_dependency(self):
+        return self.needed is None or any(each.responds for each in self.needed.processes)
+
+    def tick(self):
+        if self.shape.exits_alone and not self.has_dependency:
+            for process in (each for each in self.processes if math.isfinite(each.ready_at)):
+                process.exit(1)
+
     def note_progress(self):
         if any(
             each.started_at + self.work_s < each.ready_at <= min(self.now(), each.ends_at) for each in self.processes
@@ -82,6 +90,8 @@ class Application:
             return self._migrate(build)
         fails = misconfigured or "failing_starts" in self.faults or build.schema < self.owner.schema
         behaviour, now = self.failure if fails else "quits" if self.shape.job else build.behaviour, self.now()
+        if self.shape.exits_alone and not self.has_dependency:
+            behaviour = "times_out"
         if behaviour not in NEVER_SERVE and self.owner is self and build.schema > self.schema:
             self.schema, self.work_s = build.schema, max(self.work_s, MIGRATION_S)
         ready_at = math.inf if behaviour in NEVER_SERVE else now + BOOT_S + self.work_s

@@ -135,7 +135,7 @@ class SimulatedWorld(ExitStack):
 
     def _start_plane(self):
         actuator = PROCESS if self.story.platform == PROCESS else "docker"
-        given = configuration.SETTINGS | {"FLEET_DATA_DIR": str(self.folder), "FLEET_ACTUATOR": actuator}
+        given = configuration.settings(self.story) | {"FLEET_DATA_DIR": str(self.folder), "FLEET_ACTUATOR": actuator}
         given["FLEET_LEASE_TTL_S"] = "600"  # there is one plane, and renewals would take a tenth of the time
         store = open_store(f"sqlite:///{self.folder}/fleet.db", self.clock, synchronous_off=True)
         parts = {"store": store, "clock": self.clock, "ids": self.ids, "signals": self.signals}
@@ -178,8 +178,10 @@ class SimulatedWorld(ExitStack):
         end = min(until, (self.now() // step_s + 1) * step_s)
         while (left_s := end - self.now()) > 0.0001:
             self.clock.advance(min(1, left_s))
-            self.twin.tick()
-            self.managed.tick()
+            for platform in (self.twin, self.managed):
+                for application in platform.applications.values():
+                    application.tick()
+                platform.tick()
             self._transport.deliver()
             if self.plane is not None:
                 self._run_passes(periodic=self.now() >= end - 0.0001)

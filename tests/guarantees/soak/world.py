@@ -53,13 +53,14 @@ class RealWorld(ExitStack):
             httpx2.Client(timeout=60, trust_env=False, headers={"Connection": "close"})
         )
         own = {"FLEET_ACTUATOR": self.managed.actuator, "FLEET_DATA_DIR": "data", "FLEET_HTTP_PORT": "0"}
-        self.plane.write(".env", "".join(f"{key}={value}\n" for key, value in (configuration.SETTINGS | own).items()))
+        settings = configuration.settings(self.story) | own
+        self.plane.write(".env", "".join(f"{key}={value}\n" for key, value in settings.items()))
         self._configure()
         self._start_plane()
         if self.story.platform == COMPOSE:
             self.orders = self.enter_context(closing(Orders(self.managed)))
         self.until(self._is_up)
-        self.wait(3 * configuration.OBSERVATION_S)
+        self.wait(3 * self.story.observation_s)
         return self
 
     def _fleet(self, role):

@@ -245,6 +245,13 @@ CORRECTIONS = (
         affects=lambda subject: subject.service.name in subject.configuration.last_good_fleet.index.dependants,
     ),
     Correction(
+        code="blamed_release",
+        release="0.4.0",
+        wrong="a sound release was rolled back because its database had exited, was recovering or had just returned",
+        right="that database stays its dependency, and the release gets time to recover",
+        affects=lambda subject: bool(subject.service.depends_on),
+    ),
+    Correction(
         code="ignored_label",
         release="0.4.0",
         wrong="a selector's follow ignored the labels that make an update more cautious",

@@ -141,10 +141,10 @@ def _need(
     release, observed = history.current, seen[service.name]
     if release is None or not (running := Running.of(observed)).revisions:
         return None
-    mixed = len(running.revisions) > 1
+    mixed, outage = len(running.revisions) > 1, outage_among(service, seen, released_at=release.at)
     if release.phase is Phase.FAILED and release.rollback and release.rollback.provisional and not release.accepted:
         again = any(each.restarts > 1 for each in observed.instances) or tx.watches.running(service.name) is None
-        if (release.relapsed or (again and has_failed(observed))) and not outage_among(service, seen):
+        if (release.relapsed or (again and has_failed(observed))) and not outage:
             return release, _Need.ROLLBACK
     if release.failure is not None and release.phase is Phase.FAILED and mixed and running.healthy:
         unreported = tx.now() > release.failure.at + REPORTED_WITHIN and not tx.faults.assigned([service.name])
@@ -164,7 +164,7 @@ def _need(
         return None
     new = release.origin is Origin.EXTERNAL and release.watch_seq is None
     fails_alone = has_failed(observed) and (observed.ready or not mixed)
-    visible = (is_healthy(observed) or fails_alone) and not outage_among(service, seen)
+    visible = (is_healthy(observed) or fails_alone) and not outage
     return (release, _Need.VERDICT) if new or visible else None
 
 

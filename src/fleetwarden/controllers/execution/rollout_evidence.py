@@ -10,8 +10,7 @@ from msgspec.structs import replace
 from fleetwarden.controllers.observation.collector import ObservationCollector
 from fleetwarden.controllers.state.watch_start import GRACE_S
 from fleetwarden.domain.actions import OutboxRecord
-from fleetwarden.domain.availability.allowance import CRASHES_TOLERATED
-from fleetwarden.domain.availability.outages import outage_among
+from fleetwarden.domain.availability.outages import outage_among, restarted_at
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.reconciliation.dependencies import dependencies_of
@@ -58,8 +57,8 @@ class RolloutEvidence:
     ) -> tuple[Callable[[Rollout], Rollout], str]:
         """A function that applies the checks to a rollout, and the outage of a dependency, or ""."""
         assert record.rollout is not None
-        crashed = any(each.new is not None and each.new.crashes > CRASHES_TOLERATED for each in view.replicas)
-        outage, block = self._outage(record.seq, service, at, decisive=crashed), service.watch or WatchBlock()
+        outage = self._outage(record, service, at, decisive=steps.may_fail(record.rollout, view))
+        block = service.watch or WatchBlock()
         if not (record.rollout.release and block.checks):
             return lambda rollout: replace(rollout, checks={}), outage
         every = int((block.poll_s or self._poll_s) * SECOND)
@@ -100,10 +99,14 @@ class RolloutEvidence:
             return {}
         return {pair.signal: reading for pair, reading in found.items()}
 
-    def _outage(self, seq: int, service: Service, at: Micros, *, decisive: bool) -> str:
-        read_at, outage = self._outages.get(seq, (0, ""))
+    def _outage(self, record: OutboxRecord, service: Service, at: Micros, *, decisive: bool) -> str:
+        read_at, outage = self._outages.get(record.seq, (0, ""))
         if service.depends_on and (at - read_at >= DEPENDENCIES_EVERY or (decisive and not outage)):
             needed = dependencies_of(service, self._configuration.current().last_good_fleet.services)
-            outage = outage_among(service, self._observations.look(needed).seen)
-            self._outages[seq] = at, outage
+            released_at = record.started_at if record.rollout is not None and record.rollout.release else None
+            seen = self._observations.look(needed).seen
+            outage = outage_among(service, seen, released_at=released_at)
+            if released_at is not None and restarted_at(service, seen) > max(released_at, read_at):
+                outage = outage or "its dependency has restarted"  # between two reads, or while no plane ran
+            self._outages[record.seq] = at, outage
         return outage

@@ -82,7 +82,7 @@ def situations(
             service=service,
             observed=observed,
             needs=_needs(service, services),
-            outage=outage_among(service, seen),
+            outage=outage_among(service, seen, released_at=history.watched.at if history.watched else None),
             block=block,
             approvals=pending,
             running=running or (granted if block is None or not block.info.postpones else None),

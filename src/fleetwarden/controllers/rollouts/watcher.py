@@ -22,7 +22,7 @@ from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.watch_finish import PENDING, FollowUpResult, end_watch, notify_watch
 from fleetwarden.controllers.state.watch_start import WORK_KIND, had_no_effect, retry_follow_up
 from fleetwarden.domain.actions import Kind, LeaseFence
-from fleetwarden.domain.availability.outages import outage_among, recovery_time, restarted_at
+from fleetwarden.domain.availability.outages import RECONNECT, outage_among, recovery_time, restarted_at
 from fleetwarden.domain.errors import FleetError, StoreUnavailable
 from fleetwarden.domain.fleet import Fleet, InstanceStatus, ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, Micros
@@ -316,8 +316,7 @@ class _Batch:
             self._tx.watches.change(adopted)
             self._later(item, adopted)
             return None
-        outage = "" if service is None else outage_among(service, self._seen)
-        adopted = self._with_time_to_recover(adopted, service, down=bool(outage))
+        adopted, outage = self._with_dependencies(adopted, service)
         probe = probe_observation(adopted, self._seen.get(watch.service), now)
         if not adopted.version and probe.version and SEVERAL not in probe.version:
             adopted = _of_version(adopted, service, probe.version)
@@ -355,13 +354,23 @@ class _Batch:
         self._later(item, after)
         return None
 
-    def _with_time_to_recover(self, watch: DeployWatch, service: Service | None, *, down: bool) -> DeployWatch:
-        """Extend its grace past the outage of a dependency, or past a restart of one since the release."""
-        restarted = restarted_at(service, self._seen) if service is not None and watch.changes_version else 0
-        back = self._now if down else restarted if restarted > (watch.findings.resumes or watch.started) else 0
-        if not back or (until := back + recovery_time(self._seen.get(watch.service))) <= watch.grace_until:
-            return watch
-        return msgspec.structs.replace(watch, grace_until=until)
+    def _with_dependencies(self, watch: DeployWatch, service: Service | None) -> tuple[DeployWatch, str]:
+        """Extend its grace past the outage of a dependency, which is returned too, or a restart since the release.
+
+        After a gap in its observations, such a dependency may only just have returned.
+        """
+        if service is None or not service.depends_on:
+            return watch, ""
+        released_at = (watch.findings.resumes or watch.started) if watch.changes_version else None
+        outage = outage_among(service, self._seen, released_at=released_at)
+        restarted = restarted_at(service, self._seen)
+        back = restarted if released_at is not None and restarted > released_at else 0
+        gap = watch.last in (None, Sight.BLIND) or self._now - (watch.last_at or 0) > RECONNECT + watch.poll
+        if outage or (gap and (back or watch.findings.resumes)):
+            back = self._now
+        if back and (until := back + recovery_time(self._seen.get(watch.service))) > watch.grace_until:
+            watch = msgspec.structs.replace(watch, grace_until=until)
+        return watch, outage
 
     def _explained(self, watch: DeployWatch, ends: WatchVerdict, service: Service | None) -> WatchVerdict:
         unjudged = (

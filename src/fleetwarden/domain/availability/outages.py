@@ -6,6 +6,7 @@ from collections.abc import Mapping
 
 from msgspec.structs import replace
 
+from fleetwarden.domain.availability.allowance import allowance_s
 from fleetwarden.domain.availability.judgement import Availability, is_stopping, judge
 from fleetwarden.domain.fleet import InstanceStatus, ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, Micros
@@ -77,16 +78,28 @@ def recovery_time(observed: ObservedService | None) -> Micros:
 
 def restarted_at(service: Service, seen: Mapping[str, ObservedService]) -> Micros:
     """When all replicas of a dependency had last been started, or 0. It shows an outage that no observation has."""
-    starts = ([each.started_at or 0 for each in seen[name].instances] for name in service.depends_on if name in seen)
-    return max((min(each, default=0) for each in starts), default=0)
+    return max((_started_at(seen[name]) for name in service.depends_on if name in seen), default=0)
 
 
-def outage_among(service: Service, seen: Mapping[str, ObservedService]) -> str:
-    """Names a dependency that has replicas and none ready, which would explain a failure of the service, or ""."""
+def _started_at(observed: ObservedService) -> Micros:
+    return min((each.started_at or 0 for each in observed.instances), default=0)
+
+
+def outage_among(service: Service, seen: Mapping[str, ObservedService], *, released_at: Micros | None = None) -> str:
+    """Names a dependency whose state would explain a failure of the service, or "".
+
+    It has replicas and none ready. Or it has restarted since the service's release, and may be recovering its data
+    unnoticed: without a health check, that is presumed for the release's allowance.
+    """
     for observed in (seen[name] for name in service.depends_on if name in seen):
         availability, doubtful = judge(None, observed), any(each.check_unproven for each in observed.instances)
         known = availability.is_known or availability is Availability.EXITED or is_stopping(observed)
         down = availability.is_outage and known
         if observed.total and down and not (observed.ready or doubtful):
             return f"its dependency {observed.name} is down"
+        if released_at is not None and released_at < (started_at := _started_at(observed)):
+            seconds = allowance_s(service.rollout, has_volume=False, needs_volume=True, release=True)
+            unchecked = observed.has_volume and all(each.unchecked for each in observed.instances)
+            if unchecked and observed.observed_at < started_at + seconds * SECOND:
+                return f"its dependency {observed.name} has restarted, and no health check shows that it is ready"
     return ""

@@ -42,6 +42,7 @@ __all__ = [
     "halted",
     "is_rolling",
     "leaves_gap",
+    "may_fail",
     "next_step",
     "outcome_of",
     "settled",
@@ -302,17 +303,33 @@ def _shared_outage(rollout: Rollout, view: View, situation: Situation) -> str:
     return situation.outage or ("the stable replicas fail their health checks too" if failing else "")
 
 
+def _replaced_copies(rollout: Rollout, view: View) -> dict[str, Copy]:
+    copies = {each.id: each.new or each.old for each in view.replicas if rollout.replaced.get(each.id)}
+    return {name: copy for name, copy in copies.items() if copy is not None}
+
+
+def _has_relapsed(rollout: Rollout, name: str, copy: Copy) -> bool:
+    return copy.life is not Life.READY or copy.identity != rollout.replaced[name]
+
+
+def may_fail(rollout: Rollout, view: View) -> bool:
+    """Whether its next step may blame a new replica, and so needs the present state of its dependencies."""
+    new = (each.new for each in view.replicas if each.new is not None)
+    crashed = any(copy.crashes or copy.life in (Life.UNHEALTHY, Life.EXITED) for copy in new)
+    return crashed or any(_has_relapsed(rollout, *each) for each in _replaced_copies(rollout, view).items())
+
+
 def _after_failures(rollout: Rollout, view: View, situation: Situation) -> Rollout:
     """Halt if a replaced replica has crashed or lost its health, unless a shared outage explains it."""
-    replaced = [each for each in view.replicas if rollout.replaced.get(each.id)]
+    replaced = (each for each in view.replicas if rollout.replaced.get(each.id))
     if undone := next((each for each in replaced if rollout.release and not each.current), None):
         return halted(rollout, SUPERSEDED, f"another tool has given {_named(undone.id)} a different revision")
-    copies = {each.id: each.new or each.old for each in replaced}
+    copies = _replaced_copies(rollout, view)
     for name, copy in copies.items():
-        if copy is None or (copy.life is Life.READY and copy.identity == rollout.replaced[name]):
+        if not _has_relapsed(rollout, name, copy):
             continue
         if outage := _shared_outage(rollout, view, situation):
-            excused = tuple(each.identity for each in copies.values() if each is not None)
+            excused = tuple(each.identity for each in copies.values())
             waiting = f"{_named(name)} fails, but {outage}"
             return replace(rollout, excused_at=situation.now, excused=excused, waiting=waiting)
         if copy.life is Life.EXITED and copy.identity in rollout.excused:  # its repair may be in backoff

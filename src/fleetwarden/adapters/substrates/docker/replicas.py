@@ -131,6 +131,7 @@ def _instance(replica: Replica) -> ObservedInstance:
         starting_since=replica.starting_since,
         recovering=(replica.starting_since or 0) > replica.container.started_at,
         start_period_s=replica.container.start_period_s,
+        unchecked=not replica.container.health,
     )
 
 

@@ -244,6 +244,7 @@ class SwarmService:
             inactive=inactive,
             starting_since=micros(task["Status"]["Timestamp"]) if state == "starting" else None,
             start_period_s=start_period_s(self._check) if self._check else 0,
+            unchecked=not self._check,
             outdated=self.update_state in ("updating", "paused") and not self.is_current(task),
             incurable=status is InstanceStatus.DOWN and state == "starting",  # its successor is in its start period
         )

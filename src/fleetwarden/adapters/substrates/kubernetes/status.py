@@ -202,6 +202,7 @@ def replica(pod: Pod, workload: Workload, container: str, stalled: str = "") -> 
         crashed_after_s=None if pod.ready else _crashed_after_s(pod),
         starting_since=_starting_since(pod),
         start_period_s=0 if pod.ready else max((each.start_period_s for each in pod.spec.containers), default=0),
+        unchecked=not workload.spec.template.probed,
     )
 
 
