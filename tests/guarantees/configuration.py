@@ -24,7 +24,7 @@ def entry(story, shape, version, *, mistyped=False, **substrate):
         "version": shape.released_by == "file" and version,
         "follow": shape.released_by == "follow" and {"track": "digest", "interval_s": 60},
         "replcias": mistyped and shape.replicas,
-        "depends_on": shape.needs and [shape.needs],
+        "depends_on": shape.declares_need and shape.needs and [shape.needs],
         "rollout": dict(shape.rollout) | ({"steps": [1], "pause_s": shape.pause_s} if shape.pause_s else {}),
         "scaling": shape.autoscaled and scaling | {"scale_up_step": 6, "cooldown_up_s": 15},
     }

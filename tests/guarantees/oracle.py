@@ -580,9 +580,16 @@ class Oracle:
                 )
 
     def _check_blame(self, shape, failed):
-        """A sound release does not fail for a dependency that was not even running, or that made it exit."""
+        """A sound release does not fail for a dependency that made it exit or was not even running.
+
+        If the plane cannot see that outage, the release may fail, and is not rolled back unasked.
+        """
         own = [each for each in self.story.events if each.service in self.story.application(shape.name)]
         if not shape.needs or any(each.value not in ("good", "migrates") for each in own):
+            return
+        if shape.exits_alone and (not shape.declares_need or "replay" in self._kinds(shape.needs, 0)):
+            undone = self.world.get(f"/actions?target={shape.name}&kind=rollback_service")["items"]
+            self._require(not undone, "false_failure", shape.name, f"was rolled back for {shape.needs}")
             return
         for watch in (each for each in failed if each["on_fail"] == "rollback"):
             ended = _time(watch["ended_at"])

@@ -36,6 +36,7 @@ class Shape:
     volume: bool = False
     needs: str = ""  # it serves only while that service does
     exits_alone: bool = False  # without that service it exits with 1, and a start does so after 15 s
+    declares_need: bool = True  # else only its variables name that service
     probed_by: str = "platform"  # or "plane", or "" without a health check
     start_period_s: int = 30
     restart_policy: bool = True
@@ -293,10 +294,13 @@ def generate_outages(seed):
     release = Event(3, "release", "web", 0, random.choice(("good", "good", "migrates", "migrates", "late")))
     interval_s = random.choice((10, BUILT_IN_INTERVAL_S))
     story = Story(COMPOSE, (database, web, Shape(BYSTANDER)), (release,), observation_s=interval_s)
-    at = random.choice((0, 60, 130))
+    at, hidden = random.choice((0, 60, 130)), Random(f"hidden {seed}")
+    if hidden.random() < 0.3:
+        story = replace(story, shapes=(database, replace(web, declares_need=False), Shape(BYSTANDER)))
     for _ in range(random.randint(1, 3)):
         at += random.choice((17, 34, 71, 143))
         name = random.choice(("crash_all", "recovery", "stop", "failing_starts", "power_cut", "plane_outage"))
+        name = "replay" if name == "recovery" and hidden.random() < 0.4 else name
         kind = KINDS[name]
         lasts_s = random.choice([each for each in kind.lasts_s if each < FOREVER])
         if _is_possible(story, database, name, at):

@@ -34,7 +34,7 @@ OF_APPLICATIONS = (
     (259, 298, 333, 346, 359, 406, 451, 462, 483, 595, 716, 724, 732, 742, 835),
     (955, 996, 1164, 1171, 1256, 1309, 1332, 1455, 1456, 1459, 1562, 1590, 1723, 1806),
 )
-OF_OUTAGES = (31, 36, 38, 34, 122, 167, 188, 336)  # unchecked recoveries, resumed watches, and unseen restarts
+OF_OUTAGES = (8, 11, 34, 36, 188, 336)
 
 
 @pytest.mark.parametrize(

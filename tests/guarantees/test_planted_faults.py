@@ -10,7 +10,7 @@ from fleetwarden.app.monitoring import alert_rules
 from fleetwarden.controllers.incidents import recorder
 from fleetwarden.controllers.observation import allowances
 from fleetwarden.controllers.reconciler import backoff, controller
-from fleetwarden.controllers.rollouts import watcher
+from fleetwarden.controllers.rollouts import rollback, watcher
 from fleetwarden.domain.fleet import Inactive
 from fleetwarden.domain.incidents import faults, lifecycle, remedies
 from fleetwarden.domain.rollouts import steps
@@ -90,7 +90,12 @@ def a_release_has_no_time_to_reconnect(patch):
     patch(watcher, "recovery_time", lambda _: 0)
 
 
+def the_output_of_a_failed_release_is_not_read(patch):
+    patch(rollback, "shows_database_outage", lambda _: False)
+
+
 GENERATORS = {
+    the_output_of_a_failed_release_is_not_read: generate_outages,
     an_outage_pages_on_one_observation: generate_rare_passes,
     a_release_has_no_time_to_reconnect: generate_outages,
 }
@@ -111,6 +116,7 @@ PLANTED = [
     (an_offered_command_does_not_parse, "bad_step", 1),
     (an_outage_pages_on_one_observation, "needless_page", 6),
     (a_release_has_no_time_to_reconnect, "false_failure", 34),
+    (the_output_of_a_failed_release_is_not_read, "false_failure", 24),
 ]
 
 

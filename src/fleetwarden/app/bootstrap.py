@@ -281,6 +281,7 @@ class Plane:
         evidence = RolloutEvidence(
             self.configuration,
             self.sightings,
+            self._capturing,
             lambda pairs, at: self.provider.signal_values(pairs, at),  # noqa: PLW0108 - the provider is built later
             poll_s=settings.deploy_watch_poll,
         )

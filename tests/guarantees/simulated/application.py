@@ -25,6 +25,7 @@ class Process:
     paused: bool = False
     replays: bool = False
     recycles: bool = False
+    lacks_dependency: bool = False  # and exits for that reason
 
     @property
     def alive(self):
@@ -73,8 +74,9 @@ class Application:
 
     def tick(self):
         if self.shape.exits_alone and not self.has_dependency:
-            for process in (each for each in self.processes if math.isfinite(each.ready_at)):
+            for process in (each for each in self.processes if math.isfinite(each.ready_at) and each.alive):
                 process.exit(1)
+                process.lacks_dependency = True
 
     def note_progress(self):
         if any(
@@ -90,13 +92,13 @@ class Application:
             return self._migrate(build)
         fails = misconfigured or "failing_starts" in self.faults or build.schema < self.owner.schema
         behaviour, now = self.failure if fails else "quits" if self.shape.job else build.behaviour, self.now()
-        if self.shape.exits_alone and not self.has_dependency:
+        if alone := self.shape.exits_alone and not self.has_dependency:
             behaviour = "times_out"
         if behaviour not in NEVER_SERVE and self.owner is self and build.schema > self.schema:
             self.schema, self.work_s = build.schema, max(self.work_s, MIGRATION_S)
         ready_at = math.inf if behaviour in NEVER_SERVE else now + BOOT_S + self.work_s
         lives_s, code = EXITS.get(behaviour, (math.inf, 0))
-        self.processes.append(Process(self, build, now, ready_at, now + lives_s, code))
+        self.processes.append(Process(self, build, now, ready_at, now + lives_s, code, lacks_dependency=alone))
         if "recycling" in self.faults:
             self.processes[-1].recycle()
         return self.processes[-1]

@@ -20,6 +20,7 @@ class Container:
         self.service = self.config["Labels"][f"{LABEL}service"]
         self.state, self.process, self.health = "created", None, None
         self.error, self.stopped = "", False  # of its last start; by a request, which suspends its restart policy
+        self.lacked_dependency = False  # in its last run that ended, whose output is still in its log
         self.created_at, self.finished_at, self.restarts, self.delay_s = engine.now(), 0, 0, 0
 
     def emit(self, action, **more):
@@ -103,7 +104,7 @@ class Container:
             self.emit(f"health_status: {self.health.status}")
 
     def _ended(self):
-        self.finished_at = self.engine.now()
+        self.finished_at, self.lacked_dependency = self.engine.now(), self.process.lacks_dependency
         if self.health:
             self.health.status = "unhealthy"
         self.emit("die", exitCode=str(self.process.code))
@@ -214,7 +215,7 @@ class Compose(Engine):
         self.declared[shape.name] = build
         self.begin_remove(shape)
         shapes = (each.shape for each in self.applications.values() if not shape.job)
-        owner = shape.image_of or shape.name
+        owner, need = shape.image_of or shape.name, shape.declares_need and shape.needs
         jobs = [
             f"{each.name}:service_completed_successfully:false"
             for each in shapes
@@ -227,7 +228,7 @@ class Compose(Engine):
                 "oneoff": "False",
                 "container-number": str(number),
                 "config-hash": sha(image, self.environment(shape)),
-                "depends_on": ",".join(filter(None, (shape.needs and f"{shape.needs}:service_started:false", *jobs))),
+                "depends_on": ",".join(filter(None, (need and f"{need}:service_started:false", *jobs))),
             }
             body = {
                 "Image": image,
@@ -314,6 +315,8 @@ class Compose(Engine):
     def get_containers_logs(self, name, *_):
         process = self._named(name).process
         replays = process and process.replays and self.now() < process.ready_at
+        if self._named(name).lacked_dependency:
+            return 'could not translate host name "db" to address\nthe last line'
         return "[7] LOG:  redo in progress" if replays else "the last line"
 
     def post_containers_create(self, _name, body, query):

@@ -130,7 +130,8 @@ class Engine:
         return self.applications[name].start(build, misconfigured="BAD=1" in environment)
 
     def environment(self, shape):
-        return ["BAD=1"] if "edit" in self.applications[shape.name].faults else []
+        database = [] if shape.declares_need else [f"DB_HOST={shape.needs}"]
+        return database + ["BAD=1"] * ("edit" in self.applications[shape.name].faults)
 
     def begin_edit(self, shape):
         self.up(shape, self.declared[shape.name])

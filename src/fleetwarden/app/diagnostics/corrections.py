@@ -247,9 +247,9 @@ CORRECTIONS = (
     Correction(
         code="blamed_release",
         release="0.4.0",
-        wrong="a sound release was rolled back because its database had exited, was recovering or had just returned",
-        right="that database stays its dependency, and the release gets time to recover",
-        affects=lambda subject: bool(subject.service.depends_on),
+        wrong="a sound release was rolled back because its database was unavailable or had just returned",
+        right="it gets time to recover, and its rollback needs approval if its output shows such an outage",
+        affects=lambda subject: bool(subject.service.depends_on) or _may_hold_data(subject),
     ),
     Correction(
         code="ignored_label",

@@ -40,6 +40,7 @@ class Rollouts(Component):
             ),
             acting=parts.acting,
             refusal=parts.refusal,
+            captures=parts.captures,
         )
         self.watches = DeployWatches(
             parts.store,

@@ -7,15 +7,18 @@ from collections.abc import Callable, Collection, Mapping
 import structlog
 from msgspec.structs import replace
 
+from fleetwarden.controllers.observation.capture import CaptureCollector
 from fleetwarden.controllers.observation.collector import ObservationCollector
 from fleetwarden.controllers.state.watch_start import GRACE_S
-from fleetwarden.domain.actions import OutboxRecord
+from fleetwarden.domain.actions import Kind, OutboxRecord
+from fleetwarden.domain.availability.allowance import allowance_s
 from fleetwarden.domain.availability.outages import outage_among, restarted_at
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.reconciliation.dependencies import dependencies_of
 from fleetwarden.domain.rollout_state import CheckState, Rollout
 from fleetwarden.domain.rollouts import checks, steps
+from fleetwarden.domain.rollouts.database_errors import shows_database_outage
 from fleetwarden.domain.rollouts.revisions import known_from
 from fleetwarden.domain.rollouts.versions import CHECK_FAILED
 from fleetwarden.domain.signals.model import Pair, Reading, Sample
@@ -34,8 +37,15 @@ class RolloutEvidence:
     """`poll_s` is the default interval between two reads of a check."""
 
     def __init__(
-        self, configuration: ConfigurationSource, observations: ObservationCollector, signals: Signals, *, poll_s: float
+        self,
+        configuration: ConfigurationSource,
+        observations: ObservationCollector,
+        captures: CaptureCollector,
+        signals: Signals,
+        *,
+        poll_s: float,
     ) -> None:
+        self._captures = captures
         self._configuration = configuration
         self._observations = observations
         self._signals = signals
@@ -57,7 +67,7 @@ class RolloutEvidence:
     ) -> tuple[Callable[[Rollout], Rollout], str]:
         """A function that applies the checks to a rollout, and the outage of a dependency, or ""."""
         assert record.rollout is not None
-        outage = self._outage(record, service, at, decisive=steps.may_fail(record.rollout, view))
+        outage = self._outage(record, service, view, at)
         block = service.watch or WatchBlock()
         if not (record.rollout.release and block.checks):
             return lambda rollout: replace(rollout, checks={}), outage
@@ -99,14 +109,29 @@ class RolloutEvidence:
             return {}
         return {pair.signal: reading for pair, reading in found.items()}
 
-    def _outage(self, record: OutboxRecord, service: Service, at: Micros, *, decisive: bool) -> str:
+    def _outage(self, record: OutboxRecord, service: Service, view: steps.View, at: Micros) -> str:
+        assert record.rollout is not None
         read_at, outage = self._outages.get(record.seq, (0, ""))
-        if service.depends_on and (at - read_at >= DEPENDENCIES_EVERY or (decisive and not outage)):
-            needed = dependencies_of(service, self._configuration.current().last_good_fleet.services)
-            released_at = record.started_at if record.rollout is not None and record.rollout.release else None
-            seen = self._observations.look(needed).seen
-            outage = outage_among(service, seen, released_at=released_at)
-            if released_at is not None and restarted_at(service, seen) > max(released_at, read_at):
-                outage = outage or "its dependency has restarted"  # between two reads, or while no plane ran
+        suspects = steps.suspects(record.rollout, view)
+        if at - read_at >= DEPENDENCIES_EVERY or (suspects and not outage):
+            released_at = record.started_at if record.rollout.release else None
+            outage = self._among_dependencies(service, released_at, read_at) if service.depends_on else ""
+            if not outage and released_at is not None and record.request.kind == Kind.DEPLOY:
+                outage = self._in_output(service, view, suspects)
             self._outages[record.seq] = at, outage
         return outage
+
+    def _among_dependencies(self, service: Service, released_at: Micros | None, read_at: Micros) -> str:
+        """A restart since the last read counts too, since no plane may have run meanwhile."""
+        needed = dependencies_of(service, self._configuration.current().last_good_fleet.services)
+        seen = self._observations.look(needed).seen
+        restarted = released_at is not None and restarted_at(service, seen) > max(released_at, read_at)
+        return outage_among(service, seen, released_at=released_at) or "its dependency has restarted" * restarted
+
+    def _in_output(self, service: Service, view: steps.View, suspects: Mapping[str, steps.Copy]) -> str:
+        """Only where taking the release back could harm data."""
+        failing = frozenset(name for name, copy in suspects.items() if copy.life is not steps.Life.READY)
+        needs_volume = view.needs_volume or self.needs_volume(service)
+        at_risk = allowance_s(service.rollout, has_volume=view.has_volume, needs_volume=needs_volume, release=True)
+        shown = at_risk and shows_database_outage(self._captures.lines_of(service, failing))
+        return "its output shows that its database is unavailable" if shown else ""

@@ -53,6 +53,11 @@ class CaptureCollector:
         )
         return instances
 
+    def lines_of(self, service: Service, replicas: frozenset[str]) -> list[str]:
+        """The last output of those replicas that can be read. Never raises."""
+        found = (self._capture(service, replicas) if replicas else None) or {}
+        return [line for instance in found.get("instances", ()) for line in instance["lines"]]
+
     def _capture(self, service: Service, only: frozenset[str] | None) -> Mapping[str, JsonValue] | None:
         source = self._sources.get(service.substrate)
         if source is None:

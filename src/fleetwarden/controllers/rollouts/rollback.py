@@ -18,6 +18,7 @@ from fleetwarden.controllers.admission.preconditions import (
 )
 from fleetwarden.controllers.autoscaler.intent_batch import ScaleProposal, WriteResult, WriteStatus
 from fleetwarden.controllers.autoscaler.intent_writer import IntentWriter
+from fleetwarden.controllers.observation.capture import CaptureCollector
 from fleetwarden.controllers.observation.collector import ObservationCollector
 from fleetwarden.controllers.reconciler.controller import request_for
 from fleetwarden.controllers.runtime.worker import Step
@@ -32,11 +33,12 @@ from fleetwarden.domain.blocks import Block
 from fleetwarden.domain.contract.lifecycle import IntentOperation, SignalSummaryRef
 from fleetwarden.domain.contract.records import RollbackPolicy
 from fleetwarden.domain.fleet import InstanceStatus, Mode, ObservedInstance, ObservedService, Service
-from fleetwarden.domain.identifiers import SECOND, Micros, digest, rfc3339, seconds
+from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, digest, rfc3339, seconds
 from fleetwarden.domain.lifecycles import OPEN_APPROVALS
 from fleetwarden.domain.reconciliation.impact import with_impact
 from fleetwarden.domain.reconciliation.planner import PlannedAction
 from fleetwarden.domain.rollouts.applications import Application, Member, application_of, with_application
+from fleetwarden.domain.rollouts.database_errors import DATABASE_UNAVAILABLE, shows_database_outage
 from fleetwarden.domain.rollouts.progression import ATTEMPTS_MAX
 from fleetwarden.domain.rollouts.releases import APPROVAL, FailureCause, History, Origin, Release
 from fleetwarden.domain.rollouts.rollback import NoRollback, Outlook, Target, crashed_once
@@ -76,6 +78,7 @@ class WatchFollowUp:
         *,
         acting: frozenset[str],
         refusal: Refusal,
+        captures: CaptureCollector | None = None,
     ) -> None:
         self._store = store
         self._configuration = configuration
@@ -84,6 +87,7 @@ class WatchFollowUp:
         self._writer = writer
         self._acting = acting
         self._refusal = refusal
+        self._captures = captures or CaptureCollector({})
 
     def step(self, watch: DeployWatch, fence: LeaseFence) -> Step:
         """Run a failed watch's follow-up, or reschedule it. Raises StoreUnavailable or Fenced."""
@@ -147,15 +151,15 @@ class WatchFollowUp:
             request = with_application(request, self._store.read(lambda tx: _application(tx, release)))
             request = with_impact(request, service, seen)
             why = why or self._store.read(lambda tx: _went_first(tx, release, seen, has_data=has_data))
+        if has_data and not why and shows_database_outage(self._captures.lines_of(service, _running(release, seen))):
+            why = "its output shows that its database was unavailable, and the earlier one may not work with its data"
+            request = _with_fact(request, DATABASE_UNAVAILABLE, value=True)
         if has_data and not why and crashed_once(release, seen) and not self._is_queued(request):
             if provisional := is_healthy(seen):
                 why = "the release serves again after one crash, and the earlier one may not work with its data"
             elif seen.observed_at < (watch.ended_at or 0) + _restart_time(seen):
                 return Step.later(AGAIN_S, f"{watch.service} is starting again after one crash")
-        if why:
-            request = replace(
-                request, evidence=replace(request.evidence, facts={**request.evidence.facts, APPROVAL: why})
-            )
+        request = _with_fact(request, APPROVAL, value=why) if why else request
         if release.application and (shared := self._with_others(watch, release, request, provisional=provisional)):
             return shared
         return self._propose(watch, request, service, target, fence, has_data=has_data, provisional=provisional)
@@ -369,6 +373,16 @@ def _went_first(tx: Tx, release: Release, seen: ObservedService, *, has_data: bo
     now = (each.current for each in tx.releases.these(list(release.follows)).values())
     left = any(each is None or each.is_rollback or each.application != release.application for each in now)
     return "" if left else NOT_FAILED
+
+
+def _with_fact(request: ActionRequest, name: str, *, value: JsonValue) -> ActionRequest:
+    return replace(request, evidence=replace(request.evidence, facts={**request.evidence.facts, name: value}))
+
+
+def _running(release: Release, seen: ObservedService) -> frozenset[str]:
+    """Its replicas, unless it has not failed by itself."""
+    own = release.cause is not FailureCause.ABORTED and not release.halted
+    return frozenset(each.id for each in seen.instances if own and each.version == release.revision.version)
 
 
 def _serves(release: Release, replica: ObservedInstance) -> bool:

@@ -31,6 +31,7 @@ from fleetwarden.domain.incidents.wording import action_phrase, clipped
 from fleetwarden.domain.lifecycles import Phase
 from fleetwarden.domain.reconciliation.planner import still_needed
 from fleetwarden.domain.records import Record
+from fleetwarden.domain.rollouts.database_errors import DATABASE_UNAVAILABLE
 from fleetwarden.domain.rollouts.releases import APPROVAL, FailureCause, Origin, Release, running_revisions
 from fleetwarden.domain.rollouts.rollback import NoRollback, Outlook, Target
 from fleetwarden.domain.rollouts.versions import differing
@@ -535,7 +536,7 @@ def _plan(situation: Situation, observed: ObservedService, release: Release | No
     if situation.watched is not None and running is None:
         progress = "Its watch has no verdict" + (f", since {situation.outage}" if situation.outage else " yet")
         place = sum(step.action is Remedy.APPROVE for step in steps)
-        steps[place:place] = [] if situation.outage else [remedies.roll_back(name, "")]
+        steps[place:place] = [*[remedies.inspect(name)] * bool(situation.outage), remedies.roll_back(name, "")]
     if release is not None and running is None:
         if (
             release.undecided
@@ -583,6 +584,9 @@ def _against_rollback(
         return None
     if release is not None and release.application and release.undecided and steps[0].action is Remedy.ROLL_BACK:
         return "It goes back only with the other services of its release", [remedies.inspect(name)]
+    if any(each.request.evidence.facts.get(DATABASE_UNAVAILABLE) for each in _approvals(situation)):
+        first = remedies.inspect(name, "It is kept if it recovers and passes a watch. Read its logs")
+        return "Its database was unavailable, and the earlier revision may not work with its data", [first, *steps]
     if _is_on_probation(release, observed):
         first = remedies.inspect(name, "It is kept if it passes another watch. Read its logs")
         state = "serves" if observed.ready else "is starting"

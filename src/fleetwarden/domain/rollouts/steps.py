@@ -42,10 +42,10 @@ __all__ = [
     "halted",
     "is_rolling",
     "leaves_gap",
-    "may_fail",
     "next_step",
     "outcome_of",
     "settled",
+    "suspects",
 ]
 
 STEP_LATENESS_S = 2.0  # after its deadline, or the death of its plane
@@ -312,11 +312,12 @@ def _has_relapsed(rollout: Rollout, name: str, copy: Copy) -> bool:
     return copy.life is not Life.READY or copy.identity != rollout.replaced[name]
 
 
-def may_fail(rollout: Rollout, view: View) -> bool:
-    """Whether its next step may blame a new replica, and so needs the present state of its dependencies."""
-    new = (each.new for each in view.replicas if each.new is not None)
-    crashed = any(copy.crashes or copy.life in (Life.UNHEALTHY, Life.EXITED) for copy in new)
-    return crashed or any(_has_relapsed(rollout, *each) for each in _replaced_copies(rollout, view).items())
+def suspects(rollout: Rollout, view: View) -> dict[str, Copy]:
+    """By replica: the new copies that the next step may blame, unless a present outage explains their failure."""
+    new = {each.id: each.new for each in view.replicas if each.new is not None}
+    failed = {name: copy for name, copy in new.items() if copy.crashes or _is(copy, Life.UNHEALTHY, Life.EXITED)}
+    replaced = _replaced_copies(rollout, view).items()
+    return failed | {name: copy for name, copy in replaced if _has_relapsed(rollout, name, copy)}
 
 
 def _after_failures(rollout: Rollout, view: View, situation: Situation) -> Rollout:

@@ -61,12 +61,19 @@ def test_a_selector_keeps_a_dependency_that_is_between_two_runs(bench, rig):
     assert (rig.inspect(".State.ExitCode", "web-db-1"), found[1].get("depends_on")) == (["0"], ["web-db"])
 
 
-@pytest.mark.parametrize(("volumes", "needed"), [(["/data"], ["web-db"]), ([], None)])
-def test_a_database_that_has_shut_down_stays_a_dependency(bench, rig, monkeypatch, volumes, needed):
-    monkeypatch.setattr(discovery, "SERVED", 0)
+@pytest.mark.parametrize(
+    ("db", "served_after", "needed"),
+    [
+        ({"volumes": ["/data"]}, 0, ["web-db"]),
+        ({"volumes": ["/data"], "restart": "unless-stopped"}, 10**12, ["web-db"]),
+        ({}, 0, None),
+    ],
+)
+def test_a_database_that_has_shut_down_stays_a_dependency(bench, rig, monkeypatch, db, served_after, needed):
+    monkeypatch.setattr(discovery, "SERVED", served_after)
     monkeypatch.setattr(discovery, "_JUST_NOW", "never")
     web = {"depends_on": ["db"], "stop_grace_period": "1s"}
-    stack(rig, "up", "--detach", db={"volumes": volumes}, web=web)
+    stack(rig, "up", "--detach", db=db, web=web)
     eventually(lambda: rig.answers("web-db-1"))
     rig.docker("stop", "web-db-1")
     found = bench.provider.discover("docker", bench.environment, {"selector": "com.docker.compose.project"}).services

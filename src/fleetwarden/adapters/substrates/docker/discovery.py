@@ -224,8 +224,13 @@ def _ended(engine: Engine, listed: Sequence[Listed], *, patient: bool) -> set[st
         for each in exited
         if labels.specs_of(each.name, each.labels or {})[-1] in needed and not (patient and _JUST_NOW in each.status)
         if (found := _inspected(_Lookup(each.id, each.state, engine))) is None
-        or not (found.has_volume and found.run_length >= SERVED)
+        or not (found.has_volume and _has_served(found))
     }
+
+
+def _has_served(container: Container) -> bool:
+    endless = container.restart_policy in ("always", "unless-stopped")
+    return endless or container.was_healthy or container.run_length >= SERVED
 
 
 def _origin(engine: Engine) -> str:

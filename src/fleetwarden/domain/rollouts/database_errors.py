@@ -1,0 +1,34 @@
+"""Recognise in an application's output that its database was unavailable. Pure.
+
+That needs no knowledge of the database, which may be undeclared, remote, removed, or recovering in a healthy container.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+
+__all__ = ["DATABASE_UNAVAILABLE", "shows_database_outage"]
+
+DATABASE_UNAVAILABLE = "database_unavailable"  # in the evidence of a rollback that requires approval for this reason
+_OF_SERVER = re.compile(
+    r"(?i)the database system is (in recovery|starting up|shutting down|not (yet )?accepting)"
+    r"|terminating connection (due to administrator|because of crash)|server closed the connection unexpectedly"
+    r"|server has gone away|lost connection to (mysql )?server|server shutdown in progress|LOADING \w+ is loading"
+)
+_UNREACHABLE = re.compile(
+    r"(?i)could not translate host name|can't (connect to (mysql )?server|reach database server)"
+    r"|unknown (mysql )?server host|communications link failure|getaddrinfo (enotfound|eai_again)"
+    r"|failure in name resolution|name or service not known|no such host|UnknownHostException"
+)
+_PORT = re.compile(r"(?i)((?<!pid):|port |', )(5432|6432|3306|1433|27017|6379)\b")
+_NO_ANSWER = re.compile(r"(?i)refused|timed out|timeout|no route|unreachable|connect call failed")
+_LOOPBACK = re.compile(r"localhost|127\.0\.0\.1\b|::1\b")  # a default that shows a release's missing setting
+
+
+def shows_database_outage(lines: Iterable[str]) -> bool:
+    return any(_OF_SERVER.search(line) or (_is_unreachable(line) and not _LOOPBACK.search(line)) for line in lines)
+
+
+def _is_unreachable(line: str) -> bool:
+    return bool(_UNREACHABLE.search(line) or (_PORT.search(line) and _NO_ANSWER.search(line)))
