@@ -456,7 +456,9 @@ class Oracle:
                 self._require(not steady or unseen, "false_status", name, f"serves, and is paged: {page['summary']}")
         for at, message in self.world.messages:
             if message["summary"].startswith("Resolved") and (name := message["service"]) in names:
-                since = at - self._lag_s - PROBES_S
+                outages = (period for event, period in self._periods.items() if "plane_outage" in event.kinds)
+                queued_at = min((first for first, last in outages if 0 <= at - last <= self._lag_s), default=at)
+                since = queued_at - self._lag_s - PROBES_S  # a message waits in the store for the next plane
                 true = any(self._ready_between(name, since, at + 1)) or self._kinds(name, since, at) & DELIBERATE
                 self._require(
                     true or self._was_warned_of_guess(self.story.shape(name)), "false_resolve", name, message["summary"]

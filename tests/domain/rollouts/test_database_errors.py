@@ -32,6 +32,7 @@ def test_an_outage_is_recognised_above_the_last_line(line):
         'connection to server at "db" (172.30.0.2), port 5432 failed: FATAL:  password authentication failed',
         'UndefinedColumn: column "item" does not exist',
         "connected to db:5432",
+        "WARNING telemetry disabled: [Errno -2] Name or service not known",
         "[CRITICAL] WORKER TIMEOUT (pid:5432)",
     ],
 )

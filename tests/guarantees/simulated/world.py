@@ -260,7 +260,8 @@ class SimulatedWorld(ExitStack):
                 return
             self.managed.declared[shape.name] = build
             code, output = self.command("deploy", shape.name, reference_of(shape, build), "--reason", "a story")
-            if code and "try again later" in output:  # the person is told to try again
+            invalid = "invalid_entry" in self.managed.applications[shape.name].faults
+            if code and ("try again later" in output or invalid):  # the person is told that nothing was released
                 return
         for name in self.story.application(shape.name):
             if name == shape.name or not self.twin.applications[name].faults & {"stop", "pause", "remove"}:

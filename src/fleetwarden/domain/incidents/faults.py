@@ -586,7 +586,7 @@ def _against_rollback(
         return "It goes back only with the other services of its release", [remedies.inspect(name)]
     if any(each.request.evidence.facts.get(DATABASE_UNAVAILABLE) for each in _approvals(situation)):
         first = remedies.inspect(name, "It is kept if it recovers and passes a watch. Read its logs")
-        return "Its database was unavailable, and the earlier revision may not work with its data", [first, *steps]
+        return "Its output shows a database outage, and the earlier revision may not fit its data", [first, *steps]
     if _is_on_probation(release, observed):
         first = remedies.inspect(name, "It is kept if it passes another watch. Read its logs")
         state = "serves" if observed.ready else "is starting"

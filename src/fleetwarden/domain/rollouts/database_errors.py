@@ -18,11 +18,15 @@ _OF_SERVER = re.compile(
 )
 _UNREACHABLE = re.compile(
     r"(?i)could not translate host name|can't (connect to (mysql )?server|reach database server)"
-    r"|unknown (mysql )?server host|communications link failure|getaddrinfo (enotfound|eai_again)"
-    r"|failure in name resolution|name or service not known|no such host|UnknownHostException"
+    r"|unknown (mysql )?server host|communications link failure"
 )
-_PORT = re.compile(r"(?i)((?<!pid):|port |', )(5432|6432|3306|1433|27017|6379)\b")
-_NO_ANSWER = re.compile(r"(?i)refused|timed out|timeout|no route|unreachable|connect call failed")
+_DATABASE = re.compile(
+    r"(?i)(:|port |', )(5432|6432|3306|1433|27017|6379)\b|(?<![a-z])db\b|database|postgres|mysql|maria|mongo"
+)
+_NO_ANSWER = re.compile(
+    r"(?i)connection refused|ECONNREFUSED|\d refused|connect(ion)? (timed out|timeout|call failed)|i/o timeout|no route"
+    r"|getaddrinfo E|failure in name resolution|name or service not known|no such host|UnknownHostException"
+)
 _LOOPBACK = re.compile(r"localhost|127\.0\.0\.1\b|::1\b")  # a default that shows a release's missing setting
 
 
@@ -31,4 +35,4 @@ def shows_database_outage(lines: Iterable[str]) -> bool:
 
 
 def _is_unreachable(line: str) -> bool:
-    return bool(_UNREACHABLE.search(line) or (_PORT.search(line) and _NO_ANSWER.search(line)))
+    return bool(_UNREACHABLE.search(line) or (_DATABASE.search(line) and _NO_ANSWER.search(line)))

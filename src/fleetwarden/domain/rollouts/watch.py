@@ -433,7 +433,7 @@ def verdict(watch: DeployWatch, now: Micros, checks: Sequence[SignalCheck] = ())
         return _interrupted(f"no replica was known to be ready when the watch ended ({watch.probes[-1].detail})")
     troubled = watch.findings.excused or 2 * watch.healthy < watch.made
     if now < watch.grace_until and troubled:  # its own failures would have been excused
-        return _interrupted("a dependency kept failing until the watch ended")
+        return _interrupted("its failures fell into the outage of a dependency, or the time to recover from it")
     if watch.kind == RECOVERY and watch.findings.excused:
         return _interrupted("it crashed again, perhaps because a dependency failed")
     if silent := [check.signal for check in checks if check.signal not in watch.judged]:

@@ -292,7 +292,7 @@ class Container(Record):
             return "its health check has never passed, so the plane may be unable to reach it"
         if self.state != "exited" or cause is not ExitCause.EXITED:
             return ""
-        if not self.exit_code:
+        if not (self.exit_code or self.start_error):
             return f"it exited with code 0 (if it is meant to end, label it {labels.JOB}=true)"
         if self.restart_count >= self.retries_max > 0:
             return f"its restart policy has used its {self.retries_max} retries"

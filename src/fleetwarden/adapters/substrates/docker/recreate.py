@@ -219,8 +219,11 @@ def complete(operation: Operation, new: Container, old: Container | None) -> Non
         operation.write(f"/containers/{old.id}", method="DELETE")
 
 
-def resolve(operation: Operation, replica: Replica) -> None:
-    """Complete an interrupted replacement if the new container is healthy; otherwise revert it."""
+def resolve(operation: Operation, replica: Replica, *, replaced_next: bool = False) -> None:
+    """Complete an interrupted replacement if the new container is healthy; otherwise revert it.
+
+    An old container that is `replaced_next` is not started, since it would be stopped in the middle of its start.
+    """
     assert replica.leftover is not None
     new, old = replica.container, replica.leftover
     if new.labels.get(labels.REPLACES) != old.id:
@@ -228,7 +231,10 @@ def resolve(operation: Operation, replica: Replica) -> None:
     if healthy := new.serving and not (new.restart_count or old.serving):
         complete(operation, new, old)
     else:
-        revert(operation, old.id, new.id, restart=replica.status is not InstanceStatus.UNKNOWN)
+        wanted = replica.status is not InstanceStatus.UNKNOWN
+        revert(operation, old.id, new.id, restart=wanted and not replaced_next)
+        if wanted and replaced_next and not old.alive:  # a repair starts it if that replacement does not happen
+            operation.endpoint.state.update(old.id, own_cause=ExitCause.INTERRUPTED)
     operation.completed.append(f"{'completed' if healthy else 'reverted'} the replacement of {replica.name}")
 
 

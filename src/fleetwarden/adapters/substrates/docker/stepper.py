@@ -474,7 +474,8 @@ class _Steps:
     def _restore(self, replica: Found, old: Container | None, new: Container | None) -> None:
         halt = self._rollout.halt
         if new is None and replica.leftover is not None:
-            recreate.resolve(self.operation, replica)
+            next_one = self._rollout.release and halt is None and self._kind == Kind.DEPLOY
+            recreate.resolve(self.operation, replica, replaced_next=next_one and replica.container.has_volume)
         elif old is not None and new is None:
             recreate.reinstate(self.operation, old)
         elif old is not None and new is not None:
