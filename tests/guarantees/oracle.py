@@ -398,7 +398,8 @@ class Oracle:
             on_trial = release or {each["kind"] for each in recent} == {
                 "rollback_service"
             }  # also once it has been ready
-            keeps_crashing = on_trial and sum(run.started_at < stop.started_at for run in earlier) > replicas
+            sampled = sum(run.started_at < stop.started_at for run in earlier)
+            keeps_crashing = on_trial and (sampled > replicas or stop.crashes > max(replicas, 1))
             keeps_crashing = keeps_crashing and age_s < 2 * self._longest_run_s(stop) + self._lag_s
             protected = (shape.volume or (release and self.story.may_hold_data(shape))) and not keeps_crashing
             visible = any(_time(each["finished_at"]) > stop.started_at for each in recent)  # else Swarm acted late
@@ -695,6 +696,9 @@ class Oracle:
         held = (
             behind and (frozen or blind or unexplained or "deploy" in asks or (jobs and self._awaits_deploy()))
         ) or (restarted and unrepaired)
+        unpulled = behind and "registry_outage" in self._kinds("")  # the twin pulled just before
+        offered = (step["kind"] for each in self._open_incidents() for step in each["next_steps"][:1])
+        held = held or (unpulled and "rollback" in asks and "rollback_service" in offered)
         # How many old tasks a failing update spares depends on its timing.
         chance = self.story.platform == SWARM and not behind
         chance = chance and all(each["source"] == "operator" for each in actions if each["target"] in names)

@@ -42,6 +42,7 @@ class Interruption:
     phase: str
     build: Build
     started_at: float
+    crashes: int = 0  # of its build within the last 10 s, in runs that may be too brief for a sample
 
 
 class World(Protocol):

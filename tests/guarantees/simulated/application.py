@@ -55,7 +55,9 @@ class Process:
             orphaned = application.needed is not None and "remove" in application.needed.faults
             failed = math.isinf(self.ready_at) or (math.isfinite(self.ends_at) and not self.recycles) or orphaned
             phase = "failed" if failed else "serving" if self.ready_at <= now else "starting"
-            application.log.append(Interruption(now, application.shape.name, phase, self.build, self.started_at))
+            crashes = sum(build == self.build and now - 10 < at <= self.started_at for build, at in application.crashes)
+            stop = Interruption(now, application.shape.name, phase, self.build, self.started_at, crashes)
+            application.log.append(stop)
         self.exit(0)
 
 
@@ -65,6 +67,7 @@ class Application:
         self.owner, self.jobs = owner or self, []  # of its schema; the builds that it has run as a job
         self.processes, self.schema, self.failure = [], 0, "crash"
         self.work_s = 0  # a migration or recovery, which begins again in each run until one completes it
+        self.crashes = []  # the build and the end of each start that fails
         self.spoilt = False  # by a start during the current restore
         self.faults = set()  # the kinds of the events that last
 
@@ -99,6 +102,7 @@ class Application:
         ready_at = math.inf if behaviour in NEVER_SERVE else now + BOOT_S + self.work_s
         lives_s, code = EXITS.get(behaviour, (math.inf, 0))
         self.processes.append(Process(self, build, now, ready_at, now + lives_s, code, lacks_dependency=alone))
+        self.crashes += [(build, now + lives_s)] * (behaviour == "crash")
         if "recycling" in self.faults:
             self.processes[-1].recycle()
         return self.processes[-1]

@@ -24,7 +24,7 @@ WEB = Service(name="web", substrate_spec=DockerSpec(project="shop", service="web
 
 
 class Process:
-    alive = True
+    alive, lacks_dependency = True, False
 
     def __init__(self, started_at):
         self.started_at, self.code = started_at, 0
