@@ -2,7 +2,6 @@
 
 import json
 import shutil
-import textwrap
 import threading
 from contextlib import ExitStack, closing
 from http.server import BaseHTTPRequestHandler, HTTPServer
@@ -13,7 +12,7 @@ import yaml
 
 from tests.acceptance.cli.world import eventually
 from tests.acceptance.containers.test_revisions import finished
-from tests.docker_rig import CONFIGURATION, IMAGE, ROOT
+from tests.docker_rig import CONFIGURATION, IMAGE
 from tests.registries import SERVES, login_file, real_registry
 from tests.trial.arms import proxied
 from tests.trial.load import Load
@@ -277,10 +276,15 @@ def test_labels_of_the_image_itself_are_not_settings(world, rig):
     assert world.json("updates", "check")["items"] == []
 
 
-def test_the_how_to_honours_watchtowers_labels_and_a_migration(world, rig, registry, tmp_path):
-    page = (ROOT / "docs/how-to/move-from-watchtower.md").read_text()
-    for name in ("fleet.yml", "policy.yml"):
-        world.write(name, textwrap.dedent(page.partition(f"    # {name}\n")[2].partition("\n\n")[0]))
+def test_selectors_on_watchtowers_labels_honour_them_and_a_migration(world, rig, registry, tmp_path):
+    selectors = [
+        {"from": "docker", "selector": f"{WATCHTOWER}.monitor-only=true", "follow": "digest", "mode": "observe"},
+        {"from": "docker", "selector": f"{WATCHTOWER}.enable=true", "follow": {"track": "digest", "interval_s": "1d"}},
+    ]
+    radius = {"max_targets": 20, "window_s": "1h"}
+    rule = {"kind": "deploy_service", "target": "*", "source": "follow", "tier": "auto_notify", "blast_radius": radius}
+    world.write("fleet.yml", json.dumps({"version": 1, "discover": selectors}))
+    world.write("policy.yml", json.dumps({"version": 1, "rules": [rule]}))
     images = {"told": "a", "left": "a", "taken": "b", "migrate": "c", "web": "c", "worker": "c"}
     labels = {"told": {"enable": "true", "monitor-only": "True"}, "left": {"enable": "False"}, "migrate": {}}
     services = {
