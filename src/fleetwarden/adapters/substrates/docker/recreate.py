@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, nullcontext, suppress
+from functools import partial
 
 from fleetwarden.adapters.substrates.docker import addresses, clone, hooks, labels
 from fleetwarden.adapters.substrates.docker.container import Container, ExitCause, platform_in
@@ -239,8 +240,12 @@ def resolve(operation: Operation, replica: Replica, *, replaced_next: bool = Fal
 
 
 def revert(operation: Operation, old_id: str, new_id: str, *, restart: bool) -> None:
-    """The new container is removed last: until then it marks the replacement as unfinished."""
+    """The new container is removed last: until then it marks the replacement as unfinished.
+
+    It is also removed if the old one cannot start, or Compose would start both, on the same volumes.
+    """
     old_body, new_body = _inspect(operation, old_id), _inspect(operation, new_id)
+    remove_new = partial(operation.write, f"/containers/{new_id}", method="DELETE", v=1)  # inherited volumes stay
     old, new = Container.from_inspection(old_body), Container.from_inspection(new_body)
     if new.alive:
         operation.end_run(new, ExitCause.INTERRUPTED)
@@ -252,10 +257,15 @@ def revert(operation: Operation, old_id: str, new_id: str, *, restart: bool) -> 
     if not restart and not old.alive:
         operation.endpoint.state.update(old_id, own_cause=ExitCause.STOPPED)
     elif not old.alive:
-        with _keeping(operation, old_body, addresses.inherited(new_body)):
-            operation.write(f"/containers/{old_id}/start")
+        try:
+            with _keeping(operation, old_body, addresses.inherited(new_body)):
+                operation.write(f"/containers/{old_id}/start")
+        except Refused:
+            if Container.from_inspection(_inspect(operation, old_id)).start_error:
+                remove_new()
+            raise
         operation.note(hooks.post_start(operation, old))
-    operation.write(f"/containers/{new_id}", method="DELETE", v=1)  # inherited volumes are mounted by name, and stay
+    remove_new()
 
 
 def set_restart_policy(operation: Operation, old: Container, name: str) -> None:
