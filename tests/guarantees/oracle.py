@@ -685,7 +685,8 @@ class Oracle:
         names = [shape.name, *self.story.dependencies(shape.name)]
         frozen = any(self._kinds(name) & {"freeze", "invalid_entry"} for name in names)
         behind, asks = any(map(self._is_behind_twin, names)), self.story.needs_approval
-        last = [each for each in self.story.events if each.service in names and each.kind not in ("vote", "rollout")]
+        of_plane = ("vote", "rollout", "invalid_entry", "freeze")  # the twin is not affected
+        last = [each for each in self.story.events if each.service in names and each.kind not in of_plane]
         restarted = last and last[-1].kind == "revert"
         unexplained = "power_cut" in self._kinds("", 0) and not all(self.story.shape(n).restart_policy for n in names)
         unexplained = unexplained or any(self._is_taken_for_job(self.story.shape(name)) for name in names)

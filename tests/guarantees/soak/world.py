@@ -8,6 +8,8 @@ from threading import Event
 
 import httpx2
 
+import httpx2
+
 from tests.guarantees import configuration
 from tests.guarantees.oracle import Finding
 from tests.guarantees.soak.fleets.docker import Compose, Swarm
@@ -126,8 +128,12 @@ class RealWorld(ExitStack):
         if not self._outages and self.now() > self._pushed_at + PUSH_S:
             self._pushed_at = self.now()
             for name, jobs in self._jobs.items():
-                if "invalid_entry" not in self.managed.control.faults[name]:
+                try:
                     self.plane.push(jobs, name)
+                except httpx2.HTTPStatusError as error:  # also between a correction of the entry and its reload
+                    mistyped = any((each.kind, each.service) == ("invalid_entry", name) for each in self.story.events)
+                    if not (mistyped and error.response.status_code == 409):
+                        raise
         self._changed.wait(min(POLL_S, until - self.now()))
         self._changed.clear()
         self.managed.observe()
