@@ -179,3 +179,20 @@ def test_a_container_in_the_shard_of_another_host_is_repaired_on_its_own(shared)
     tick("host_observer", "fleet_reconciler", "action_executor")
     assert fakes["h1"].instances(name) == {0: True}
     assert not [entry for entry in fakes["h2"].log if entry.what == "called"]
+
+
+def test_an_engine_without_changes_is_listed_once_a_minute(site):
+    site.engines["h1", "a"] = {"web": "one"}
+    source = site.start().configuration
+
+    def containers_after(seconds, unchanged_s):
+        site.clock.advance(seconds)
+        source.unchanged_s = lambda *_: unchanged_s
+        source._query()
+        return {each.spec.container for each in source.current().fleet.services.values()}
+
+    site.engines["h1", "a"] = {"web": "unheard"}
+    assert containers_after(55, unchanged_s=600) == {"one"}
+    assert containers_after(10, unchanged_s=610) == {"unheard"}
+    site.engines["h1", "a"] = {"web": "heard"}
+    assert containers_after(5, unchanged_s=3) == {"heard"}

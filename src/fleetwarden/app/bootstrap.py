@@ -360,6 +360,7 @@ class Plane:
         self._build_worker()
         if isinstance(self.configuration, SelectedConfiguration):
             self.configuration.observed = self.sightings.last
+            self.configuration.unchanged_s = self._substrates.unchanged_s
         self.checkpoints = CheckpointFile(settings.fleet_data_dir)
         self.sealer = Sealer(store, self.checkpoints)
         self.loop: Loop = Loop(

@@ -26,6 +26,7 @@ from fleetwarden.ports.updates import ImageChange
 
 __all__ = [
     "Advice",
+    "ChangeWatcher",
     "Discoverer",
     "Discovery",
     "ImageChange",
@@ -157,6 +158,14 @@ class ImagePlanner(Protocol):
 
         It is called often, so it must be quick when there is none. Raises FleetError.
         """
+
+
+@runtime_checkable
+class ChangeWatcher(Protocol):
+    """Optional part of a `Substrate` that hears of changes, so that discovery is repeated less often without any."""
+
+    def unchanged_s(self, source: str, options: Mapping[str, str], /) -> float:
+        """For how long the workloads of a `Discoverer.discover` call have not changed, or 0 if that is unknown."""
 
 
 @runtime_checkable

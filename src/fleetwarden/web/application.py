@@ -13,9 +13,10 @@ from starlette.exceptions import HTTPException
 import fleetwarden
 from fleetwarden.domain.errors import FleetError
 from fleetwarden.web.api.auth import caller_of
-from fleetwarden.web.api.context import BODY_LIMIT_BYTES, BODY_TIMEOUT_S, ServedPlane, Serving, root_of
-from fleetwarden.web.api.errors import answer_to_error, answer_to_http_exception, answer_to_invalid_parameter
+from fleetwarden.web.api.context import BODY_LIMIT_BYTES, BODY_TIMEOUT_S, PREFIX, ServedPlane, Serving, root_of
+from fleetwarden.web.api.errors import answer_to_error
 from fleetwarden.web.api.event_batcher import EventBatcher
+from fleetwarden.web.api.router_errors import answer_to_http_exception, answer_to_invalid_parameter
 from fleetwarden.web.console import live, pages, routes, sso
 from fleetwarden.web.openapi import document
 from fleetwarden.web.routes import (
@@ -51,7 +52,6 @@ from fleetwarden.web.transport.subpath import SubPath
 
 __all__ = ["OPENAPI_URL", "PREFIX", "create_app"]
 
-PREFIX = "/api/fleet"
 OPENAPI_URL = "/api/openapi.json"
 API = (
     services.router,

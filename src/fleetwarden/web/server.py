@@ -22,10 +22,10 @@ import uvicorn
 from starlette.types import ASGIApp
 
 from fleetwarden.domain.errors import Misconfigured
-from fleetwarden.web.api.context import ServedPlane, root_of
-from fleetwarden.web.application import PREFIX, create_app
+from fleetwarden.web.api.context import PREFIX, ServedPlane, root_of
 from fleetwarden.web.transport.bulkheads import Bulkheads, reserve_threads
 from fleetwarden.web.transport.drain import TakesTheRest
+from fleetwarden.web.transport.on_demand import OnDemand
 from fleetwarden.web.transport.protocol import Wire, reserve_descriptors
 from fleetwarden.web.transport.proxy import BehindProxy
 
@@ -114,20 +114,29 @@ def serve(
     on_shutdown: Callable[[], None] = lambda: None,
     ends: threading.Event | None = None,
     beyond: Beyond = Beyond(),  # noqa: B008 -- it cannot be changed
+    on_demand: bool = False,
 ) -> None:
     """Serve `plane` until SIGINT, SIGTERM, `POST /shutdown` or `ends`, then drain requests for up to 10 s.
 
     `on_ready` receives the URL once it is serving. `on_shutdown` is called once, when shutdown begins. On the main
     thread, signal handlers are installed and later restored without re-raising, so the caller can stop the plane. A
     second SIGINT skips draining. Raises Misconfigured like `bind`, before serving anything.
+
+    `on_demand` loads the routes at their first use, so the installed package must not change meanwhile.
     """
-    listening = bind(host, port, beyond)
+    listening, ends = bind(host, port, beyond), ends or threading.Event()
     with contextlib.closing(listening):
-        _Server(plane, listening, on_ready, on_shutdown, ends or threading.Event(), beyond).run(sockets=[listening])
+        app = _application(plane, ends, beyond, on_demand=on_demand)
+        _Server(app, listening, on_ready, on_shutdown, ends, beyond).run(sockets=[listening])
 
 
-def _application(plane: ServedPlane, ends: threading.Event, beyond: Beyond) -> ASGIApp:
-    app: ASGIApp = TakesTheRest(Bulkheads(create_app(plane, on_shutdown=ends.set), PREFIX, root_of(plane)))
+def _application(plane: ServedPlane, ends: threading.Event, beyond: Beyond, *, on_demand: bool) -> ASGIApp:
+    def load() -> ASGIApp:
+        from fleetwarden.web.application import create_app
+
+        return create_app(plane, on_shutdown=ends.set)
+
+    app: ASGIApp = TakesTheRest(Bulkheads(OnDemand(plane, load) if on_demand else load(), PREFIX, root_of(plane)))
     if not beyond.proxy:
         return app
     return BehindProxy(app, [ipaddress.ip_network(network, strict=False) for network in beyond.proxy])
@@ -138,7 +147,7 @@ class _Server(uvicorn.Server):
 
     def __init__(
         self,
-        plane: ServedPlane,
+        app: ASGIApp,
         listening: socket.socket,
         on_ready: Callable[[str], None],
         on_shutdown: Callable[[], None],
@@ -150,7 +159,7 @@ class _Server(uvicorn.Server):
         self._on_shutdown = on_shutdown
         self._ends = ends
         config = uvicorn.Config(
-            _application(plane, ends, beyond),
+            app,
             ssl_certfile=beyond.certificate,
             ssl_keyfile=beyond.key,
             loop="asyncio",

@@ -67,8 +67,8 @@ def test_unlabelled_containers_are_managed_unless_they_are_casual_or_were_stoppe
     variables = {"FLEET_AUTO": "heal", "FLEET_UNLABELLED": "heal", "FLEET_HTTP_TLS_SELF_SIGNED": "true"}
     assert bare.run("init", "unused", "--from", "docker", "--by-label", "--follow", "minor").code == 2
     plane = bare.up("--from", "docker", until="Heals", **variables)
+    assert bare.shell(f"{sys.executable} -m fleetwarden._ready").code == 0  # before the API is loaded
     assert {service["name"] for service in bare.json("status")["services"]} == {"a-web", "server"}
-    assert bare.shell(f"{sys.executable} -m fleetwarden._ready").code == 0
     rig.crash(web)
     eventually(lambda: bare.json("executions")["items"] and rig.inspect(".State.Status", web) == ["running"])
     assert plane.ends(signal.SIGTERM) == 0

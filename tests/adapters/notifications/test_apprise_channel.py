@@ -204,3 +204,22 @@ def test_a_hung_notifier_is_not_called_again_until_it_returns() -> None:
     assert notifier._hanging is not None
     assert notifier._hanging.done.wait(30)
     assert DeadlineNotifier(SystemClock(), inner, bound_s=30).notify(notice)
+
+
+@pytest.mark.parametrize(
+    "url",
+    [
+        "ntfy://user:pass@localhost:8080/topic?priority=low&tags=a,b",
+        "ntfys://localhost/topic",
+        "gotifys://localhost/path/abcdefghijklmno",
+        "discord://123456789012345678/" + "t" * 64,
+        "slack://T1JJ3T3L2/A1BRTD4JD/TIiajkdnlazkcOXrIdevi7FQ/#ops",
+        "tgram://123456789:abcdefg_hijklmnop/42",
+        "pover://" + "u" * 30 + "@" + "t" * 30,
+        "mailtos://user:pass@localhost?to=ops@example.org&from=plane@example.org",
+    ],
+)
+def test_a_plugin_that_is_loaded_alone_reads_its_url_as_apprise_does(url):
+    library = apprise_channel._library()
+    options, plugin = apprise_channel._parse_alone(library, url)
+    assert (options, plugin.url()) == (library.plugins.url_to_dict(url), library.Apprise.instantiate(url).url())

@@ -8,8 +8,6 @@ from threading import Event
 
 import httpx2
 
-import httpx2
-
 from tests.guarantees import configuration
 from tests.guarantees.oracle import Finding
 from tests.guarantees.soak.fleets.docker import Compose, Swarm

@@ -1,9 +1,15 @@
-"""A self-signed TLS certificate for the console, which lasts from one start to the next."""
+"""A self-signed TLS certificate for the console, which lasts from one start to the next.
+
+    python -m fleetwarden.adapters.files.certificate FILE NOW HOST...
+
+A plane runs this as a program, so that it does not keep the cryptography library in memory.
+"""
 
 from __future__ import annotations
 
 import ipaddress
 import os
+import sys
 from collections.abc import Collection
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
@@ -63,3 +69,10 @@ def _name(host: str) -> x509.GeneralName:
 
 def _fingerprint(certificate: x509.Certificate) -> str:
     return certificate.fingerprint(hashes.SHA256()).hex(":").upper()
+
+
+if __name__ == "__main__":
+    try:
+        sys.stdout.write(ensure_certificate(Path(sys.argv[1]), sys.argv[3:], int(sys.argv[2])))
+    except Misconfigured as error:
+        sys.exit(str(error))

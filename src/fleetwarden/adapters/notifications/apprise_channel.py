@@ -12,6 +12,7 @@ import logging
 import re
 import threading
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import Any, ClassVar, Self
 
 from fleetwarden.adapters.notifications import pagers
@@ -28,6 +29,15 @@ SAID_MAX = 300  # characters of Apprise log output
 _TYPES: Mapping[str, str] = {"critical": "failure", "error": "failure", "warning": "warning", "info": "info"}
 _LIBRARY = "apprise"
 _NTFY = "NotifyNtfy"
+_COMMON = {  # scheme: module and class
+    "discord": ("discord", "NotifyDiscord"),
+    "gotify": ("gotify", "NotifyGotify"),
+    "mailto": ("email", "NotifyEmail"),
+    "ntfy": ("ntfy", _NTFY),
+    "pover": ("pushover", "NotifyPushover"),
+    "slack": ("slack", "NotifySlack"),
+    "tgram": ("telegram", "NotifyTelegram"),
+}
 _NTFY_BYTES_MAX = 4000  # the server turns a message of 4096 bytes into an attachment
 _TITLE_JOINT = 8  # characters that a service puts between title and body
 _REJECTED = re.compile(rf"error=(?:{'|'.join(map(str, REJECTIONS))})")
@@ -54,6 +64,19 @@ def _library() -> Any:
     return found
 
 
+def _parse_alone(library: Any, url: str) -> tuple[dict[str, Any], Any] | None:
+    """The options and plugin of a valid URL of a common service. Apprise would load all its plugins, 25 MiB in all."""
+    scheme = url.partition("://")[0]
+    if not (known := _COMMON.get(scheme) or _COMMON.get(scheme.removesuffix("s"))):
+        return None
+    with suppress(Exception):  # Apprise then reports what is wrong
+        service = getattr(importlib.import_module(f"{_LIBRARY}.plugins.{known[0]}"), known[1])
+        if scheme in service.schemas(service) and service.enabled:
+            escaped = url.replace("/#", "/%23")
+            return service.parse_url(escaped), service(**service.parse_url(escaped), asset=library.AppriseAsset())
+    return None
+
+
 class AppriseService:
     """A target whose URL Apprise has parsed into `options` and a `plugin`. It sends one message."""
 
@@ -74,13 +97,13 @@ class AppriseService:
         """Raises Misconfigured if Apprise is missing or cannot use the URL."""
         library = _library()
         with _Listening(library) as captured:
-            plugin = library.Apprise.instantiate(url)
+            options, plugin = _parse_alone(library, url) or (None, library.Apprise.instantiate(url))
             if plugin is None:
                 raise Misconfigured(
                     f"the address of {name} is not a URL that apprise supports{captured.detail(url)}; write it as "
                     "Apprise documents for that service, or as https://HOST/PATH for a webhook"
                 )
-        options = library.plugins.url_to_dict(url)
+        options = options or library.plugins.url_to_dict(url)
         return cls(name, url, {**options, "tags": library.utils.parse.parse_list(options.get("tags"))}, plugin)
 
     @property

@@ -21,6 +21,7 @@ from fleetwarden.domain.fleet import Service
 from fleetwarden.ports.actuation import FleetActuator, Stepper
 from fleetwarden.ports.evidence import EvidenceSource
 from fleetwarden.ports.substrates import (
+    ChangeWatcher,
     ImageChange,
     ImageKeeper,
     ImagePlanner,
@@ -37,8 +38,9 @@ log = structlog.get_logger(__name__)
 
 
 class Substrates:
-    """Opens every known substrate.  `on_change` is called with a service's name when a replica may have failed.
+    """Opens every substrate that the configuration can use.
 
+    `on_change` is called with a service's name when a replica may have failed.
     `actuators` holds only substrates that may act; `fallbacks` says why others do not.
     """
 
@@ -47,6 +49,8 @@ class Substrates:
         self._open: dict[str, Substrate] = {}
         self.actuators: dict[str, FleetActuator] = {}
         for name, provider in providers(self.fallbacks.append).items():
+            if settings.generated and name not in settings.fleet_actuator:
+                continue
             context = SubstrateContext(
                 clock=clock,
                 fleet_id=fleet_id,
@@ -80,6 +84,11 @@ class Substrates:
     def unmanaged(self, known: Collection[str]) -> Mapping[str, int]:
         """Count the live replicas of services that are no longer in the registry."""
         return {name: count for substrate in self._open.values() for name, count in substrate.unmanaged(known).items()}
+
+    def unchanged_s(self, source: str, options: Mapping[str, str]) -> float:
+        """See `ChangeWatcher`."""
+        watchers = (each for each in self._open.values() if isinstance(each, ChangeWatcher))
+        return max((each.unchanged_s(source, options) for each in watchers), default=0.0)
 
     def image_changes(self, verified: Service) -> Iterator[ImageChange]:
         """See `ImagePlanner`. Only substrates that may act are asked."""

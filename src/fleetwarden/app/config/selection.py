@@ -12,7 +12,7 @@ from typing import NamedTuple
 import msgspec
 
 from fleetwarden.adapters.files import yaml_tree
-from fleetwarden.app.config.discover import discover
+from fleetwarden.app.config.discover import Discovered, discover
 from fleetwarden.app.plugins.substrates import providers
 from fleetwarden.controllers.cluster.catalog import StoredCatalog
 from fleetwarden.domain.errors import FleetError, Problem
@@ -29,6 +29,8 @@ __all__ = ["SelectedConfiguration"]
 _GENERATED_NAME = re.compile(r"[a-z]+_[a-z]+\d?")
 VANISHED_KEPT = 86_400 * SECOND
 POLL_S = 5.0
+SETTLED_S = 70.0  # after a change; until then a result also depends on how recent that is
+REUSED_S = 60.0  # at most, in case a change went unheard
 WAIT_S = 1.0  # a slower query finishes in the background, so that it cannot delay a policy reload
 
 
@@ -68,6 +70,8 @@ class SelectedConfiguration:
         self._selected: set[str] = set()
         self._changed = False
         self.observed: Callable[[], Mapping[str, ObservedService]] = dict
+        self.unchanged_s: Callable[[str, Mapping[str, str]], float] = lambda *_: 0.0  # see `ChangeWatcher`
+        self._discovered: dict[str, tuple[float, Discovered]] = {}  # by selector, with the time of its query
         self._failed: Mapping[str, Micros] = {}  # since when, of the services that were failing at the start
         if store is not None and self._stored is not None and (selectors := self._merged.fleet.selectors):
             with suppress(FleetError):
@@ -123,9 +127,18 @@ class SelectedConfiguration:
             if results != self._results:
                 self._results, self._changed = results, True
 
-    def _list(self, selector: Selector) -> Listing:
+    def _discover(self, selector: Selector) -> Discovered:
+        """Listing an engine's containers is most of an idle plane's work, so it is not repeated without a change."""
         source, options = selector.query
-        discovered = discover(source, self._environment, **dict(options))
+        key, now = key_of(selector), self._clock.monotonic()
+        at, discovered = self._discovered.pop(key, (now, None))
+        if discovered is None or now - at > min(REUSED_S, self.unchanged_s(source, dict(options)) - SETTLED_S):
+            at, discovered = now, discover(source, self._environment, **dict(options))
+        self._discovered[key] = at, discovered
+        return discovered
+
+    def _list(self, selector: Selector) -> Listing:
+        discovered = self._discover(selector)
         found, substrate, entries = discovered.found, discovered.substrate, {}
         key = key_of(selector)
         known = {

@@ -8,6 +8,8 @@ from __future__ import annotations
 
 import contextlib
 import os
+import subprocess
+import sys
 from collections.abc import Callable
 from pathlib import Path
 from urllib.parse import urlsplit
@@ -157,10 +159,14 @@ def keep_self_signed(settings: Settings, clock: Clock) -> str:
     """Make or renew the self-signed certificate, if one is wanted, and return its fingerprint."""
     if not settings.fleet_http_tls_self_signed:
         return ""
-    from fleetwarden.adapters.files.certificate import ensure_certificate
-
     hosts = filter(None, (urlsplit(settings.fleet_public_url or "").hostname, "localhost", "127.0.0.1"))
-    return ensure_certificate(settings.certificate_file, list(hosts), clock.now())
+    program = sys.executable, "-P", "-m", "fleetwarden.adapters.files.certificate"
+    command = [*program, str(settings.certificate_file), str(clock.now()), *hosts]
+    done = subprocess.run(command, input="", capture_output=True, text=True, check=False)  # noqa: S603 -- our own
+    if done.returncode:
+        reason = done.stderr.strip().rpartition("\n")[2] or f"exit code {done.returncode}"
+        raise Misconfigured(f"the self-signed certificate cannot be made: {reason}")
+    return done.stdout
 
 
 def ledger_key_file(settings: Settings) -> Path:

@@ -7,6 +7,7 @@ second exits immediately, which is safe because recovery does not depend on a cl
 from __future__ import annotations
 
 import gc
+import importlib
 import os
 import signal
 import sys
@@ -59,6 +60,7 @@ def up(
     ] = None,
 ) -> None:
     """Run the control plane in the foreground."""
+    _import_without_extras()
     if source is not None:
         from_labels.prepare(call, source)
     elif call.settings.generated:
@@ -70,6 +72,18 @@ def up(
     keep = f"; {counted(left, 'service')} keep{'s' if left == 1 else ''} running" if left else ""
     stops = f", {call.command('down --services')} stops {'it' if left == 1 else 'them'}" if left else ""
     call.progress(f"the plane has ended{keep}{stops}")
+
+
+def _import_without_extras() -> None:
+    """Where they are installed, these libraries load terminal colours, a reloader and greenlets, all unused here."""
+    hidden = [name for name in ("rich", "watchfiles", "greenlet") if name not in sys.modules]
+    sys.modules.update(dict.fromkeys(hidden))  # type: ignore[arg-type]  # None makes an import fail
+    try:
+        for library in ("structlog", "httpx2", "uvicorn"):
+            importlib.import_module(library)
+    finally:
+        for name in hidden:
+            del sys.modules[name]
 
 
 def run_plane(call: Call, port: int | None) -> int:
@@ -246,6 +260,7 @@ class _Serving:
                     settings.fleet_http_tls_key_file,
                     settings.fleet_http_proxy or (),
                 ),
+                on_demand=settings.generated,
             )
         except BaseException as error:  # noqa: BLE001  handed to the main thread, which says it
             self.error = error

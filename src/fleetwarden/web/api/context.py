@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import Protocol
 from urllib.parse import urlsplit
 
-from fastapi import Request
+from starlette.requests import Request
 
 from fleetwarden.app.actions.administration import Administration
 from fleetwarden.app.actions.approvals import ApprovalOperations
@@ -43,8 +43,9 @@ from fleetwarden.app.notifications.operations import NotificationOperations
 from fleetwarden.app.storage.operations import EpochOperations
 from fleetwarden.ports.system import Clock
 
-__all__ = ["BODY_LIMIT_BYTES", "ServedPlane", "Serving", "plane_of", "root_of", "serving"]
+__all__ = ["BODY_LIMIT_BYTES", "PREFIX", "ServedPlane", "Serving", "plane_of", "root_of", "serving"]
 
+PREFIX = "/api/fleet"
 BODY_LIMIT_BYTES = 256 * 1024
 BODY_TIMEOUT_S = 30.0
 

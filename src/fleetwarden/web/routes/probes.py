@@ -1,4 +1,4 @@
-"""Liveness and readiness probes. They need no token and report only status and stalled components."""
+"""Liveness and readiness probes. They need no token."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from pydantic import BaseModel
 from starlette.responses import Response
 
 from fleetwarden.web.api.auth import Plane
-from fleetwarden.web.api.responses import answer
+from fleetwarden.web.api.probes import liveness, readiness
 
 __all__ = ["router"]
 
@@ -30,12 +30,10 @@ class Ready(BaseModel):
 @router.get("/livez", response_model=Alive)
 async def is_alive() -> Response:
     """Liveness probe: the process responds."""
-    return answer({"status": "alive"})
+    return liveness()
 
 
 @router.get("/readyz", response_model=Ready, responses={503: {"model": Ready}})
 def is_ready(plane: Plane) -> Response:
     """Readiness probe: the store, policy and registry are readable."""
-    ready = plane.fleet.ready()
-    status = "ready" if ready else "not ready"
-    return answer({"status": status, "stalled": plane.diagnosis.stalled()}, 200 if ready else 503)
+    return readiness(plane)

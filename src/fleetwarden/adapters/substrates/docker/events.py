@@ -29,7 +29,7 @@ __all__ = ["EventWatcher"]
 
 log = structlog.get_logger(__name__)
 RECONNECT_S = 1.0
-_ACTIONS = ("start", "kill", "stop", "die", "destroy", "update", "unpause", "health_status")
+_ACTIONS = ("start", "kill", "stop", "die", "destroy", "update", "unpause", "health_status", "create", "rename")
 _SIGINT, _SIGKILL = "2", "9"
 
 
@@ -49,6 +49,13 @@ class EventWatcher:
         self._thread: Thread | None = None
         self._cancel: Callable[[], None] = lambda: None
         self._services: dict[str, str] = {}  # by selector
+        self._connected = False
+        self._last_event_ns, self._changed_s = 0, monotonic()
+
+    @property
+    def unchanged_s(self) -> float:
+        """For how long no container is known to have changed, other than in its health."""
+        return monotonic() - self._changed_s if self._connected else 0.0
 
     def watch(self, services: Mapping[str, str]) -> None:
         """Report changes of these services, given by selector."""
@@ -106,6 +113,7 @@ class EventWatcher:
 
     def _resync(self, *, connected: bool) -> None:
         self._inventory.reset(caching=connected)
+        self._connected = connected
         if self._attempted.is_set() and not self._closed.is_set():
             for service in self._services.values():
                 self._on_change(service)
@@ -114,6 +122,8 @@ class EventWatcher:
         action, container_id, attributes = event["Action"], event["Actor"]["ID"], event["Actor"]["Attributes"]
         at, history = event["timeNano"] // 1000, self._state.history(container_id)
         self._inventory.invalidate(container_id)
+        if event["timeNano"] > self._last_event_ns and not action.startswith("health_status"):  # not a replay
+            self._last_event_ns, self._changed_s = event["timeNano"], monotonic()
         if SWARM_SERVICE in attributes:  # Swarm replaces its own tasks
             return
         if action == "destroy":

@@ -85,6 +85,12 @@ class DockerFleetObserver:
                 self._restore_points[self._endpoints[key]] = RestorePoints(self._endpoints[key])
             return self._endpoints[key]
 
+    def unchanged_s(self, address: str) -> float:
+        """See `EventWatcher.unchanged_s`. It is 0 for an engine on which nothing is observed."""
+        with self._lock:
+            known = (each for (at, _), each in self._endpoints.items() if at == address)
+            return min((each.events.unchanged_s for each in known), default=0.0)
+
     def batches(self, services: Sequence[Service]) -> list[list[Service]]:
         """The served services, grouped by the bulk read that covers them."""
         groups: dict[object, list[Service]] = {}

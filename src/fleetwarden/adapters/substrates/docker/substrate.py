@@ -11,7 +11,7 @@ from fleetwarden.adapters.substrates.docker.engine import EngineError, require_s
 from fleetwarden.adapters.substrates.docker.followed_images import REMOVE_S, old_image_removals, tag_move
 from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver
 from fleetwarden.adapters.substrates.docker.snapshot_volumes import snapshots
-from fleetwarden.adapters.substrates.docker.spec import CONTAINERS, spec_of
+from fleetwarden.adapters.substrates.docker.spec import CONTAINERS, LOCAL, spec_of
 from fleetwarden.adapters.substrates.docker.stepper import DockerStepper
 from fleetwarden.adapters.substrates.docker.usage import UsageMeter
 from fleetwarden.domain.actions import Kind, OutboxRecord
@@ -47,6 +47,9 @@ class DockerSubstrate:
 
     def replica_usage(self, service: Service) -> Usage:
         return self._console_meter.usage([service]).get(service.name, Usage())
+
+    def unchanged_s(self, source: str, options: Mapping[str, str]) -> float:
+        return self.observer.unchanged_s(options.get("endpoint", LOCAL)) if source == "docker" else 0.0
 
     def image_changes(self, verified: Service) -> Iterator[ImageChange]:
         spec = spec_of(verified)

@@ -7,7 +7,8 @@ each table's newest row, because SQLite would otherwise reuse its id.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from functools import cache
 from typing import Any, TypeAlias
 
 import sqlalchemy as sa
@@ -163,6 +164,7 @@ def _contains(column: sa.ColumnElement[str], part: sa.ColumnElement[str]) -> Con
     return sa.func.replace(column, part, sa.literal_column("''")) != column
 
 
+@cache
 def _sweeps() -> Sequence[Statement]:
     """Bounded deletes for the tables without a sequence number: stale pushed samples and replaced registry texts."""
     samples, texts, facts, journal = schema.pushed_samples, schema.texts, schema.facts, schema.journal
@@ -182,12 +184,14 @@ def _sweeps() -> Sequence[Statement]:
     )
 
 
-def _rules() -> Sequence[_Rule]:
+@cache
+def _rules() -> Mapping[str, _Rule]:
+    """By table. They take 2 MiB, and many planes never expire anything."""
     intents, journal, work, freezes = schema.intents, schema.journal, schema.work_items, schema.freezes
     moving = one_of(intents.c.state, "proposed", "intent_accepted", "recovery_pending", "executed", "observed")
     decided = (table.c.decision_seq for table in (_A, _O, schema.executions, intents))
     override_replaced = sa.or_(~one_of(journal.c.topic, "override"), _superseded(journal, "subject", "topic"))
-    return (
+    rules = (
         _ended(schema.reports, "at"),
         _ended(work, "updated_at", also=[one_of(work.c.state, "done", "dead")]),
         _Rule(
@@ -226,10 +230,9 @@ def _rules() -> Sequence[_Rule]:
         _Rule(_D, _obsolete(_D), _unreferenced(_D.c.seq, *decided)),
         _ended(journal, "at", "topic", also=[override_replaced]),
     )
+    return {rule.table.name: rule for rule in rules}
 
 
-_RULES = {rule.table.name: rule for rule in _rules()}
-_SWEEPS = _sweeps()
 _SEAL_AT = Statement(sa.select(*_S.c).where(_S.c.last == param("last")))
 _FIRST_SINCE = Statement(
     sa.select(*_S.c).where(_S.c.last > param("after"), _S.c.at >= param("at")).order_by(_S.c.last).limit(_number(1))
@@ -260,14 +263,14 @@ class StoredRetention:
         self._session.change(_DELETE_SEALS, last=seal.last)
 
     def tables(self) -> Sequence[str]:
-        return list(_RULES)
+        return list(_rules())
 
     def expired(self, table: str, before: Micros, *, after: int, limit: int) -> Sequence[int]:
         bounds = {"before": before, "archived_to": self._archived_to(), "after": after, "limit": limit}
-        return [seq for (seq,) in self._session.rows(_RULES[table].find, **bounds)]
+        return [seq for (seq,) in self._session.rows(_rules()[table].find, **bounds)]
 
     def delete(self, table: str, before: Micros, ids: Sequence[int]) -> int:
-        session, rule = self._session, _RULES[table]
+        session, rule = self._session, _rules()[table]
         bounds = {"before": before, "archived_to": self._archived_to()}
         confirmed = session.rows(rule.confirm, ids=session.array([str(seq) for seq in ids]), **bounds)
         for statement in rule.deletes:
@@ -275,4 +278,4 @@ class StoredRetention:
         return len(confirmed)
 
     def sweep(self, before: Micros, *, limit: int) -> int:
-        return sum(len(self._session.change(statement, before=before, limit=limit)) for statement in _SWEEPS)
+        return sum(len(self._session.change(statement, before=before, limit=limit)) for statement in _sweeps())

@@ -1,0 +1,20 @@
+"""The responses of the liveness and readiness probes, which report only status and stalled components."""
+
+from __future__ import annotations
+
+from starlette.responses import Response
+
+from fleetwarden.web.api.context import ServedPlane
+from fleetwarden.web.api.responses import answer
+
+__all__ = ["liveness", "readiness"]
+
+
+def liveness() -> Response:
+    return answer({"status": "alive"})
+
+
+def readiness(plane: ServedPlane) -> Response:
+    ready = plane.fleet.ready()
+    status = "ready" if ready else "not ready"
+    return answer({"status": status, "stalled": plane.diagnosis.stalled()}, 200 if ready else 503)
