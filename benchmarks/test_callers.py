@@ -9,7 +9,7 @@ from sys import getswitchinterval, setswitchinterval
 from threading import Event, Thread
 
 from benchmarks.test_acting import Took, act, ready
-from fleetwarden.cli.commands.up import SWITCH_S
+from fleetwarden.cli.commands.setup.up import SWITCH_S
 from fleetwarden.store.factory import open_store
 from fleetwarden.testing import FakeClock
 

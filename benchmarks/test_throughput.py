@@ -26,7 +26,7 @@ import pytest
 
 from benchmarks.test_acting import RAN, record_postgresql, record_sqlite, request_for
 from fleetwarden.adapters.system import SystemClock
-from fleetwarden.cli.commands.up import SWITCH_S
+from fleetwarden.cli.commands.setup.up import SWITCH_S
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.lifecycles import OutboxState

@@ -13,7 +13,7 @@ from time import perf_counter, process_time, sleep
 from fleetwarden.adapters.system import SystemClock
 from fleetwarden.app.bootstrap import Plane
 from fleetwarden.app.settings import load_settings
-from fleetwarden.cli.commands.up import SWITCH_S
+from fleetwarden.cli.commands.setup.up import SWITCH_S
 from fleetwarden.store.factory import open_store
 from fleetwarden.testing import FakeClock, FakeConfiguration, FakeSignals, FakeSubstrate, a_fleet, a_policy
 from tests.controllers.conftest import Bench

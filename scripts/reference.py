@@ -14,7 +14,7 @@ from fastapi.routing import APIRoute
 from pydantic.fields import FieldInfo
 
 from fleetwarden.app.settings import Settings
-from fleetwarden.cli.application import app
+from fleetwarden.cli import app
 from fleetwarden.domain.blocks import CAUSES
 from fleetwarden.web.application import API
 from fleetwarden.web.routes import events, external

@@ -10,7 +10,7 @@ import typer.main
 from msgspec.structs import replace
 
 from fleetwarden.app.auth.identity import Forbidden, local_admin
-from fleetwarden.cli.application import app
+from fleetwarden.cli import app
 from fleetwarden.controllers.updates.cleanup import ImageCleanup
 from fleetwarden.domain.actions import Outcome
 from fleetwarden.domain.errors import Refused, Retryable

@@ -9,7 +9,7 @@ import sys
 
 import pytest
 
-from fleetwarden.cli.commands import status
+from fleetwarden.cli.commands.inspection import status
 from fleetwarden.cli.entry import exit_code, explain_failure
 from fleetwarden.domain.errors import Conflict, Misconfigured, Problem, Retryable
 from fleetwarden.store.sqlite.lock import Ownership
@@ -23,6 +23,9 @@ def test_help_is_an_answer(shell: Shell) -> None:
     assert ran.code == 0
     for command in ("init", "up", "down", "status", "explain", "approvals", "freeze", "policy", "recover", "token"):
         assert f"\n  {command} " in ran.out
+    daily = ran.out.partition("\nEvery day:\n")
+    assert ":\n" not in daily[0].partition("\n")[2]  # no section precedes it
+    assert sum(line[2] != " " for line in daily[2].partition("\n\n")[0].splitlines()) == 10
 
 
 def test_a_command_prints_no_log_lines() -> None:

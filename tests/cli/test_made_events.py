@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from fleetwarden.cli.commands.events import SHAPES, _made
+from fleetwarden.cli.commands.alerts.events import SHAPES, _made
 from fleetwarden.events import normalise
 
 

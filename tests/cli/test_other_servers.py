@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 import typer.main
 
-from fleetwarden.cli.application import app
+from fleetwarden.cli import app
 from fleetwarden.cli.responses import required_fields
 from tests.cli.test_client import plane  # noqa: F401 -- a fixture
 

@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from fleetwarden import ledger_verifier
-from fleetwarden.adapters.substrates.docker.container import Container, ExitCause
 from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec
+from fleetwarden.adapters.substrates.docker.workloads.container import Container, ExitCause
 from fleetwarden.testing import FakeClock
 from tests.acceptance.cli.world import world_in
 from tests.compatibility.stored import losses

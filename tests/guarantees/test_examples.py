@@ -8,7 +8,8 @@ from unittest.mock import patch
 
 import pytest
 
-from fleetwarden.adapters.substrates.docker import compose_files, observer
+from fleetwarden.adapters.substrates.docker import observer
+from fleetwarden.adapters.substrates.docker.compose import compose_files
 from tests.guarantees import configuration
 from tests.guarantees.history import History
 from tests.guarantees.simulated.compose import Compose

@@ -5,7 +5,8 @@ from itertools import chain
 import pytest
 from msgspec.structs import replace
 
-from fleetwarden.adapters.substrates.docker import checks, container, swarm
+from fleetwarden.adapters.substrates.docker.observation import checks
+from fleetwarden.adapters.substrates.docker.workloads import container, swarm
 from fleetwarden.app.monitoring import alert_rules
 from fleetwarden.controllers.incidents import recorder
 from fleetwarden.controllers.observation import allowances

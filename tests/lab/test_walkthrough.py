@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 from typer.testing import CliRunner
 
-from fleetwarden.cli.application import app
+from fleetwarden.cli import app
 from fleetwarden.lab import walkthrough
 from fleetwarden.lab.walkthrough import walk
 

@@ -50,10 +50,10 @@ def _run() -> int:
             reconfigure(errors="replace")  # a terminal that lacks a character still gets the rest of the line
     # Keep log records out of command output. `up` installs its own handlers.
     logging.getLogger("fleetwarden").addHandler(logging.NullHandler())
-    from fleetwarden.cli.application import app
+    from fleetwarden.cli.application import application
 
     try:
-        app()
+        application(*sys.argv[1:2])()
     except SystemExit as end:
         return end.code if isinstance(end.code, int) else 0 if end.code is None else 1
     except KeyboardInterrupt:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 from typer.core import TyperGroup
@@ -12,7 +12,13 @@ from fleetwarden.cli.durations import span_s
 if TYPE_CHECKING:
     from typer._click import Context
 
-__all__ = ["Duration", "group"]
+__all__ = ["CursorOption", "Duration", "LimitOption", "SinceOption", "group"]
+
+SinceOption = Annotated[
+    str | None, typer.Option("--since", metavar="TIME", help="Start time: 2h (ago) or 2027-01-31T12:00:00Z.")
+]
+LimitOption = Annotated[int, typer.Option("--limit", min=1, max=500, help="Page size.")]
+CursorOption = Annotated[int | None, typer.Option("--cursor", metavar="N", help="Cursor from the previous page.")]
 
 
 def group(name: str, default: str, about: str) -> typer.Typer:

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from fleetwarden.adapters.substrates.docker import engine
+from fleetwarden.adapters.substrates.docker.client import engine
 from fleetwarden.app.auth.identity import local_admin
 from fleetwarden.app.bootstrap import Plane
 from fleetwarden.app.settings import load_settings

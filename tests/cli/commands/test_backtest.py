@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from fleetwarden.cli.commands.replay import RecordingOptions, _moment, _queries
+from fleetwarden.cli.commands.autoscaling.replay import RecordingOptions, _moment, _queries
 from fleetwarden.domain.errors import Misconfigured
 
 CSV = Path("load.csv")

@@ -6,7 +6,7 @@ from pathlib import Path
 from typer.testing import CliRunner
 
 import fleetwarden
-from fleetwarden.cli.application import app
+from fleetwarden.cli import app
 
 
 def test_every_page_that_the_product_points_to_is_printed():

@@ -6,7 +6,7 @@ import errno
 
 import pytest
 
-from fleetwarden.cli.commands import ledger
+from fleetwarden.cli.commands.administration import ledger
 from tests.cli.conftest import Shell
 
 

@@ -9,7 +9,7 @@ import pytest
 from typer.testing import CliRunner
 
 from fleetwarden.app.diagnostics.doctor import examine_here
-from fleetwarden.cli.application import app
+from fleetwarden.cli import app
 
 GOOD = "targets: {oncall: {url_file: oncall.url}}\nroutes: [{group: web, severity: [critical, error], to: oncall}]\n"
 

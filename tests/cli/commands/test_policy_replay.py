@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from fleetwarden.cli.commands import policy_replay
+from fleetwarden.cli.commands.safety import policy_replay
 from tests.app.site import site as site  # noqa: PLC0414
 
 POLICY = """rules:

@@ -8,7 +8,7 @@ import pytest
 
 from fleetwarden.app.auth.identity import local_admin
 from fleetwarden.cli.client import PlaneClient
-from fleetwarden.cli.commands import rollout
+from fleetwarden.cli.commands.changes import rollout
 from tests.simulation.stepped_site import POLICY, SteppedSite
 from tests.simulation.stepped_substrate import Behaviour
 

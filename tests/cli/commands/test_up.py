@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from fleetwarden.cli.commands import up
+from fleetwarden.cli.commands.setup import up
 from tests.cli.conftest import Shell
 
 

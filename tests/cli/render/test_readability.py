@@ -12,7 +12,7 @@ from tests.cli.conftest import Paper, Shell
 
 @pytest.mark.parametrize("group", [(), ("policy",), ("db",)])
 def test_help_cuts_no_summary_off(shell: Shell, group: tuple[str, ...]) -> None:
-    assert "..." not in shell(*group, "--help").out.split("Options:")[1]
+    assert "..." not in shell(*group, "--help").out.partition("\n\n")[2]
 
 
 @pytest.mark.parametrize("earlier", [[], [execution(state="recovery_pending")]])

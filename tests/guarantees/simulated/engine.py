@@ -7,7 +7,7 @@ import re
 from datetime import UTC, datetime
 from itertools import count
 
-from fleetwarden.adapters.substrates.docker.engine import EngineError
+from fleetwarden.adapters.substrates.docker.client.engine import EngineError
 from fleetwarden.domain.updates.model import Image
 from fleetwarden.ports.updates import RegistryError
 from tests.guarantees.world import Build

@@ -7,9 +7,12 @@ from unittest.mock import patch
 
 import msgspec
 
-from fleetwarden.adapters.substrates.docker import background, compose_files, endpoint, observer
-from fleetwarden.adapters.substrates.docker.engine import Engine
-from fleetwarden.adapters.substrates.docker.events import EventWatcher
+from fleetwarden.adapters.substrates.docker import observer
+from fleetwarden.adapters.substrates.docker.actions import background
+from fleetwarden.adapters.substrates.docker.client.engine import Engine
+from fleetwarden.adapters.substrates.docker.compose import compose_files
+from fleetwarden.adapters.substrates.docker.observation import endpoint
+from fleetwarden.adapters.substrates.docker.observation.events import EventWatcher
 from fleetwarden.adapters.substrates.health import probes
 from fleetwarden.adapters.substrates.health.history import ProbeResult
 

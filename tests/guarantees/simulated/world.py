@@ -25,7 +25,7 @@ from fleetwarden.app.auth.identity import local_admin
 from fleetwarden.app.plugins import discovery
 from fleetwarden.app.settings import load_settings
 from fleetwarden.app.updates import setup as updates
-from fleetwarden.cli.application import app as cli
+from fleetwarden.cli import app as cli
 from fleetwarden.cli.client import PlaneClient
 from fleetwarden.cli.entry import exit_code
 from fleetwarden.domain.errors import FleetError, StoreUnavailable

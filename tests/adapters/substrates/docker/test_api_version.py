@@ -7,9 +7,9 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import pytest
 
-from fleetwarden.adapters.substrates.docker import clone
-from fleetwarden.adapters.substrates.docker.compose_files import Declared
-from fleetwarden.adapters.substrates.docker.engine import Engine
+from fleetwarden.adapters.substrates.docker.actions import clone
+from fleetwarden.adapters.substrates.docker.client.engine import Engine
+from fleetwarden.adapters.substrates.docker.compose.compose_files import Declared
 from tests.adapters.substrates.recorded import replies
 
 MAC = "02:00:00:00:00:07"

@@ -5,9 +5,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from fleetwarden.adapters.substrates.docker.compose_files import Declared
-from fleetwarden.adapters.substrates.docker.data_paths import moved_data
-from fleetwarden.adapters.substrates.docker.image_defaults import defaults_of
+from fleetwarden.adapters.substrates.docker.compose.compose_files import Declared
+from fleetwarden.adapters.substrates.docker.data.data_paths import moved_data
+from fleetwarden.adapters.substrates.docker.workloads.image_defaults import defaults_of
 
 OLD = {"Env": ["DATA=/db/data"], "Volumes": {"/db/data": {}}}
 MOVED = {"Env": ["DATA=/db/18"], "Volumes": {"/db": {}}}

@@ -10,7 +10,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from fleetwarden.adapters.substrates.docker.engine import Engine
+from fleetwarden.adapters.substrates.docker.client.engine import Engine
 from fleetwarden.adapters.substrates.docker.provider import DockerProvider
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import Retryable
@@ -140,7 +140,7 @@ def test_an_unreachable_endpoint_does_not_hide_the_others(bench, rig):
 def test_a_denied_socket_names_the_remedy(rig):
     script = f"""
 import os
-from fleetwarden.adapters.substrates.docker.engine import Engine
+from fleetwarden.adapters.substrates.docker.client.engine import Engine
 engine = Engine({{}}, {rig.address!r})
 engine.get("/version")
 engine.close()

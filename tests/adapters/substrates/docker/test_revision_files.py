@@ -8,7 +8,7 @@ from structlog.testing import capture_logs
 
 from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec
-from fleetwarden.adapters.substrates.docker.state import REVISIONS_MAX
+from fleetwarden.adapters.substrates.docker.workloads.state import REVISIONS_MAX
 from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.rollouts.restoring import cannot_restore

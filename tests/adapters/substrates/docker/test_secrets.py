@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from fleetwarden.adapters.substrates.docker.container import WITHHELD
+from fleetwarden.adapters.substrates.docker.workloads.container import WITHHELD
 from fleetwarden.controllers.observation.capture import CaptureCollector
 from fleetwarden.domain.redaction import withheld
 from tests.acceptance.cli.world import eventually

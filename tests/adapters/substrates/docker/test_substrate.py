@@ -5,7 +5,7 @@ from contextlib import closing
 import pytest
 
 from fleetwarden.actuation import DockerActuator
-from fleetwarden.adapters.substrates.docker import own_container
+from fleetwarden.adapters.substrates.docker.client import own_container
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import NotCalled
 from fleetwarden.domain.fleet import Presence, ServiceStatus
@@ -88,7 +88,7 @@ def test_a_rolling_restart_stops_at_a_replica_that_does_not_recover(bench, rig):
 
 @pytest.mark.parametrize("quick_s", [0, 30], ids=["rejected late", "rejected at once"])
 def test_a_restart_that_cannot_start_the_container_is_not_taken_for_a_manual_stop(bench, rig, monkeypatch, quick_s):
-    monkeypatch.setattr("fleetwarden.adapters.substrates.docker.background.QUICK_S", quick_s)
+    monkeypatch.setattr("fleetwarden.adapters.substrates.docker.actions.background.QUICK_S", quick_s)
     service = container(bench)
     rig.docker("exec", "app", "rm", "/bin/sh")
     assert bench.act(Kind.RESTART, service).code == "engine_error"

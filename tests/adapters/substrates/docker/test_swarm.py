@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from fleetwarden.adapters.substrates.docker.inventory import Inventory
+from fleetwarden.adapters.substrates.docker.workloads.inventory import Inventory
 from fleetwarden.domain.actions import Kind, Revision, Source
 from fleetwarden.domain.reconciliation.planner import converge
 from fleetwarden.domain.specs.follow import FollowBlock, Track

@@ -6,10 +6,10 @@ from contextlib import ExitStack, closing
 
 import pytest
 
-from fleetwarden.adapters.substrates.docker.container import Container
-from fleetwarden.adapters.substrates.docker.engine import Engine
+from fleetwarden.adapters.substrates.docker.client.engine import Engine
 from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec
+from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.domain.availability.allowance import with_allowance
 from fleetwarden.domain.availability.judgement import judge
 from fleetwarden.domain.fleet import Service

@@ -2,18 +2,18 @@
 
 from __future__ import annotations
 
-from fleetwarden.adapters.substrates.docker import guards
-from fleetwarden.adapters.substrates.docker.backup import before_of
-from fleetwarden.adapters.substrates.docker.container_actions import ContainerActions
-from fleetwarden.adapters.substrates.docker.engine import EngineError
-from fleetwarden.adapters.substrates.docker.hooks import HOOK_S
+from fleetwarden.adapters.substrates.docker.actions import guards
+from fleetwarden.adapters.substrates.docker.actions.container_actions import ContainerActions
+from fleetwarden.adapters.substrates.docker.actions.hooks import HOOK_S
+from fleetwarden.adapters.substrates.docker.actions.operation import NoResponse, Operation
+from fleetwarden.adapters.substrates.docker.actions.self_target import check_not_self
+from fleetwarden.adapters.substrates.docker.actions.swarm_actions import act_on_swarm
+from fleetwarden.adapters.substrates.docker.client.engine import EngineError
+from fleetwarden.adapters.substrates.docker.data.backup import before_of
 from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver
-from fleetwarden.adapters.substrates.docker.operation import NoResponse, Operation
-from fleetwarden.adapters.substrates.docker.self_target import check_not_self
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec, reference_problem, spec_of
 from fleetwarden.adapters.substrates.docker.stepper import DockerStepper
-from fleetwarden.adapters.substrates.docker.swarm import read_services
-from fleetwarden.adapters.substrates.docker.swarm_actions import act_on_swarm
+from fleetwarden.adapters.substrates.docker.workloads.swarm import read_services
 from fleetwarden.adapters.substrates.stepping import run_to_end
 from fleetwarden.domain.actions import ACTUATED_KINDS, ActionRequest, Kind, Outcome
 from fleetwarden.domain.errors import NotCalled, Refused

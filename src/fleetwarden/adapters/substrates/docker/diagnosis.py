@@ -5,18 +5,19 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing
 
-from fleetwarden.adapters.substrates.docker import guards, labels
-from fleetwarden.adapters.substrates.docker.checks import missing_route
-from fleetwarden.adapters.substrates.docker.connection import DEFAULT_CONTEXT
-from fleetwarden.adapters.substrates.docker.container import WITHHELD
-from fleetwarden.adapters.substrates.docker.endpoint import Endpoint
-from fleetwarden.adapters.substrates.docker.images import record_defaults
+from fleetwarden.adapters.substrates.docker import labels
+from fleetwarden.adapters.substrates.docker.actions import guards
+from fleetwarden.adapters.substrates.docker.actions.images import record_defaults
+from fleetwarden.adapters.substrates.docker.client.connection import DEFAULT_CONTEXT
+from fleetwarden.adapters.substrates.docker.observation.checks import missing_route
+from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
+from fleetwarden.adapters.substrates.docker.observation.secrets import container_variables, task_variables
 from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver
-from fleetwarden.adapters.substrates.docker.replicas import Replica
-from fleetwarden.adapters.substrates.docker.secrets import container_variables, task_variables
 from fleetwarden.adapters.substrates.docker.side_effects import unconfirmed
 from fleetwarden.adapters.substrates.docker.spec import spec_of
-from fleetwarden.adapters.substrates.docker.swarm import read_services
+from fleetwarden.adapters.substrates.docker.workloads.container import WITHHELD
+from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
+from fleetwarden.adapters.substrates.docker.workloads.swarm import read_services
 from fleetwarden.domain.errors import FleetError, Refused
 from fleetwarden.domain.fleet import Mode, Service
 from fleetwarden.domain.redaction import withheld

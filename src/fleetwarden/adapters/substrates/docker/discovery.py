@@ -11,14 +11,14 @@ from pathlib import Path
 from time import monotonic
 
 from fleetwarden.adapters.substrates.docker import labels
-from fleetwarden.adapters.substrates.docker.container import Container
-from fleetwarden.adapters.substrates.docker.engine import Engine, EngineError, Json
-from fleetwarden.adapters.substrates.docker.followers import owner_among
-from fleetwarden.adapters.substrates.docker.inventory import Inventory, Listed, jobs_among
+from fleetwarden.adapters.substrates.docker.client.engine import Engine, EngineError, Json
+from fleetwarden.adapters.substrates.docker.client.own_container import own_container_id
 from fleetwarden.adapters.substrates.docker.label_requests import WATCHTOWER, as_boolean, heals, requests_of
-from fleetwarden.adapters.substrates.docker.own_container import own_container_id
 from fleetwarden.adapters.substrates.docker.spec import LOCAL, DockerSpec, endpoint_problem
-from fleetwarden.adapters.substrates.docker.swarm import SwarmService
+from fleetwarden.adapters.substrates.docker.workloads.container import Container
+from fleetwarden.adapters.substrates.docker.workloads.followers import owner_among
+from fleetwarden.adapters.substrates.docker.workloads.inventory import Inventory, Listed, jobs_among
+from fleetwarden.adapters.substrates.docker.workloads.swarm import SwarmService
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.identifiers import SECOND, Micros, digest, name_problem
 from fleetwarden.domain.reconciliation.dependencies import DEPENDENCIES_MAX, refuse_cycles

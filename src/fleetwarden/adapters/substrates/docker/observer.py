@@ -10,24 +10,35 @@ from threading import Lock
 
 from msgspec.structs import replace
 
-from fleetwarden.adapters.substrates.docker.compose_files import Declared
-from fleetwarden.adapters.substrates.docker.container import micros
-from fleetwarden.adapters.substrates.docker.endpoint import Endpoint
-from fleetwarden.adapters.substrates.docker.engine import Engine, EngineError
-from fleetwarden.adapters.substrates.docker.evidence import Capture
-from fleetwarden.adapters.substrates.docker.followed_images import image_of_containers, image_of_swarm
-from fleetwarden.adapters.substrates.docker.followers import followers_by_workload
-from fleetwarden.adapters.substrates.docker.images import deployable, keep, pruned, record_defaults, record_source
+from fleetwarden.adapters.substrates.docker.actions.followed_images import image_of_containers, image_of_swarm
+from fleetwarden.adapters.substrates.docker.actions.images import (
+    deployable,
+    keep,
+    pruned,
+    record_defaults,
+    record_source,
+)
+from fleetwarden.adapters.substrates.docker.actions.order import starts_first
+from fleetwarden.adapters.substrates.docker.actions.restore_points import HEALTHY_AGE_S, UNHEALTHY_AGE_S, RestorePoints
+from fleetwarden.adapters.substrates.docker.client.engine import Engine, EngineError
+from fleetwarden.adapters.substrates.docker.compose.compose_files import Declared
 from fleetwarden.adapters.substrates.docker.labels import COMPOSE, STACK
-from fleetwarden.adapters.substrates.docker.order import starts_first
-from fleetwarden.adapters.substrates.docker.replicas import Replica, observe_containers, observe_vanished, record_stable
-from fleetwarden.adapters.substrates.docker.restore_points import HEALTHY_AGE_S, UNHEALTHY_AGE_S, RestorePoints
-from fleetwarden.adapters.substrates.docker.revision_files import RENEW_S, remove_expired
-from fleetwarden.adapters.substrates.docker.served_templates import ServedTemplate
+from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
+from fleetwarden.adapters.substrates.docker.observation.evidence import Capture
+from fleetwarden.adapters.substrates.docker.revisions.revision_files import RENEW_S, remove_expired
+from fleetwarden.adapters.substrates.docker.revisions.served_templates import ServedTemplate
 from fleetwarden.adapters.substrates.docker.side_effects import side_effects, unconfirmed
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec, spec_of
-from fleetwarden.adapters.substrates.docker.state import STEADY
-from fleetwarden.adapters.substrates.docker.swarm import SwarmService, container_of, image_of, read_services
+from fleetwarden.adapters.substrates.docker.workloads.container import micros
+from fleetwarden.adapters.substrates.docker.workloads.followers import followers_by_workload
+from fleetwarden.adapters.substrates.docker.workloads.replicas import (
+    Replica,
+    observe_containers,
+    observe_vanished,
+    record_stable,
+)
+from fleetwarden.adapters.substrates.docker.workloads.state import STEADY
+from fleetwarden.adapters.substrates.docker.workloads.swarm import SwarmService, container_of, image_of, read_services
 from fleetwarden.adapters.system import SystemClock
 from fleetwarden.domain.fleet import Mode, ObservedInstance, ObservedService, Presence, Service, ServiceStatus
 from fleetwarden.domain.identifiers import Micros, digest

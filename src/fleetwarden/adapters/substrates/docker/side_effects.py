@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 
-from fleetwarden.adapters.substrates.docker import addresses
-from fleetwarden.adapters.substrates.docker.awaited_jobs import awaited_jobs
-from fleetwarden.adapters.substrates.docker.backup import before_of, skipped_backup
-from fleetwarden.adapters.substrates.docker.compose_files import Declared, files_of
-from fleetwarden.adapters.substrates.docker.container import Container
-from fleetwarden.adapters.substrates.docker.endpoint import Endpoint
+from fleetwarden.adapters.substrates.docker.actions import addresses
+from fleetwarden.adapters.substrates.docker.actions.order import starts_first, wants_start_first, why_no_second_copy
+from fleetwarden.adapters.substrates.docker.compose.compose_files import Declared, files_of
+from fleetwarden.adapters.substrates.docker.data.awaited_jobs import awaited_jobs
+from fleetwarden.adapters.substrates.docker.data.backup import before_of, skipped_backup
 from fleetwarden.adapters.substrates.docker.labels import NUMBER
-from fleetwarden.adapters.substrates.docker.order import starts_first, wants_start_first, why_no_second_copy
-from fleetwarden.adapters.substrates.docker.replicas import Replica
+from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.spec import spec_of
+from fleetwarden.adapters.substrates.docker.workloads.container import Container
+from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.rollouts.versions import DATA_STAYS

@@ -12,24 +12,25 @@ from contextlib import suppress
 
 from msgspec.structs import replace
 
-from fleetwarden.adapters.substrates.docker import addresses, guards, hooks, images, labels, order, recreate
-from fleetwarden.adapters.substrates.docker.background import Background
-from fleetwarden.adapters.substrates.docker.backup import Backups
-from fleetwarden.adapters.substrates.docker.configuration import differences
-from fleetwarden.adapters.substrates.docker.container import Container, ExitCause
-from fleetwarden.adapters.substrates.docker.data_paths import moved_data
-from fleetwarden.adapters.substrates.docker.endpoint import Endpoint
-from fleetwarden.adapters.substrates.docker.engine import EngineError
-from fleetwarden.adapters.substrates.docker.evidence import Capture
-from fleetwarden.adapters.substrates.docker.image_defaults import config_of
-from fleetwarden.adapters.substrates.docker.jobs import Jobs
+from fleetwarden.adapters.substrates.docker import labels
+from fleetwarden.adapters.substrates.docker.actions import addresses, guards, hooks, images, order, recreate
+from fleetwarden.adapters.substrates.docker.actions.background import Background
+from fleetwarden.adapters.substrates.docker.actions.operation import NoResponse, Operation
+from fleetwarden.adapters.substrates.docker.actions.override_file import record_images
+from fleetwarden.adapters.substrates.docker.actions.self_target import check_not_self
+from fleetwarden.adapters.substrates.docker.client.engine import EngineError
+from fleetwarden.adapters.substrates.docker.data.backup import Backups
+from fleetwarden.adapters.substrates.docker.data.data_paths import moved_data
+from fleetwarden.adapters.substrates.docker.data.jobs import Jobs
+from fleetwarden.adapters.substrates.docker.data.snapshots import Snapshots
+from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
+from fleetwarden.adapters.substrates.docker.observation.evidence import Capture
 from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver
-from fleetwarden.adapters.substrates.docker.operation import NoResponse, Operation
-from fleetwarden.adapters.substrates.docker.override_file import record_images
-from fleetwarden.adapters.substrates.docker.replicas import Replica as Found
-from fleetwarden.adapters.substrates.docker.self_target import check_not_self
-from fleetwarden.adapters.substrates.docker.snapshots import Snapshots
 from fleetwarden.adapters.substrates.docker.spec import spec_of
+from fleetwarden.adapters.substrates.docker.workloads.configuration import differences
+from fleetwarden.adapters.substrates.docker.workloads.container import Container, ExitCause
+from fleetwarden.adapters.substrates.docker.workloads.image_defaults import config_of
+from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica as Found
 from fleetwarden.domain.actions import Kind, Outcome
 from fleetwarden.domain.availability.allowance import CRASHES_TOLERATED
 from fleetwarden.domain.availability.crash_loops import outlasts

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
+from fleetwarden.adapters.substrates.docker.actions.followed_images import REMOVE_S, old_image_removals, tag_move
 from fleetwarden.adapters.substrates.docker.actuator import DockerActuator
-from fleetwarden.adapters.substrates.docker.configuration import image_in
-from fleetwarden.adapters.substrates.docker.container import restarted_by_request
-from fleetwarden.adapters.substrates.docker.engine import EngineError, require_sdk
-from fleetwarden.adapters.substrates.docker.followed_images import REMOVE_S, old_image_removals, tag_move
+from fleetwarden.adapters.substrates.docker.client.engine import EngineError, require_sdk
+from fleetwarden.adapters.substrates.docker.data.snapshot_volumes import snapshots
 from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver
-from fleetwarden.adapters.substrates.docker.snapshot_volumes import snapshots
 from fleetwarden.adapters.substrates.docker.spec import CONTAINERS, LOCAL, spec_of
 from fleetwarden.adapters.substrates.docker.stepper import DockerStepper
 from fleetwarden.adapters.substrates.docker.usage import UsageMeter
+from fleetwarden.adapters.substrates.docker.workloads.configuration import image_in
+from fleetwarden.adapters.substrates.docker.workloads.container import restarted_by_request
 from fleetwarden.domain.actions import Kind, OutboxRecord
 from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.domain.reconciliation.recovery import Judgement, after_horizon, judge

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
-from fleetwarden.adapters.substrates.docker.container import micros
-from fleetwarden.adapters.substrates.docker.engine import EngineError, Json
+from fleetwarden.adapters.substrates.docker.client.engine import EngineError, Json
 from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver
 from fleetwarden.adapters.substrates.docker.spec import spec_of
-from fleetwarden.adapters.substrates.docker.swarm import container_of, read_services
+from fleetwarden.adapters.substrates.docker.workloads.container import micros
+from fleetwarden.adapters.substrates.docker.workloads.swarm import container_of, read_services
 from fleetwarden.domain.fleet import Service
 from fleetwarden.ports.substrates import ReplicaUsage, Usage
 

@@ -1,0 +1,1 @@
+"""The writes of an action, and the checks before them."""

@@ -1,0 +1,123 @@
+"""Give a replacement the IP addresses of its predecessor, which a proxy such as nginx may have cached.
+
+Requesting an address would store it with the container, whose start would fail after a reboot if another had taken it.
+Docker assigns the lowest free one instead, so placeholder containers occupy the lower ones during the start. They only
+run `sleep` and remove themselves, also if the plane dies. A failure here never fails the action.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager, suppress
+from ipaddress import IPv4Address, ip_network
+from itertools import islice, takewhile
+
+from fleetwarden.adapters.substrates.docker import labels
+from fleetwarden.adapters.substrates.docker.client.engine import READ_TIMEOUT_S, Engine, EngineError, Json
+from fleetwarden.adapters.substrates.docker.workloads.container import Container
+from fleetwarden.adapters.substrates.docker.workloads.inventory import Listed
+from fleetwarden.domain.rollout_state import Rollout
+
+__all__ = ["STOPPED", "assigned", "before_stop", "cached_by", "dependants", "inherited", "reserved", "to_keep"]
+
+STOPPED = "addresses"  # in a rollout's evidence
+PLACEHOLDERS_MAX = 8  # for one network; each delays the start
+IMAGES_MAX = 3  # that are tried for a `sleep` command
+_PLACEHOLDER: Json = {
+    "Entrypoint": ["sleep", "60"],
+    "User": "65534",
+    "Healthcheck": {"Test": ["NONE"]},
+    # Labels of the image must not make it a replica or a backend.
+    "Labels": {labels.PROTECTED: "true", f"{labels.COMPOSE}project": "", "traefik.enable": "false"},
+}
+_CONFINED: Json = {"AutoRemove": True, "ReadonlyRootfs": True, "CapDrop": ["ALL"]}
+
+
+def assigned(inspection: Json) -> dict[str, str]:
+    """A container's dynamic IPv4 addresses, by network. The default bridge resolves no names."""
+    return {
+        name: network["IPAddress"]
+        for name, network in (inspection["NetworkSettings"]["Networks"] or {}).items()
+        if name != "bridge" and network.get("IPAddress") and not (network.get("IPAMConfig") or {}).get("IPv4Address")
+    }
+
+
+def inherited(inspection: Json) -> dict[str, str]:
+    """Those of the container that this one replaces."""
+    return dict(json.loads((inspection["Config"].get("Labels") or {}).get(labels.ADDRESSES, "{}")))
+
+
+def before_stop(rollout: Rollout, container_id: str) -> dict[str, str]:
+    """Those of a replica that the rollout has stopped for a snapshot."""
+    return dict(rollout.evidence.get(STOPPED, {}).get(container_id, {}))
+
+
+def to_keep(inspection: Json, *, rollback: bool) -> dict[str, str]:
+    """For its replacement. A release that has crashed may have lost the addresses that its dependants know."""
+    current = assigned(inspection)
+    return current | inherited(inspection) if not current or (rollback and inspection["RestartCount"]) else current
+
+
+def cached_by(dependants: Collection[str]) -> str:
+    names = ", ".join(sorted(dependants)[:5]) + f" and {len(dependants) - 5} more" * (len(dependants) > 5)
+    return f"{names} may have cached the old one, and then needs a restart"
+
+
+def dependants(container: Container, listed: Sequence[Listed]) -> list[str]:
+    """The running containers that depend on its Compose service."""
+    own = labels.specs_of(container.name, container.labels)[-1]
+    return [each.name for each in listed if each.state == "running" and own in labels.dependencies(each.labels or {})]
+
+
+@contextmanager
+def reserved(engine: Engine, wanted: Mapping[str, str], image_id: str, listed: Sequence[Listed]) -> Iterator[None]:
+    """Within this block, each wanted address that is free is the next one that its network assigns."""
+    with ExitStack() as placeholders:
+        for name, address in () if engine.is_podman else wanted.items():  # Podman assigns them in turn
+            with suppress(EngineError):
+                network = engine.get(f"/networks/{name}")
+                attached = network.get("Containers") or {}
+                images = dict.fromkeys((image_id, *(each.image_id for each in listed if each.id in attached)))
+                candidates = list(images)[:IMAGES_MAX]
+                for lower in _free_below(network, IPv4Address(address)):
+                    while candidates and not _occupy(engine, network, lower, candidates[0], placeholders):
+                        del candidates[0]
+        yield
+
+
+def _free_below(network: Json, wanted: IPv4Address) -> list[IPv4Address]:
+    """Empty if there are too many, if the wanted one cannot be had, or if no other container could know it."""
+    used = {each["IPv4Address"].partition("/")[0] for each in (network.get("Containers") or {}).values()}
+    if network.get("Driver") != "bridge" or not used or str(wanted) in used:
+        return []
+    for pool in network["IPAM"].get("Config") or ():
+        if wanted in (dynamic := ip_network(pool.get("IPRange") or pool["Subnet"], strict=False)):
+            subnet = ip_network(pool["Subnet"], strict=False)
+            used |= {str(subnet[0]), pool.get("Gateway") or str(dynamic[dynamic[0] == subnet[0]])}
+            used |= set((pool.get("AuxiliaryAddresses") or {}).values())
+            lower = takewhile(lambda each: each != wanted, map(IPv4Address, dynamic))
+            free = list(islice((each for each in lower if str(each) not in used), PLACEHOLDERS_MAX + 1))
+            return free if len(free) <= PLACEHOLDERS_MAX else []
+    return []
+
+
+def _occupy(engine: Engine, network: Json, address: IPv4Address, image_id: str, placeholders: ExitStack) -> bool:
+    """Start a placeholder, which gets the lowest free address. False if it cannot run, as without `sleep`."""
+    name = f"fleetwarden-placeholder-{network['Id'][:12]}-{address}"
+    body = _PLACEHOLDER | {"Image": image_id, "HostConfig": _CONFINED | {"NetworkMode": network["Id"]}}
+    _remove(engine, name)  # one that was never started does not remove itself
+    placeholders.callback(_remove, engine, name)
+    try:
+        engine.write("POST", "/containers/create", body, {"name": name}, READ_TIMEOUT_S)
+        engine.write("POST", f"/containers/{name}/start", None, {}, READ_TIMEOUT_S)
+    except EngineError as error:
+        if error.status is None:
+            raise
+        return False
+    return True
+
+
+def _remove(engine: Engine, name: str) -> None:
+    with suppress(EngineError):
+        engine.write("DELETE", f"/containers/{name}", None, {"force": 1, "v": 1}, READ_TIMEOUT_S)

@@ -1,0 +1,98 @@
+"""One action in progress: its deadline, its writes to the engine, and the steps that it has completed."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from fleetwarden.adapters.substrates.docker.client.engine import EngineError, Json
+from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
+from fleetwarden.adapters.substrates.docker.spec import spec_of
+from fleetwarden.adapters.substrates.docker.workloads.container import Container, ExitCause
+from fleetwarden.domain.actions import Kind, Revision
+from fleetwarden.domain.errors import NotCalled, Refused
+from fleetwarden.domain.identifiers import JsonValue
+from fleetwarden.domain.rollouts.revisions import DEFINITION
+from fleetwarden.ports.actuation import ActuationCall
+
+__all__ = ["NoResponse", "Operation"]
+
+LAST_WRITE_S = 5.0  # the time that a write may take beyond the deadline
+
+
+class NoResponse(Exception):
+    """A write was sent, and its outcome is unknown."""
+
+
+class Operation:
+    def __init__(self, endpoint: Endpoint, call: ActuationCall) -> None:
+        self.endpoint = endpoint
+        self.engine = endpoint.engine
+        self.call = call
+        self.params = call.request.params
+        self.spec = spec_of(call.service)
+        self.wrote = False
+        self.completed: list[str] = []
+        named = Revision(version=str(self.params.get("version", "")), definition=str(self.params.get(DEFINITION, "")))
+        restores = call.request.kind == Kind.ROLLBACK
+        self.revision = call.request.revision or (named if restores else Revision(version=named.version))
+        clones = restores and not self.spec.swarm
+        self.served = endpoint.served.get(self.spec.selector, self.revision) if clones else None
+        self.evidence: dict[str, JsonValue] = {}  # for the outcome
+
+    @property
+    def left_s(self) -> float:
+        return self.call.deadline - self.endpoint.clock.monotonic()
+
+    @property
+    def version(self) -> str:
+        """The image reference of a deploy or rollback."""
+        return str(self.params["version"])
+
+    @property
+    def count(self) -> int:
+        """The replica count of a start or scale."""
+        return int(self.params.get("replicas", self.call.service.replicas))
+
+    def check_deadline(self) -> None:
+        if self.left_s <= 0:
+            raise NotCalled("the action's deadline has passed")
+
+    def write(
+        self,
+        path: str,
+        /,
+        body: Json | bytes | None = None,
+        *,
+        method: str = "POST",
+        headers: Mapping[str, bytes] | None = None,
+        **query: object,
+    ) -> Json:
+        """Raises NotCalled, NoResponse, or Refused if the engine rejects the write."""
+        self.check_deadline()
+        self.wrote = True
+        try:
+            return self.engine.write(method, path, body, query, self.left_s + LAST_WRITE_S, headers)
+        except EngineError as error:
+            # 502 to 504 come from a proxy, and a Swarm manager that times out may still commit the write.
+            if error.status is None or error.status > 500 or "DeadlineExceeded" in str(error):
+                raise NoResponse(str(error)) from error
+            code = "denied" if error.status in (401, 403) else "engine_error"
+            raise Refused(str(error), code="target_changed" if "out of sequence" in str(error) else code) from error
+        finally:
+            self.endpoint.inventory.invalidate(path.split("/")[2])
+
+    def end_run(self, container: Container, cause: ExitCause, verb: str = "stop") -> None:
+        """Stop or restart.  The cause is stored first, so that the exit is never taken for a manual stop."""
+        self.check_deadline()
+        state, now = self.endpoint.state, self.endpoint.clock.now()
+        state.update(container.id, own_run=container.started_at, own_cause=cause, own_key=self.call.key, own_at=now)
+        try:
+            self.write(f"/containers/{container.id}/{verb}", t=container.stop_timeout_s)
+        except Refused as error:
+            if error.code == "denied":
+                state.update(container.id, own_run=-1)
+            raise
+
+    def note(self, text: str) -> None:
+        """Add to the outcome's detail, unless it is empty."""
+        self.completed += filter(None, [text])

@@ -1,0 +1,272 @@
+"""The connection to a Docker engine.  The SDK, imported on first use, provides transports and registry credentials.
+
+Requests are sent as they are given: the SDK's helpers add defaults, which makes Swarm replace every task on a scale.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import closing, contextmanager, suppress
+from copy import copy
+from importlib.util import find_spec
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import msgspec
+
+from fleetwarden.adapters.docker_config import config_file
+from fleetwarden.adapters.substrates.docker.client import podman
+from fleetwarden.adapters.substrates.docker.client.connection import resolve
+from fleetwarden.adapters.substrates.docker.client.own_container import own_container_id
+from fleetwarden.adapters.substrates.docker.spec import LOCAL
+from fleetwarden.domain.errors import Misconfigured, Retryable
+from fleetwarden.domain.redaction import redact
+
+if TYPE_CHECKING:
+    from docker import APIClient
+    from docker.types import CancellableStream
+    from requests import Response
+
+__all__ = ["STREAM_IDLE_S", "Engine", "EngineError", "Json", "require_sdk"]
+
+Json = dict[str, Any]
+READ_TIMEOUT_S = 8  # below the observer port's bound of 10 s
+API_MAX = "1.51"  # later versions cannot tell a declared MAC address from a generated one
+OUTPUT_MAX = 131_072  # bytes
+STREAM_IDLE_S = 300  # a silent stream may be a dead connection
+
+
+class EngineError(Retryable):
+    """A failed call.  `status` is the HTTP status, or None if there was no response."""
+
+    status: int | None = None
+
+
+def require_sdk() -> None:
+    """Raise Misconfigured if the Docker SDK is not installed."""
+    found = find_spec("docker")
+    if found is None or found.origin is None:  # a folder named docker is a namespace package
+        raise Misconfigured("the Docker SDK is not installed: install fleetwarden with its docker extra")
+
+
+class Engine:
+    """One engine, whose address is resolved once.  Every call may raise EngineError; none is retried."""
+
+    def __init__(self, environment: Mapping[str, str], endpoint: str = LOCAL, tls: str = "") -> None:
+        self._environment = environment
+        self.connection = resolve(environment, endpoint, tls)
+        self.address = redact(self.connection.address)
+        self._connected: APIClient | None = None
+        self.is_podman = False  # known once it is connected
+        self._last_event_s = 0
+
+    def read(self, path: str, /, **query: object) -> bytes:
+        with self._client() as client:
+            path = podman.path(path) if self.is_podman else path
+            return _request(client, "GET", path, params=query, timeout=READ_TIMEOUT_S).content
+
+    def read_start(self, path: str, bytes_max: int, /, **query: object) -> bytes:
+        """The beginning of a body of any size."""
+        body = bytearray()
+        with (
+            self._client() as client,
+            _request(client, "GET", path, params=query, timeout=READ_TIMEOUT_S, stream=True) as response,
+        ):
+            for chunk in response.iter_content(65_536):
+                body += chunk
+                if len(body) >= bytes_max:
+                    break
+        return bytes(body[:bytes_max])
+
+    def get(self, path: str, **query: object) -> Any:
+        body = msgspec.json.decode(self.read(path, **query))
+        return podman.inspection(body) if self.is_podman and re.fullmatch("/containers/[^/]+/json", path) else body
+
+    def find(self, path: str, **query: object) -> Json | None:
+        """The object, or None if it does not exist."""
+        try:
+            return dict(self.get(path, **query))
+        except EngineError as error:
+            if error.status == 404:
+                return None
+            raise
+
+    def exists(self, path: str) -> bool:
+        """True also if a proxy hides the object."""
+        try:
+            return self.find(path) is not None
+        except EngineError as error:
+            if error.status not in (401, 403):
+                raise
+            return True
+
+    def write(
+        self,
+        method: str,
+        path: str,
+        body: Json | bytes | None,
+        query: Mapping[str, object],
+        timeout_s: float,
+        headers: Mapping[str, bytes] | None = None,
+    ) -> Json:
+        content = {"data" if isinstance(body, bytes) else "json": body}
+        with self._client() as client:
+            response = _request(client, method, path, params=query, timeout=timeout_s, headers=headers, **content)
+            reply = response.json() if response.content.strip() else {}
+            return reply if isinstance(reply, dict) else {}  # the removal of an image returns a list
+
+    def attach(self, path: str, timeout_s: float) -> bytes:
+        """Start an exec, and return the end of its output: whole lines, of both streams."""
+        options = {"json": {"Detach": False}, "stream": True, "timeout": (READ_TIMEOUT_S, timeout_s + READ_TIMEOUT_S)}
+        output = b""
+        with self._client() as client, _request(client, "POST", path, **options) as response:
+            while header := response.raw.read(8):
+                output += response.raw.read(int.from_bytes(header[4:]))
+                if len(output) > OUTPUT_MAX:
+                    output = output[-OUTPUT_MAX // 2 :].partition(b"\n")[2]
+        return output
+
+    def credentials(self, image: str) -> dict[str, bytes]:
+        """The header with the current `docker login` for an image's registry, if any.  Tokens expire: never keep it."""
+        with self._client():
+            from docker import auth
+
+            file = config_file(self._environment)
+            config = auth.load_config(str(file) if file.is_file() else None, credstore_env=dict(self._environment))
+            login = config.resolve_authconfig(auth.resolve_repository_name(image)[0])
+            return {"X-Registry-Auth": auth.encode_header(login)} if login else {}
+
+    def registry_digest(self, image: str) -> str:
+        path, headers = f"/distribution/{image}/json", self.credentials(image)
+        with self._client() as client:
+            found = _request(client, "GET", path, headers=headers, timeout=READ_TIMEOUT_S).json()
+            return str(found["Descriptor"]["digest"])
+
+    def pull(self, image: str, platform: str = "") -> Iterator[Json]:
+        """Yield progress messages.  A failure may arrive as a message with the key `error`."""
+        with self._client() as client:
+            from docker.utils import parse_repository_tag
+
+            repository, tag = parse_repository_tag(image)
+            query = {"fromImage": repository, "tag": tag or "latest", "platform": platform or None}
+            options = {"params": query, "headers": self.credentials(image)}
+            timeout = (READ_TIMEOUT_S, STREAM_IDLE_S)
+            with _request(client, "POST", "/images/create", stream=True, timeout=timeout, **options) as response:
+                yield from (json.loads(line) for line in response.iter_lines() if line)
+
+    @contextmanager
+    def events(self, actions: Sequence[str]) -> Iterator[CancellableStream[Json]]:
+        """Stream container events, beginning with those that the engine still has (at most 256 of any type).
+
+        Podman has a whole journal of them, so its stream begins after the last one that was seen, or a day ago.
+        """
+        with self._client() as client:
+            from docker.types import CancellableStream
+
+            since = (self._last_event_s or "24h") if self.is_podman else 1
+            query = {"since": since, "filters": json.dumps({"type": ["container"], "event": actions})}
+            timeout = (READ_TIMEOUT_S, STREAM_IDLE_S)
+            response = _request(client, "GET", "/events", params=query, stream=True, timeout=timeout)
+        with response:  # the stream's `close` only ends a read, and leaves the socket open if there is none
+            stream = (json.loads(line) for line in response.iter_lines() if line)
+            yield CancellableStream(self._podman_events(stream) if self.is_podman else stream, response)
+
+    def _podman_events(self, stream: Iterator[Json]) -> Iterator[Json]:
+        for event in podman.events(stream, self._was_stopped):
+            yield event
+            self._last_event_s = event["timeNano"] // 10**9
+
+    def _was_stopped(self, container_id: str) -> bool | None:
+        """Only Podman's own API tells. None if a proxy hides that, or the container has been removed."""
+        try:
+            return bool(self.get(f"/libpod/containers/{container_id}/json")["State"].get("StoppedByUser"))
+        except EngineError as error:
+            if error.status not in (401, 403, 404):
+                raise
+        return None
+
+    def remembers(self, event: Json) -> bool:
+        """Whether the engine process that sent this event still accepts connections.  Its successor has no events."""
+        if self.is_podman:  # its containers outlive its service
+            return True
+        second = event["timeNano"] // 10**9
+        query = {"since": second, "until": f"{second}.{event['timeNano'] % 10**9:09}"}
+        fresh = copy(self)
+        fresh._connected = None  # noqa: SLF001 -- a pooled connection outlives the listener
+        with closing(fresh), suppress(EngineError):
+            return bool(fresh.read("/events", **query))
+        return False
+
+    def close(self) -> None:
+        """Drop the connections.  The next call reconnects and negotiates the API version again."""
+        client, self._connected = self._connected, None
+        if client is not None:
+            client.close()
+
+    def _connect(self) -> APIClient:
+        from docker.utils import version_lt
+
+        from fleetwarden.adapters.substrates.docker.client.direct import DirectClient
+        from fleetwarden.adapters.substrates.docker.client.ssh import SshClient
+
+        if self.connection.problem:
+            raise EngineError(self.connection.problem)
+        client: APIClient
+        if self.address.startswith("ssh://"):
+            client = SshClient(self.connection.address, self._environment, READ_TIMEOUT_S)
+        else:
+            client = DirectClient(self.connection, READ_TIMEOUT_S)
+        about = client.version(api_version=False)
+        self.is_podman = any("Podman" in each["Name"] for each in about.get("Components") or ())
+        if version_lt(API_MAX, client.api_version):
+            oldest = about.get("MinAPIVersion", API_MAX)
+            vars(client)["_version"] = oldest if version_lt(API_MAX, oldest) else API_MAX  # the SDK has no setter
+        return client
+
+    @contextmanager
+    def _client(self) -> Iterator[APIClient]:
+        require_sdk()
+        from docker.errors import APIError, DockerException
+        from urllib3.exceptions import HTTPError
+
+        try:
+            client = self._connected = self._connected or self._connect()
+            yield client
+        except APIError as error:
+            explanation = " ".join(redact(str(error.explanation)).split())[:300]
+            if error.status_code == 400 and "version" in explanation:  # the engine was upgraded or downgraded
+                self.close()
+            failure = EngineError(f"Docker at {self.address} returned HTTP {error.status_code}: {explanation}")
+            failure.status = error.status_code
+            raise failure from error
+        except (DockerException, HTTPError, OSError, ValueError) as error:
+            raise EngineError(f"cannot reach Docker at {self.address}: {self._root_cause(error)}") from error
+
+    def _root_cause(self, error: BaseException) -> str:
+        """Unwrap the exceptions of the SDK, requests and urllib3, and add the remedy."""
+        while (inner := error.__cause__ or error.__context__) is not None:
+            error = inner
+        socket = Path(self.address.removeprefix("unix://"))
+        if isinstance(error, PermissionError):
+            with suppress(OSError):
+                how = "group_add" if own_container_id() else "usermod --append --groups"
+                return f"permission denied; add the plane's user to the socket's group ({how} {socket.stat().st_gid})"
+            return "permission denied; give the plane's user access to the socket"
+        if isinstance(error, FileNotFoundError) and socket.is_absolute() and own_container_id():
+            return f"the plane's container lacks the mount /var/run/docker.sock:{socket}"
+        cause = error.strerror if isinstance(error, OSError) and error.strerror else redact(str(error))
+        if self.address.startswith("ssh://"):
+            return f"{cause}; check that `ssh {self.address} docker version` works without a prompt"
+        return f"{cause}; check that the engine runs and that the endpoint, DOCKER_HOST or the context is right"
+
+
+def _request(client: APIClient, method: str, path: str, **options: Any) -> Response:
+    from docker.errors import create_api_error_from_http_exception
+    from requests import HTTPError
+
+    response = client.request(method, f"{client.base_url}/v{client.api_version}{path}", **options)
+    if not response.ok:
+        create_api_error_from_http_exception(HTTPError(response=response))
+    return response

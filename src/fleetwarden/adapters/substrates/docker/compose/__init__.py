@@ -1,0 +1,1 @@
+"""What Compose files declare for a container."""

@@ -1,0 +1,406 @@
+"""What a container's Compose files declare, as the Compose CLI resolves them. No Compose file is parsed here.
+
+The files count only if they result in the hash that the container carries.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import os
+import re
+import shutil
+import subprocess
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from graphlib import TopologicalSorter
+from itertools import islice
+from pathlib import Path, PurePosixPath
+from threading import Event, Thread
+from typing import Any
+
+from msgspec.structs import replace
+
+from fleetwarden.adapters.substrates.docker.client.connection import Connection
+from fleetwarden.adapters.substrates.docker.client.own_container import own_container_id
+from fleetwarden.adapters.substrates.docker.labels import COMPLETED, COMPOSE, CONFIG_HASH, NUMBER, config_hash
+from fleetwarden.adapters.substrates.docker.workloads.container import Container
+from fleetwarden.domain.images import unpinned
+from fleetwarden.domain.records import Record
+
+__all__ = ["ComposeFiles", "Declared", "Hook", "files_of", "may_declare_extras"]
+
+RUN_S = 4.0  # for a command within a step
+WAIT_S = 6.0  # for a resolution, which then goes on in the background
+RESOLVE_S = 60.0
+RETRY_S = 10.0
+KNOWN_MAX = 2_000
+_NO_CLI = "the plane has no docker compose command, or one that is too old"
+_UNREADABLE = "the output of docker compose config cannot be read; update Compose"
+_UNHASHED = [  # by ever older versions
+    ("build", "pull_policy", "scale", *more) for more in (("depends_on", "profiles"), ("depends_on",), ())
+]
+_GO_ESCAPES = {ord(each): f"\\u{ord(each):04x}" for each in "<>&\u2028\u2029"}
+_INHERITED = ("PATH", "HOME", "DOCKER_CONFIG")  # the plane's other variables may be secrets
+_EXTRAS = re.compile(rb"post_start|pre_stop|secrets|configs|include|extends")
+_JOBS = re.compile(rb"service_completed_successfully|include|extends|profiles|restart\W*(no|on-failure)")
+_KEYS = {"user": "User", "working_dir": "WorkingDir", "stop_signal": "StopSignal", "entrypoint": "Entrypoint"}
+_KEYS |= {"command": "Cmd", "platform": "Platform"}
+
+
+class Hook(Record):
+    command: tuple[str, ...]
+    user: str = ""
+    privileged: bool = False
+    working_dir: str = ""
+    environment: tuple[str, ...] = ()
+    image: str = ""  # of a pre_start hook, unless it is the service's
+
+
+class Declared(Record):
+    """`problem` says why the files do not count. What they declare is then still kept in a clone, but no hook runs."""
+
+    problem: str = ""
+    pending: bool = False  # the files are still being resolved
+    settings: frozenset[str] = frozenset()  # by the engine's names
+    environment: frozenset[str] = frozenset()
+    labels: frozenset[str] = frozenset()
+    health: frozenset[str] = frozenset()  # the fields of its health check, by the engine's names
+    macs: frozenset[str] = frozenset()
+    copied: tuple[str, ...] = ()  # the secrets and configs that Compose copies in, instead of mounting them
+    secrets: tuple[str, ...] = ()  # the paths of all its secrets
+    post_start: tuple[Hook, ...] = ()
+    pre_stop: tuple[Hook, ...] = ()
+    skips_start_hook: bool = False  # it declares one that does not run
+    skipped_hooks: str = ""  # which hooks do not run, and why
+    start_first: bool = False
+    has_pre_start: bool = False
+    pre_start: tuple[Hook, ...] = ()
+    image: str = ""
+    jobs: Mapping[str, str] = {}  # in their order, the image of each service whose completion another one awaits
+    followed: frozenset[str] = frozenset()  # those of them that follow a registry
+    one_shots: Mapping[str, str] = {}  # the same for the others that may run to their end
+    inactive: frozenset[str] = frozenset()  # the services that run only with a profile
+    overlay: Mapping[str, Any] = {}  # what Compose replaces in the service before it computes the hash
+
+
+_PLAIN = Declared(problem="Compose did not create it")
+_PENDING = Declared(problem="docker compose config has not answered yet (try again)", pending=True)
+
+
+def files_of(container: Container) -> list[str]:
+    return [file for file in container.labels.get(f"{COMPOSE}project.config_files", "").split(",") if file]
+
+
+def may_declare_extras(container: Container) -> bool | None:
+    """Whether its files may declare hooks, secrets or configs, judged without the CLI. None if they cannot be read."""
+    files = [Path(file) for file in files_of(container)]
+    if not files or not all(file.is_absolute() and _exists(str(file)) for file in files):
+        return None
+    try:
+        return any(_EXTRAS.search(file.read_bytes()) for file in files)
+    except OSError:
+        return None
+
+
+class _Unresolved(Exception):
+    pass
+
+
+class ComposeFiles:
+    """Remembers each result by the container's hash, so that a later edit of the files does not void it."""
+
+    def __init__(self, environment: Mapping[str, str]) -> None:
+        self._environment = {name: environment[name] for name in _INHERITED if name in environment}
+        if self._environment.get("DOCKER_CONFIG") == "/":  # as in Watchtower's container; the CLI fails with it
+            del self._environment["DOCKER_CONFIG"]
+        self._known: dict[tuple[str, ...], tuple[float, Declared]] = {}
+        self._resolving: dict[tuple[str, ...], Event] = {}
+
+    def known(self, container: Container) -> Declared | None:
+        """The latest result, without I/O."""
+        return self._known.get(_key(container.labels), (0, None))[1] if NUMBER in container.labels else _PLAIN
+
+    def declared(self, container: Container) -> Declared:
+        if NUMBER not in container.labels:
+            return _PLAIN
+        key = _key(container.labels)
+        at, found = self._known.get(key, (0.0, None))
+        if found is None or (found.problem and not found.pending and time.monotonic() - at > RETRY_S):
+            self._remember(key, found or _PENDING)
+            self._resolving[key] = done = Event()
+            Thread(target=self._resolve_and_remember, args=(container, done), name="compose", daemon=True).start()
+        if (resolving := self._resolving.get(key)) is not None:
+            resolving.wait(max(0.0, self._known.get(key, (0.0,))[0] + WAIT_S - time.monotonic()))
+        return self.known(container) or _PENDING
+
+    def create(self, beside: Container, service: str, connection: Connection, image: str) -> str:
+        """Have Compose create a service of this container's project, and not start it. Returns why it failed, or ""."""
+        words = ("up", "--no-start", "--no-deps", "--no-build", "--pull=never", "--", service)
+        try:
+            self._run(
+                beside, {service: {"image": image}} if image else None, RESOLVE_S, words, _cli_options(connection)
+            )
+        except _Unresolved as error:
+            return str(error)
+        return ""
+
+    def recall(self, container: Container, declared: Declared) -> None:
+        """Take over what an earlier plane has resolved for this container's hash."""
+        self._remember(_key(container.labels), declared)
+
+    def _resolve_and_remember(self, container: Container, done: Event) -> None:
+        key = _key(container.labels)
+        try:
+            self._remember(key, self._resolve(container))
+        finally:
+            self._resolving.pop(key, None)
+            done.set()
+
+    def hash_with(self, container: Container, version: str) -> str:
+        """The hash of the service with this image, so that `compose up` keeps it once the files name that image."""
+        declared = self.declared(container)
+        try:
+            method = None if declared.problem else self._method(container, declared.overlay)
+            hashes = self._hashes(container, {**declared.overlay, "image": version})
+            found = "" if method is None else next(islice(hashes, method, None))
+        except _Unresolved:
+            found = ""
+        if found:
+            self._remember((*_key(container.labels)[:-1], found), declared)
+        return found or container.labels.get(CONFIG_HASH, "")
+
+    def _remember(self, key: tuple[str, ...], declared: Declared) -> None:
+        if len(self._known) >= KNOWN_MAX:
+            self._known.clear()
+        self._known[key] = time.monotonic(), declared
+
+    def _resolve(self, container: Container) -> Declared:
+        name = container.labels.get(f"{COMPOSE}service", "")
+        try:
+            project = json.loads(self._config(container, None, RESOLVE_S, "--format", "json", name))
+            service = project["services"][name]
+            overlay = _overlay(container, service)
+            same = self._method(container, overlay, RESOLVE_S) is not None
+            problem = "" if same else "its Compose files or their variables have changed since it was created"
+            return _with_jobs(_declared(project, service, overlay, problem), self._whole(container) or project, name)
+        except _Unresolved as error:
+            return Declared(problem=str(error))
+        except (ValueError, KeyError, TypeError, AttributeError):
+            return Declared(problem=_UNREADABLE)
+
+    def _whole(self, container: Container) -> Mapping[str, Any] | None:
+        """All services, if the files may declare a job. A mistake in another service is no problem of this one."""
+        with suppress(OSError, _Unresolved):
+            if any(_JOBS.search(Path(file).read_bytes()) for file in files_of(container)):
+                return dict(json.loads(self._config(container, None, RESOLVE_S, "--format", "json", "")))
+        return None
+
+    def _method(self, container: Container, overlay: Mapping[str, Any], limit_s: float = RUN_S) -> int | None:
+        """The position in `_hashes` of the container's own hash, or None."""
+        images = dict.fromkeys((unpinned(container.version), container.version))
+        candidates = (*({**overlay, "image": image} for image in images), overlay)
+        hashes = (pair for each in candidates for pair in enumerate(self._hashes(container, each, limit_s)))
+        return next((method for method, found in hashes if found == container.labels.get(CONFIG_HASH)), None)
+
+    def _hashes(self, container: Container, overlay: Mapping[str, Any], limit_s: float = RUN_S) -> Iterator[str]:
+        """The hashes that `docker compose up` may have given the service, lazily.
+
+        Before 5.5, `config --hash` reads no `env_file`, and `up` does. Compose 2 spells out a default of bind mounts.
+        """
+        name = container.labels.get(f"{COMPOSE}service", "")
+        yield "".join(self._config(container, overlay, limit_s, "--hash", name).split()[-1:])
+        try:
+            output = self._config(container, overlay, limit_s, "--format", "json", name)
+            service = json.loads(output.replace("$$", "$"))["services"][name]
+            yield from (_hash_of(service, unhashed) for unhashed in _UNHASHED)
+            for mount in (each for each in service.get("volumes") or () if "bind" in each):
+                mount["bind"] = _bind_of_compose_2(mount["bind"])
+            yield from (_hash_of(service, unhashed) for unhashed in _UNHASHED)
+        except (ValueError, KeyError, TypeError, AttributeError) as error:
+            raise _Unresolved(_UNREADABLE) from error
+
+    def _config(self, container: Container, overlay: Mapping[str, Any] | None, limit_s: float, *words: str) -> str:
+        command = ("config", *words[:-1], *(["--"] if "--hash" not in words else []), *filter(None, words[-1:]))
+        return self._run(container, {words[-1]: overlay} if overlay else None, limit_s, command)
+
+    def _run(
+        self,
+        container: Container,
+        overlay: Mapping[str, Any] | None,
+        limit_s: float,
+        words: Sequence[str],
+        engine: Sequence[str] = (),
+    ) -> str:
+        """`overlay` is by service."""
+        labels, files = container.labels, files_of(container)
+        if problem := next(filter(None, (_unreadable(file, labels) for file in files or ["-"])), ""):
+            raise _Unresolved(problem)
+        if (docker := shutil.which("docker", path=self._environment.get("PATH"))) is None:
+            raise _Unresolved(_NO_CLI)
+        folder = labels.get(f"{COMPOSE}project.working_dir") or str(Path(files[0]).parent)
+        options = [
+            f"--project-name={labels.get(f'{COMPOSE}project', '')}",
+            f"--project-directory={folder}",
+            "--profile=*",
+        ]
+        options += [
+            f"--env-file={file}" for file in labels.get(f"{COMPOSE}project.environment_file", "").split(",") if file
+        ]
+        options += [f"--file={file}" for file in (*files, *(["-"] if overlay else []))]
+        try:
+            done = subprocess.run(  # noqa: S603 - no shell, and each label is the value of one option
+                [docker, *engine, "compose", *options, *words],
+                input=json.dumps({"services": overlay}) if overlay else "",
+                capture_output=True,
+                text=True,
+                env=self._environment | {"PWD": folder},
+                timeout=limit_s,
+                check=False,
+            )
+        except subprocess.TimeoutExpired as error:
+            raise _Unresolved(f"docker compose {words[0]} took more than {limit_s:g} s (try again)") from error
+        except (OSError, ValueError) as error:
+            raise _Unresolved(f"docker compose {words[0]} could not run ({type(error).__name__})") from error
+        if done.returncode and re.search("unknown (command|flag)|not a docker command", done.stderr):
+            raise _Unresolved(_NO_CLI)
+        if done.returncode:  # its message may quote a secret
+            raise _Unresolved(f"docker compose {words[0]} fails in {folder}")
+        return done.stdout
+
+
+def _cli_options(connection: Connection) -> list[str]:
+    """Those that select this engine, whatever the CLI's own context is."""
+    if connection.context:
+        return [f"--context={connection.context}"]
+    certificate, key = connection.client_certificate or ("", "")
+    files = {"cacert": connection.ca, "cert": certificate, "key": key}
+    tls = ["--tlsverify" if connection.verify else "--tls", *(f"--tls{kind}={at}" for kind, at in files.items() if at)]
+    return [f"--host={connection.address}", *(tls if connection.tls else ())]
+
+
+def _hash_of(service: Mapping[str, Any], unhashed: tuple[str, ...]) -> str:
+    """Compose hashes a service's JSON, in the order in which it prints it, less what needs no new container."""
+    hashed = {key: value for key, value in service.items() if key not in unhashed}
+    if "deploy" in hashed:
+        hashed["deploy"] = {key: value for key, value in hashed["deploy"].items() if key != "replicas"}
+    text = json.dumps(hashed, separators=(",", ":"), ensure_ascii=False).translate(_GO_ESCAPES)
+    return hashlib.sha256(text.encode()).hexdigest()
+
+
+def _bind_of_compose_2(bind: Mapping[str, Any]) -> dict[str, Any]:
+    """It writes `create_host_path` if that is true, and later versions if it is false."""
+    options = {"create_host_path": True, **bind}
+    order = ("selinux", "propagation", "create_host_path", *bind)
+    return {key: options[key] for key in order if options.get(key)}
+
+
+def _unreadable(file: str, labels: Mapping[str, str]) -> str:
+    """Why the plane cannot read a Compose file, with the remedy, or ""."""
+    if file == "-":
+        return "its Compose file was piped in"
+    if Path(file).is_absolute() and _exists(file) and os.access(file, os.R_OK):
+        return ""
+    try:
+        os.close(os.open(file, os.O_RDONLY | os.O_NONBLOCK))
+    except PermissionError:
+        return f"user {os.geteuid()} may not read {file}"
+    except (OSError, ValueError):
+        folder = Path(labels.get(f"{COMPOSE}project.working_dir") or file)
+        folder = folder if folder in Path(file).parents else Path(file).parent
+        if own_container_id():
+            return f"the plane's container lacks the mount {folder}:{folder}:ro"
+    return f"{file} is not on the plane's host"
+
+
+def _exists(file: str) -> bool:
+    try:
+        return Path(file).is_file()
+    except (OSError, ValueError):
+        return False
+
+
+def _key(labels: Mapping[str, str]) -> tuple[str, ...]:
+    return labels.get(f"{COMPOSE}project", ""), labels.get(f"{COMPOSE}service", ""), config_hash(labels)
+
+
+def _overlay(container: Container, service: Mapping[str, Any]) -> dict[str, Any]:
+    """Compose hashes a shared namespace by the id of its owner."""
+    keys = {"network": "network_mode", "pid": "pid", "ipc": "ipc"}
+    shared = {keys[name]: f"container:{owner}" for name, owner in container.namespaces.items()}
+    return {key: value for key, value in shared.items() if str(service.get(key, "")).startswith("service:")}
+
+
+def _with_jobs(declared: Declared, project: Mapping[str, Any], own: str) -> Declared:
+    """A job with a profile counts only if this service, or one without a profile, depends on it."""
+    services = project["services"]
+    needs = {name: each.get("depends_on") or {} for name, each in services.items()}
+    profiles = set(services[own].get("profiles") or ())
+    active = [name for name, each in services.items() if name == own or not each.get("profiles")]
+    for name in active:  # grows while it is walked
+        active += [each for each in needs[name] if each in services and each not in active]
+    awaited = {job for name in active for job, need in needs[name].items() if need.get("condition") == COMPLETED}
+    ordered = (name for name in TopologicalSorter(needs).static_order() if name in active and name != own)
+    images = {name: services[name].get("image", "") for name in ordered}
+
+    def may_end(name: str) -> bool:
+        restart = services[name].get("restart", "no" * (name in needs[own]))
+        return str(restart).startswith(("no", "on-failure")) and services[name].get("scale") != 0
+
+    return replace(
+        declared,
+        jobs={name: image for name, image in images.items() if name in awaited},
+        followed=frozenset(name for name in images if "fleetwarden.follow" in str(services[name].get("labels"))),
+        one_shots={name: image for name, image in images.items() if name not in awaited and may_end(name)},
+        inactive=frozenset(
+            name for name in services.keys() - active if profiles.isdisjoint(services[name]["profiles"])
+        ),
+    )
+
+
+def _declared(
+    project: Mapping[str, Any], service: Mapping[str, Any], overlay: dict[str, Any], problem: str
+) -> Declared:
+    files = [
+        (kind, str(PurePosixPath(folder, use.get("target") or use["source"])), project[kind][use["source"]])
+        for kind, folder in (("secrets", "/run/secrets"), ("configs", "/"))
+        for use in service.get(kind) or ()
+    ]
+    networks = [service, *filter(None, (service.get("networks") or {}).values())]
+    order = ((service.get("deploy") or {}).get("update_config") or {}).get("order")
+    skipped = ", ".join(kind for kind in ("post_start", "pre_stop") if problem and service.get(kind))
+    return Declared(
+        problem=problem,
+        settings=frozenset(name for key, name in _KEYS.items() if service.get(key) is not None),
+        environment=frozenset(service.get("environment") or ()),
+        labels=frozenset(service.get("labels") or ()),
+        health=frozenset(key.title().replace("_", "") for key in service.get("healthcheck") or ()),
+        macs=frozenset(each["mac_address"].lower() for each in networks if each.get("mac_address")),
+        copied=tuple(path for _, path, source in files if source.keys() & {"content", "environment"}),
+        secrets=tuple(path for kind, path, _ in files if kind == "secrets"),
+        post_start=() if problem else tuple(map(_hook, service.get("post_start") or ())),
+        pre_stop=() if problem else tuple(map(_hook, service.get("pre_stop") or ())),
+        skips_start_hook=bool(problem and (service.get("post_start") or service.get("pre_start"))),
+        skipped_hooks=skipped and f"its hooks are skipped ({skipped}), because {problem}",
+        start_first=order == "start-first",
+        has_pre_start=bool(service.get("pre_start")),
+        pre_start=()
+        if problem
+        else tuple(_hook(each, service.get("image", "")) for each in service.get("pre_start") or ()),
+        image=service.get("image", ""),
+        overlay=overlay,
+    )
+
+
+def _hook(hook: Mapping[str, Any], own_image: str = "") -> Hook:
+    """The CLI prints each literal `$` twice."""
+    variables = (f"{name}={value}" for name, value in (hook.get("environment") or {}).items() if value is not None)
+    return Hook(
+        command=tuple(word.replace("$$", "$") for word in hook.get("command") or ()),
+        image="" if hook.get("image", own_image) == own_image else hook["image"],
+        user=hook.get("user", ""),
+        privileged=hook.get("privileged", False),
+        working_dir=hook.get("working_dir", ""),
+        environment=tuple(variable.replace("$$", "$") for variable in variables),
+    )

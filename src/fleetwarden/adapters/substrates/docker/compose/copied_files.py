@@ -1,0 +1,48 @@
+"""Read the secrets and configs that Compose copies into a container instead of mounting them."""
+
+from __future__ import annotations
+
+import io
+import tarfile
+from collections.abc import Iterable
+from pathlib import PurePosixPath
+
+from fleetwarden.adapters.substrates.docker.client.engine import Engine, EngineError, Json
+from fleetwarden.domain.errors import Refused
+
+__all__ = ["SECRETS", "read_files"]
+
+SECRETS = "/run/secrets"  # their usual place, which is known without the Compose files
+
+
+def read_files(engine: Engine, container_id: str, into: Json, paths: Iterable[str]) -> bytes:
+    """An archive of a container's files, or b"", less those that the inspection `into` has mounts for."""
+    host = into["HostConfig"]
+    if host["ReadonlyRootfs"]:
+        return b""
+    mounts = [*(mount["Destination"] for mount in into["Mounts"]), *(host.get("Tmpfs") or ())]
+    wanted = [PurePosixPath(SECRETS), *(path for path in map(PurePosixPath, paths) if not path.is_relative_to(SECRETS))]
+    archive = io.BytesIO()
+    with tarfile.open(fileobj=archive, mode="w") as target:
+        for top in wanted:
+            if any(map(top.is_relative_to, mounts)) or not (content := _read(engine, container_id, top)):
+                continue
+            with tarfile.open(fileobj=io.BytesIO(content)) as source:
+                for member in source.getmembers():
+                    path = top.parent / member.name
+                    if member.isfile() and not any(map(path.is_relative_to, mounts)):
+                        member.name, member.pax_headers = str(path)[1:], {}
+                        target.addfile(member, source.extractfile(member))
+        needed = bool(target.getmembers())
+    return archive.getvalue() if needed else b""
+
+
+def _read(engine: Engine, container_id: str, path: PurePosixPath) -> bytes:
+    try:
+        return engine.read(f"/containers/{container_id}/archive", path=path)
+    except EngineError as error:
+        if error.status == 404:
+            return b""
+        if error.status is None:
+            raise
+        raise Refused(f"cannot read {path} of the original container: {error}", code="engine_error") from error

@@ -1,0 +1,1 @@
+"""Reading an engine: its events, health probes and logs."""

@@ -1,0 +1,354 @@
+"""One engine with its event stream and stored state, and the replicas of the container workloads on it."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from threading import Lock
+
+from fleetwarden.adapters.substrates.docker import labels
+from fleetwarden.adapters.substrates.docker.client.engine import Engine
+from fleetwarden.adapters.substrates.docker.compose.compose_files import ComposeFiles
+from fleetwarden.adapters.substrates.docker.observation.checks import ExternalChecks
+from fleetwarden.adapters.substrates.docker.observation.events import EventWatcher
+from fleetwarden.adapters.substrates.docker.observation.recovering import is_recovering
+from fleetwarden.adapters.substrates.docker.observation.secrets import container_variables
+from fleetwarden.adapters.substrates.docker.revisions.kept_images import KeptImages
+from fleetwarden.adapters.substrates.docker.revisions.revision_files import RevisionFiles
+from fleetwarden.adapters.substrates.docker.revisions.served import ServedRevisions
+from fleetwarden.adapters.substrates.docker.revisions.served_templates import ServedTemplates
+from fleetwarden.adapters.substrates.docker.spec import DockerSpec
+from fleetwarden.adapters.substrates.docker.workloads import followers
+from fleetwarden.adapters.substrates.docker.workloads.container import UNFINISHED, Container, ExitCause
+from fleetwarden.adapters.substrates.docker.workloads.inventory import Inventory, Listed, jobs_among
+from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
+from fleetwarden.adapters.substrates.docker.workloads.state import EndpointState
+from fleetwarden.domain.availability.crash_loops import is_crash_loop, typical_s
+from fleetwarden.domain.errors import Refused
+from fleetwarden.domain.fleet import Inactive, InstanceStatus
+from fleetwarden.domain.identifiers import SECOND, Micros
+from fleetwarden.ports.system import Clock
+
+__all__ = ["Endpoint"]
+
+ROLLING_S = 15.0
+EVENT_LAG_S = 60.0
+PROBE_OVERLAP: Micros = 2 * SECOND  # a probe that began just before a stop signal may fail because of it
+COMPOSE_UP: Micros = 300 * SECOND
+COMPOSE_STEP: Micros = 15 * SECOND  # for Compose to go on after it has created a container or a job has ended
+FUTILE_FOR: Micros = 1800 * SECOND  # so that a hidden cause costs at most two restarts an hour
+
+
+class Endpoint:
+    """`listed`, `healers` and `last` keep the latest read, for checks that may do no I/O."""
+
+    def __init__(
+        self,
+        engine: Engine,
+        clock: Clock,
+        state_file: Path | None,
+        on_change: Callable[[str], None],
+        environment: Mapping[str, str],
+    ) -> None:
+        self.engine = engine
+        self.clock = clock
+        self.state = EndpointState(state_file)
+        self.checks = ExternalChecks(self.state, clock, environment)
+        self.compose = ComposeFiles(environment)
+        self.revision_files = RevisionFiles(state_file, clock)
+        self.served = ServedRevisions(engine, self.compose, self.revision_files)
+        self.templates = ServedTemplates(self.revision_files)
+        self.kept_images = KeptImages(engine, self.state, clock)
+        self.pruned: dict[str, set[str]] = {}  # by selector, as of its latest read alone
+        self.uninspectable: set[str] = set()  # the ids of images whose defaults are unknown
+        self.resolving: dict[str, bool] = {}  # by selector: its latest observation lacked its Compose files
+        self.sharers: dict[str, str] = {}  # by selector: a container that shares a namespace with it
+        self._rolling: dict[str, float] = {}  # by selector: until when a replacement counts as in progress
+        self.inventory = Inventory(engine, self.checks.applied_to)
+        self.events = EventWatcher(engine, self.inventory, self.state, on_change)
+        self.listed: Sequence[Listed] = ()
+        self._jobs: Collection[DockerSpec] = ()
+        self.healers: Sequence[Container] = ()
+        self.last: dict[str, Sequence[Replica]] = {}
+        self._kept_until: dict[str, float] = {}
+        self._lock = Lock()
+        self.addressing = Lock()  # held while placeholders occupy addresses
+        self._acting: list[set[str]] = []  # for each action in progress, the selectors of its containers
+
+    def replicas(
+        self, selectors: Collection[str], *, probe_at: Micros | None = None
+    ) -> Mapping[str, Sequence[Replica]]:
+        """The replicas of each selector, in the order of their numbers. With `probe_at`, declared checks run first."""
+        acting, remembered = self._in_action(), self.state.container_ids()
+        self.listed = listed = self.inventory.list()
+        self._jobs = jobs_among(listed)
+        self._forget(remembered.difference(entry.id for entry in listed))
+        self.healers = [healer for entry in listed if entry.is_healer and (healer := self.inventory.details(entry))]
+        groups: dict[str, list[Container]] = {selector: [] for selector in selectors}
+        for entry in (each for each in listed if not labels.is_on_trial(each.name, each.labels or {})):
+            for spec in labels.specs_of(entry.name, entry.labels or {}):
+                if (group := groups.get(spec.selector)) is not None and (container := self.inventory.details(entry)):
+                    group.append(container)
+                    if container.auto_remove and container.alive and not (container.interactive or spec in self._jobs):
+                        self.state.expect_removal(container, spec.selector)
+        for container_id in self._kept_until:
+            if groups.get(self.state.history(container_id).auto_removed_as[0]) == []:
+                self.state.record_removal(container_id, self.clock.now())
+        if probe_at is not None and self.probe(list(groups.values()), probe_at):
+            groups = {selector: list(map(self.checks.applied_to, group)) for selector, group in groups.items()}
+        acting |= self._in_action()
+        found = {selector: self._pair(group, acting=selector in acting) for selector, group in groups.items()}
+        self.last.update(found)
+        return found
+
+    def _forget(self, absent: Collection[str]) -> None:
+        """The exit of a container that the engine has removed may still be on its way."""
+        now = self.clock.monotonic()
+        removed = (each for each in absent if self.state.history(each).auto_removed_run >= 0)
+        self._kept_until = kept = {each: self._kept_until.get(each, now + EVENT_LAG_S) for each in removed}
+        self.state.forget([each for each in absent if kept.get(each, now) <= now])
+
+    def probe(self, by_service: Sequence[Sequence[Container]], at: Micros) -> bool:
+        """Run the declared health checks of these containers, and return whether there were any."""
+        checked = [container for containers in by_service for container in containers if container.probed_by_plane]
+        shared = {each.id: owner.address for each in checked if (owner := self._owners(each).get("network"))}
+        if checked:
+            self.checks.probe(by_service, shared, at)
+        return bool(checked)
+
+    def replicas_of(self, spec: DockerSpec, *, observed: bool = False) -> Sequence[Replica]:
+        """With `observed`, reuse the observation that the caller has just made: a list is the engine's slowest read."""
+        known = self.last.get(spec.selector, ()) if observed else ()
+        if known and all(replica.leftover is None for replica in known):
+            return known
+        return self.replicas([spec.selector])[spec.selector]
+
+    def replica(self, container: Container, leftover: Container | None = None, *, acting: bool = False) -> Replica:
+        cause = self.state.exit_cause(container, self.clock.now())
+        declared = any(spec in self._jobs for spec in labels.specs_of(container.name, container.labels))
+        # A replacement suspends the old container's restart policy and stops it, which does not make that a job.
+        by_itself = cause is not ExitCause.INTERRUPTED and not (leftover is not None and leftover.restarts)
+        job = declared or (by_itself and container.ended_like_a_job and self._others_restart(container))
+        status, detail = container.status(
+            cause, job=job, secrets=lambda: container_variables(self.engine, self.compose, container, fresh=False)
+        )
+        lost, cannot_start = followers.shared_namespaces(container, self._owners(container))
+        on_request_only, restart_due = container.on_request_only(cause, job=job), ""
+        starting_since, history = self._starting_since(container), self.state.history(container.id)
+        earlier = history.ended_runs(checked=bool(container.health))[: container.restart_count]
+        unproven = container.state == "running" and container.health != "healthy" and container.restarts_endlessly
+        age = self.clock.now() - container.started_at
+        if looping := unproven and status is not InstanceStatus.UNKNOWN and is_crash_loop(earlier, age):
+            status, detail = InstanceStatus.DOWN, f"crash loop: exited with code {history.exit_code}"
+        elif status is InstanceStatus.DOWN and container.failed_before(history.unpaused_at):
+            status, detail = InstanceStatus.STARTING, "not probed since its pause"
+            self.inventory.invalidate(container.id)  # no event announces another failure
+        if starting_since is not None and not on_request_only:
+            on_request_only = self._restart_was_futile(container)
+        halfway = container.unstarted or (container.state == "exited" and cause is ExitCause.INTERRUPTED)
+        interrupted = halfway and not (acting or container.start_error)
+        if acting:
+            if cause is ExitCause.INTERRUPTED or container.state == "created":
+                status, detail = InstanceStatus.STARTING, "an action is in progress"
+        elif leftover is not None and cause is not ExitCause.STOPPED and container.state != "paused":
+            interrupted = True
+            status, detail = InstanceStatus.DOWN, f"{UNFINISHED}: a restart completes or reverts its replacement"
+        elif status is InstanceStatus.UNKNOWN and not job and self._abandoned(container):
+            status, detail = InstanceStatus.DOWN, "docker compose up created it and did not start it"
+            on_request_only = "Compose gave up on one of its dependencies"
+        elif lost and container.state == "running" and status is not InstanceStatus.UNKNOWN:
+            status, detail, restart_due = InstanceStatus.DOWN, lost, lost
+        elif container.state == "running" and status is not InstanceStatus.UNKNOWN and not (job or cannot_start):
+            needed = {spec: self.containers_of(spec) for spec in labels.restarts_after(container.labels)}
+            restart_due = followers.restarted_dependency(container, needed, self.state, self.clock.now())
+        inactive = container.inactive(cause, job=job, declared=declared) if status is InstanceStatus.UNKNOWN else None
+        if status is InstanceStatus.UNKNOWN and container.state == "running" and cause is ExitCause.STOPPED:
+            failed_before = container.probed is not None and container.probed[0] < history.signalled_at - PROBE_OVERLAP
+            inactive = None if failed_before else Inactive.STOPPING  # another healer's restart ends no outage
+        if inactive is Inactive.PRESUMED_JOB:
+            detail = f"{container.exit_description}, and may be a job; if so, label it {labels.JOB}=true"
+        return Replica(
+            container=container,
+            leftover=leftover,
+            cause=cause,
+            status=status,
+            detail=detail,
+            on_request_only=on_request_only,
+            cannot_start=cannot_start,
+            restart_due=restart_due,
+            job=job,
+            inactive=inactive,
+            interrupted=interrupted,
+            starting_since=None if lost or looping else starting_since,
+            crash_looping=(looping or container.state == "restarting") and leftover is None,
+            crashed_after_s=typical_s(earlier),
+            crashes=min(history.crashes, container.restart_count) if earlier else None,
+            recycles=container.restart_count > history.crashes + 1 and any(run.recycled for run in earlier),
+        )
+
+    def needs_volume(self, container: Container) -> bool:
+        """Whether it names a database, or a Compose service that it depends on, also indirectly, may hold data."""
+        needed = list(labels.dependencies(container.labels))
+        for each in (each for spec in needed for each in self.containers_of(spec)):  # grows while it is walked
+            if each.has_volume:
+                return True
+            needed.extend(spec for spec in labels.dependencies(each.labels) if spec not in needed)
+        return container.names_database
+
+    def _starting_since(self, container: Container) -> Micros | None:
+        """When its run or its recovery began, unless it has been healthy since. The engine keeps only five probes."""
+        since = max(container.started_at, self.state.history(container.id).recovering_since)
+        if container.health == "healthy":
+            self.state.advance(container.id, "healthy_run", since)
+        elif container.was_healthy:
+            self.state.advance(container.id, "healthy_run", container.started_at)
+        if container.state != "running" or not container.health:
+            return None
+        if (healthy_at := self.state.history(container.id).healthy_run) < since:
+            return since
+        if container.health == "unhealthy" and container.has_volume and is_recovering(self.engine, container):
+            since = max(healthy_at + 1, container.probed[0] if container.probed else self.clock.now())
+            self.state.advance(container.id, "recovering_since", since)
+            return since
+        return None
+
+    @contextmanager
+    def acting_on(self, spec: DockerSpec, replicas: Sequence[Replica]) -> Iterator[None]:
+        """Within this block the workload's intermediate states are not failures, and no other action may change it.
+
+        A second service can select the same container: by its name instead of its Compose service, or the reverse.
+        """
+        aliases = {alias for replica in replicas for alias in labels.specs_of(replica.name, replica.container.labels)}
+        selectors = {spec.selector, *(alias.selector for alias in aliases)}
+        with self._lock:
+            if any(spec.selector in other for other in self._acting):
+                reason = f"another action is changing {spec.selector}; check that only one service selects it"
+                raise Refused(reason, code="target_changed")
+            self._acting.append(selectors)
+        try:
+            yield
+        finally:
+            with self._lock:
+                self._acting.remove(selectors)
+
+    def in_rollout(self, spec: DockerSpec, *, active: bool) -> None:
+        """Like `acting_on`, for a rollout, which repeats this call for as long as it is replacing a replica."""
+        with self._lock:
+            self._rolling.pop(spec.selector, None)
+            if active:
+                self._rolling[spec.selector] = self.clock.monotonic() + ROLLING_S
+
+    def examine(self, spec: DockerSpec, replicas: Sequence[Replica]) -> None:
+        """Find out what the checks of a deploy need, which is too slow for every pass."""
+        self.compose.declared(replicas[0].container)
+        own = {name for each in replicas for name in (each.container.id, each.container.name)}
+        project = replicas[0].container.labels.get(f"{labels.COMPOSE}project")
+        near = (each for each in self.listed if (each.labels or {}).get(f"{labels.COMPOSE}project") in (None, project))
+        others = filter(None, (self.inventory.details(each) for each in near if each.id not in own))
+        self.sharers[spec.selector] = next((each.name for each in others if own & {*each.namespaces.values()}), "")
+
+    def _in_action(self) -> set[str]:
+        with self._lock:
+            now = self.clock.monotonic()
+            return {selector for selector, until in self._rolling.items() if until > now}.union(*self._acting)
+
+    def not_found(self, spec: DockerSpec) -> str:
+        command = "docker service ls" if spec.swarm else "docker ps --all"
+        return f"{spec.selector} not found at {self.engine.address}; check the name with {command}"
+
+    def close(self) -> None:
+        self.served.close()
+        self.checks.close()
+        self.events.close()
+        self.engine.close()
+
+    def _pair(self, containers: Sequence[Container], *, acting: bool) -> list[Replica]:
+        """A container and its replacement are one replica: the replacement counts once it has taken over."""
+        # While Compose recreates a replica, the second container's name is prefixed with a short id.
+        names = {container.name for container in containers}
+        single = {each.id: each for each in containers if not (each.name[12:13] == "_" and each.name[13:] in names)}
+        replicas = []
+        for new in containers:
+            if (old := single.pop(new.labels.get(labels.REPLACES, ""), None)) is not None:
+                single.pop(new.id, None)
+                took_over = new.started_at and (new.serving or not old.serving)
+                replicas.append(self.replica(*((new, old) if took_over else (old, new)), acting=acting))
+        # Inspections are not simultaneous: of two containers with one name, the older has been removed since.
+        named = {each.name: each for each in sorted(single.values(), key=lambda each: each.created_at)}
+        replicas += [self.replica(container, acting=acting) for container in named.values()]
+        return sorted(replicas, key=lambda replica: (replica.container.number, replica.container.name))
+
+    def _owners(self, container: Container) -> dict[str, Container | None]:
+        """By shared namespace: its owner, or None if that was removed."""
+        entries = {name: followers.owner_among(self.listed, owner) for name, owner in container.namespaces.items()}
+        return {name: self.inventory.details(entry) if entry else None for name, entry in entries.items()}
+
+    def _restart_was_futile(self, container: Container) -> str:
+        """Why a container that has been unhealthy since the plane restarted it is left alone for a while, or ""."""
+        started = container.started_at
+        if not 0 <= self.state.history(container.id).own_run < started:
+            return ""
+        if container.health != "unhealthy" or container.restart_count or self.clock.now() - started > FUTILE_FOR:
+            return ""
+        needed = (each for spec in labels.dependencies(container.labels) for each in self.containers_of(spec))
+        if unchecked := [each.name for each in needed if each.state == "running" and not each.health]:
+            cause = ", ".join(unchecked[:10]) + f" or one of {len(unchecked) - 10} more" * (len(unchecked) > 10)
+            return f"a restart has not helped; the cause may be its dependency {cause}, which has no health check"
+        return ""
+
+    def _others_restart(self, container: Container) -> bool:
+        """Whether its Compose project uses restart policies, so that its own lack of one is deliberate."""
+        return any(other.restarts for other in self._project_of(container))
+
+    def awaits_compose(self, container: Container) -> bool:
+        """Whether `compose up` has stopped it for the sake of a container that it has just created and is starting."""
+        since = max(container.started_at, self.clock.now() - COMPOSE_UP)
+        new = (
+            each for each in self._project_of(container) if each.created_at > since and labels.ACTION not in each.labels
+        )
+        return container.state != "paused" and any(each.state == "created" or each.health == "starting" for each in new)
+
+    def _abandoned(self, container: Container) -> bool:
+        """Whether `compose up` has created it, and has ended or has nothing left to wait for."""
+        if container.state != "created" or not labels.dependencies(container.labels):
+            return False
+        others, now = list(self._project_of(container)), self.clock.now()
+        started = [each for each in others if each.started_at >= container.created_at]
+        jobs = (each for each in others if any(spec in self._jobs for spec in labels.specs_of(each.name, each.labels)))
+        awaited = any(each.health == "starting" and each.alive and not each.restart_count for each in others)
+        awaited = awaited or any(each.state == "running" for each in jobs)
+        changed_at = max(
+            (max(each.created_at, each.finished_at * (not each.restart_count)) for each in others), default=0
+        )
+        failed = any(each.health == "unhealthy" or each.restart_count or each.exit_code for each in others)
+        return bool(started or failed) and not awaited and now - changed_at > COMPOSE_STEP
+
+    def _project_of(self, container: Container) -> Iterator[Container]:
+        key = f"{labels.COMPOSE}project"
+        project = container.labels.get(key)
+        others = (entry for entry in self.listed if project and (entry.labels or {}).get(key) == project)
+        return filter(None, map(self.inventory.details, others))
+
+    def may_pass_for_a_job(self, container: Container) -> bool:
+        """Whether an early exit would be taken for the end of a job, although nothing declares it as one."""
+        declared = any(spec in self._jobs for spec in labels.specs_of(container.name, container.labels))
+        server = container.restarts or container.health or labels.is_server(container.labels)
+        return not (declared or server) and self._others_restart(container)
+
+    def project_of(self, container: Container) -> dict[str, list[Container]]:
+        """The containers of its Compose project, by service."""
+        project, found = container.labels.get(f"{labels.COMPOSE}project"), defaultdict[str, list[Container]](list)
+        for entry in self.listed if project else ():
+            if (entry.labels or {}).get(f"{labels.COMPOSE}project") == project:
+                spec = labels.specs_of(entry.name, entry.labels or {})[-1]
+                if spec.service and (details := self.inventory.details(entry)):
+                    found[spec.service].append(details)
+        return dict(found)
+
+    def containers_of(self, spec: DockerSpec) -> list[Container]:
+        service = f"{labels.COMPOSE}service"
+        named = (entry for entry in self.listed if (entry.labels or {}).get(service) == spec.service)
+        entries = (entry for entry in named if spec in labels.specs_of(entry.name, entry.labels or {}))
+        return list(filter(None, map(self.inventory.details, entries)))

@@ -1,0 +1,158 @@
+"""Follow the engine's event stream, to trigger a pass at once and to tell why a container has exited.
+
+Events are never evidence of health: the triggered pass reads the containers.  After a gap, exits that the engine does
+not replay are unknown, and those containers are left alone.
+
+An engine that shuts down stops its containers with the same events as `docker stop`, but it closes its listener first.
+So a stop is an operator's only if the same engine process serves a new connection afterwards.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from threading import Event, Lock, Thread
+from time import monotonic
+from typing import TYPE_CHECKING
+
+import structlog
+
+from fleetwarden.adapters.substrates.docker.client.engine import STREAM_IDLE_S, Engine, EngineError, Json
+from fleetwarden.adapters.substrates.docker.labels import SWARM_SERVICE, specs_of
+from fleetwarden.adapters.substrates.docker.workloads.inventory import Inventory
+from fleetwarden.adapters.substrates.docker.workloads.state import EndpointState
+
+if TYPE_CHECKING:
+    from docker.types import CancellableStream
+
+__all__ = ["EventWatcher"]
+
+log = structlog.get_logger(__name__)
+RECONNECT_S = 1.0
+_ACTIONS = ("start", "kill", "stop", "die", "destroy", "update", "unpause", "health_status", "create", "rename")
+_SIGINT, _SIGKILL = "2", "9"
+
+
+class EventWatcher:
+    """One thread, started by the first `watch`.  `on_change` receives the name of a service to reconcile."""
+
+    def __init__(
+        self, engine: Engine, inventory: Inventory, state: EndpointState, on_change: Callable[[str], None]
+    ) -> None:
+        self._engine = engine
+        self._inventory = inventory
+        self._state = state
+        self._on_change = on_change
+        self._lock = Lock()
+        self._closed = Event()
+        self._attempted = Event()
+        self._thread: Thread | None = None
+        self._cancel: Callable[[], None] = lambda: None
+        self._services: dict[str, str] = {}  # by selector
+        self._connected = False
+        self._last_event_ns, self._changed_s = 0, monotonic()
+
+    @property
+    def unchanged_s(self) -> float:
+        """For how long no container is known to have changed, other than in its health."""
+        return monotonic() - self._changed_s if self._connected else 0.0
+
+    def watch(self, services: Mapping[str, str]) -> None:
+        """Report changes of these services, given by selector."""
+        with self._lock:
+            self._services = {**self._services, **services}
+            if self._thread is not None:
+                return
+            self._thread = Thread(target=self._run, name="docker-events", daemon=True)
+            self._thread.start()
+        self._attempted.wait(RECONNECT_S)
+
+    def close(self) -> None:
+        with self._lock:
+            self._closed.set()
+        self._disconnect()
+        if self._thread is not None:
+            self._thread.join(RECONNECT_S)
+
+    def _run(self) -> None:
+        while not self._closed.is_set():
+            try:
+                with self._engine.events(_ACTIONS) as stream:
+                    self._follow(stream)
+            except Exception as error:  # noqa: BLE001 -- the SDK leaks transport errors; the observer reports outages
+                report = log.debug if self._attempted.is_set() else log.warning
+                report("Docker event stream failed", error=str(error))
+            self._attempted.set()
+            self._closed.wait(RECONNECT_S)
+
+    def _follow(self, stream: CancellableStream[Json]) -> None:
+        last_event_s = monotonic()
+        try:
+            with self._lock:
+                self._cancel = stream.close
+                if self._closed.is_set():
+                    return
+            self._resync(connected=True)
+            self._attempted.set()
+            for event in stream:
+                last_event_s = monotonic()
+                self._handle(event)
+        finally:
+            self._disconnect()
+            self._resolve_doubts(shutdown=monotonic() - last_event_s < STREAM_IDLE_S)  # otherwise it was only idle
+            self._resync(connected=False)
+
+    def _resolve_doubts(self, *, shutdown: bool) -> None:
+        for container_id in () if shutdown else self._state.doubtful:
+            self._state.update(container_id, by_shutdown=False)
+        self._state.doubtful.clear()
+
+    def _disconnect(self) -> None:
+        with suppress(Exception):  # the SDK's close() fails in several ways once the stream has ended
+            self._cancel()
+
+    def _resync(self, *, connected: bool) -> None:
+        self._inventory.reset(caching=connected)
+        self._connected = connected
+        if self._attempted.is_set() and not self._closed.is_set():
+            for service in self._services.values():
+                self._on_change(service)
+
+    def _handle(self, event: Json) -> None:
+        action, container_id, attributes = event["Action"], event["Actor"]["ID"], event["Actor"]["Attributes"]
+        at, history = event["timeNano"] // 1000, self._state.history(container_id)
+        self._inventory.invalidate(container_id)
+        if event["timeNano"] > self._last_event_ns and not action.startswith("health_status"):  # not a replay
+            self._last_event_ns, self._changed_s = event["timeNano"], monotonic()
+        if SWARM_SERVICE in attributes:  # Swarm replaces its own tasks
+            return
+        if action == "destroy":
+            self._state.forget([container_id])
+        elif action in ("kill", "stop") and (at > history.signalled_at or history.by_shutdown):
+            self._signalled(container_id, event)
+        elif action == "die" and at > history.died_at:
+            self._state.record_exit(container_id, at, int(attributes.get("exitCode", 0)))
+        elif action in ("start", "unpause"):
+            self._state.advance(container_id, "started_at" if action == "start" else "unpaused_at", at)
+        elif action == "health_status: healthy":
+            self._state.advance(container_id, "healthy_run", at)
+        if action == "health_status: unhealthy" or (action == "die" and at > history.died_at):
+            for spec in specs_of(attributes.get("name", ""), attributes):
+                if spec.selector in self._services:
+                    self._on_change(self._services[spec.selector])
+
+    def _signalled(self, container_id: str, event: Json) -> None:
+        """Record a stop.  Any other signal, such as one that reloads or rotates logs, says nothing about an exit."""
+        at = event["timeNano"] // 1000
+        sent = event["Actor"]["Attributes"].get("signal")  # a stop event has none
+        with suppress(EngineError):  # a signal that cannot be judged counts as a stop
+            container = self._inventory.inspect(container_id)
+            interrupted = container and container.auto_remove and sent == _SIGINT  # Ctrl-C on `docker run`
+            if container and not interrupted and sent not in (None, _SIGKILL, str(container.stop_signal)):
+                return
+        if self._engine.remembers(event):
+            self._resolve_doubts(shutdown=False)  # a burst had displaced their events, or a request failed
+            self._state.update(container_id, signalled_at=at, by_shutdown=False)
+        elif sent is not None:
+            self._state.doubtful.add(container_id)
+            self._state.update(container_id, signalled_at=at, by_shutdown=True)

@@ -1,0 +1,112 @@
+"""Capture the state and last log lines of replicas before an action."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from functools import partial
+from typing import NamedTuple
+
+from fleetwarden.adapters.substrates.docker.client.engine import EngineError
+from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
+from fleetwarden.adapters.substrates.docker.observation.secrets import container_variables, task_variables
+from fleetwarden.adapters.substrates.docker.spec import DockerSpec
+from fleetwarden.adapters.substrates.docker.workloads.container import WITHHELD, Container, environment_of
+from fleetwarden.adapters.substrates.docker.workloads.swarm import container_of, read_services
+from fleetwarden.domain.fleet import InstanceStatus
+from fleetwarden.domain.redaction import redacted_tail, withheld
+from fleetwarden.ports.evidence import READ_BYTES_MAX, InstanceEvidence
+
+__all__ = ["Capture"]
+
+
+class _Tail(NamedTuple):
+    """See `InstanceEvidence`."""
+
+    lines: tuple[str, ...] = ()
+    cut: bool = False
+    partly_masked: tuple[str, ...] = ()
+
+
+class Capture:
+    def __init__(self, endpoint: Endpoint, only: frozenset[str] | None, lines_max: int, bytes_max: int) -> None:
+        self._endpoint = endpoint
+        self._only = only
+        self._lines_max = lines_max
+        self._bytes_max = bytes_max
+
+    def containers(self, spec: DockerSpec) -> Iterator[InstanceEvidence]:
+        for replica in self._endpoint.replicas_of(spec, observed=self._only is not None):
+            if self._only is None or replica.name in self._only:
+                container = replica.container
+                lines, cut, partly_masked = self.tail(container)
+                yield InstanceEvidence(
+                    id=replica.name,
+                    status=replica.status.value,
+                    version=container.version,
+                    started_at=container.started_at or None,
+                    ended=container.exit_description if container.state in ("exited", "restarting") else "",
+                    lines=lines,
+                    cut=cut,
+                    partly_masked=partly_masked,
+                )
+
+    def tasks(self, spec: DockerSpec) -> Iterator[InstanceEvidence]:
+        for service in read_services(self._endpoint.engine, [spec.swarm]).values():
+            for name, tasks in service.slots.items():
+                if self._only is None or name in self._only:
+                    instance = service.instance(name)
+                    down = instance.status is InstanceStatus.DOWN
+                    task = service.exits(name)[0] if down else tasks[0]
+                    path, variables = f"/tasks/{task['ID']}", partial(task_variables, task["Spec"], service.labels)
+                    env = environment_of(task["Spec"].get("ContainerSpec", {}))
+                    lines, cut, partly_masked = (
+                        self._tail(path, variables, env, withheld()) if container_of(task) else _Tail()
+                    )
+                    yield InstanceEvidence(
+                        id=name,
+                        status=instance.status.value,
+                        version=instance.version,
+                        started_at=instance.started_at,
+                        ended=instance.detail if down else "",
+                        lines=lines,
+                        cut=cut,
+                        partly_masked=partly_masked,
+                    )
+
+    def tail(self, container: Container) -> _Tail:
+        variables = partial(container_variables, self._endpoint.engine, self._endpoint.compose, container)
+        return self._tail(f"/containers/{container.id}", variables, container.env, WITHHELD)
+
+    def of_command(self, container: Container, output: bytes) -> tuple[str, ...]:
+        """The last lines of a command that ran in this container."""
+        variables = partial(container_variables, self._endpoint.engine, self._endpoint.compose, container)
+        return self._redacted(output, variables, container.env, WITHHELD).lines
+
+    def _tail(
+        self, path: str, variables: Callable[[], Mapping[str, str] | None], env: Mapping[str, str], instead: str
+    ) -> _Tail:
+        try:
+            output = _unframe(self._endpoint.engine.read(f"{path}/logs", stdout=1, stderr=1, tail=self._lines_max + 1))
+        except EngineError:  # some logging drivers cannot be read
+            output = b""
+        return self._redacted(output, variables, env, instead)
+
+    def _redacted(
+        self, output: bytes, variables: Callable[[], Mapping[str, str] | None], env: Mapping[str, str], instead: str
+    ) -> _Tail:
+        truncated = len(output) > READ_BYTES_MAX
+        # A partial first line is dropped: a secret that is cut in two would not be recognised.
+        lines = output[-READ_BYTES_MAX:].decode(errors="replace").splitlines()[1 if truncated else 0 :]
+        known = variables() if lines else {}
+        kept, cut = redacted_tail(lines, known or env, self._lines_max, self._bytes_max)
+        return _Tail((instead,), truncated or cut, kept) if known is None else _Tail(kept, truncated or cut)
+
+
+def _unframe(output: bytes) -> bytes:
+    """Without a TTY, each chunk has a header: the stream's number, three zeros and the length."""
+    chunks, offset = [], 0
+    while output[offset + 1 : offset + 4] == b"\0\0\0":
+        start = offset + 8
+        offset = start + int.from_bytes(output[start - 4 : start])
+        chunks.append(output[start:offset])
+    return b"".join(chunks) + output[offset:]

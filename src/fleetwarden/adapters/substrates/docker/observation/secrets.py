@@ -1,0 +1,105 @@
+"""The variables, arguments and secret files of a container or task, so that their values can be masked in its output.
+
+The result is None for a workload that has secrets which cannot be read, unless its label allows output all the same.
+"""
+
+from __future__ import annotations
+
+import io
+import json
+import posixpath
+import re
+import tarfile
+from collections.abc import Mapping
+from contextlib import suppress
+from functools import lru_cache
+from pathlib import PurePosixPath
+
+from fleetwarden.adapters.substrates.docker.client.engine import Engine, EngineError, Json
+from fleetwarden.adapters.substrates.docker.compose.compose_files import ComposeFiles, Declared, may_declare_extras
+from fleetwarden.adapters.substrates.docker.compose.copied_files import SECRETS
+from fleetwarden.adapters.substrates.docker.workloads.container import Container, environment_of
+from fleetwarden.domain.identifiers import Micros
+from fleetwarden.domain.redaction import OUTPUT_LABEL
+from fleetwarden.domain.secret_values import argument_variables, file_variables, files_named_in, is_secret_name
+
+__all__ = ["container_variables", "task_variables"]
+
+ARCHIVE_BYTES_MAX = 1 << 20
+LINKS_MAX = 3
+_SECRET_PATH = re.compile(r"(?i)(?<![a-z])(?:secret|password|credential|token)s?(?![a-z])[^/]*(?:/[^/]+)?$|\.env$")
+
+
+def task_variables(template: Json, labels: Mapping[str, str]) -> Mapping[str, str] | None:
+    """Swarm reveals a secret through no request: in a task's container, the engine serves it as an empty file."""
+    spec = template.get("ContainerSpec", {})
+    if spec.get("Secrets") and labels.get(OUTPUT_LABEL) != "true":
+        return None
+    return {**environment_of(spec), **argument_variables([*(spec.get("Command") or ()), *(spec.get("Args") or ())])}
+
+
+def container_variables(
+    engine: Engine, compose: ComposeFiles, container: Container, *, fresh: bool = True
+) -> Mapping[str, str] | None:
+    """Each file as it was first read in this run, and with `fresh` also as it is now."""
+    body = json.loads(container.inspection or b"{}")
+    config = body.get("Config") or {}
+    variables = {**container.env, **argument_variables([*(config.get("Entrypoint") or ()), *(config.get("Cmd") or ())])}
+    declared = compose.known(container)  # an observation must not wait for files that have been resolved before
+    if declared is None or declared.pending:
+        declared = compose.declared(container) if may_declare_extras(container) else Declared()
+    files = _files(container, body) | dict.fromkeys(declared.secrets, "secret")
+    outside = {path: name for path, name in files.items() if not PurePosixPath(path).is_relative_to(SECRETS)}
+    unread = {SECRETS: "secret", **outside}
+    for path, name in list(unread.items()):
+        with suppress(EngineError):
+            if (first := _first_read(engine, container.id, container.started_at, path, name)) is not None:
+                now = _read(engine, container.id, path, name) if fresh and first else {}
+                variables |= {**first, **{f"now/{key}": value for key, value in now.items()}}
+                del unread[path]
+    missing = (name for path, name in files.items() if (path if path in outside else SECRETS) in unread)
+    incomplete = declared.pending or any(map(is_secret_name, missing))
+    return None if incomplete and container.labels.get(OUTPUT_LABEL) != "true" else variables
+
+
+def _files(container: Container, body: Json) -> dict[str, str]:
+    """The paths that may hold secrets, each with the name of its content."""
+    folder = (body.get("Config") or {}).get("WorkingDir") or "/"
+    named = {posixpath.join(folder, path): name for path, name in files_named_in(container.env).items()}
+    binds = (each for each in body.get("Mounts") or () if each["Type"] == "bind")
+    mounted = [
+        each["Destination"]
+        for each in binds
+        if _SECRET_PATH.search(each["Destination"]) or (not each["RW"] and _SECRET_PATH.search(each.get("Source", "")))
+    ]
+    return named | dict.fromkeys(mounted, "secret")
+
+
+@lru_cache(maxsize=512)
+def _first_read(engine: Engine, container_id: str, _run: Micros, path: str, name: str) -> Mapping[str, str] | None:
+    """None if it is forbidden, so that the request is not repeated in every pass."""
+    try:
+        return _read(engine, container_id, path, name)
+    except EngineError as error:
+        if error.status == 403:
+            return None
+        raise
+
+
+def _read(engine: Engine, container_id: str, path: str, name: str, links: int = LINKS_MAX) -> dict[str, str]:
+    try:
+        content = engine.read_start(f"/containers/{container_id}/archive", ARCHIVE_BYTES_MAX, path=path)
+    except EngineError as error:
+        if error.status == 404:
+            return {}
+        raise
+    variables: dict[str, str] = {}
+    with suppress(tarfile.TarError), tarfile.open(fileobj=io.BytesIO(content), mode="r:") as archive:
+        for member in archive:
+            if member.issym() and links and "/" not in member.name:
+                target = posixpath.join(posixpath.dirname(path), member.linkname)
+                return _read(engine, container_id, target, name, links - 1)
+            if member.isfile() and (file := archive.extractfile(member)):
+                found = file_variables(name, file.read())
+                variables |= {f"{path}/{member.name}/{key}": value for key, value in found.items()}
+    return variables

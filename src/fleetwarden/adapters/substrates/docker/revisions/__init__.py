@@ -1,0 +1,1 @@
+"""What is kept of each revision, to restore it in a rollback."""

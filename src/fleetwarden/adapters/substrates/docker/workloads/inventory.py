@@ -1,0 +1,144 @@
+"""The containers of an engine: one list call, plus an inspection of each container that has changed.
+
+An inspection is reused only while the event stream is connected, no event has named the container, and its list entry
+is the same.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from time import monotonic
+
+import msgspec
+
+from fleetwarden.adapters.substrates.docker import labels
+from fleetwarden.adapters.substrates.docker.client.engine import Engine, Json
+from fleetwarden.adapters.substrates.docker.spec import DockerSpec
+from fleetwarden.adapters.substrates.docker.workloads.container import Container
+
+__all__ = ["Inventory", "Listed", "jobs_among"]
+
+EXITED_S = 30  # an exited container is inspected again, in case somebody has failed to start it
+
+
+class _Network(msgspec.Struct):
+    endpoint: str = msgspec.field(name="EndpointID", default="")  # new with every start
+    address: str = msgspec.field(name="IPAddress", default="")
+
+
+class _Networks(msgspec.Struct, rename="pascal"):
+    networks: dict[str, _Network] | None = None
+
+
+class _HostConfig(msgspec.Struct, rename="pascal"):
+    network_mode: str = ""
+
+
+class Listed(msgspec.Struct, rename="pascal"):
+    """An entry of the container list."""
+
+    id: str
+    names: list[str] | None
+    image: str
+    state: str
+    status: str  # such as "Up 3 minutes (healthy)"
+    host_config: _HostConfig | None = None  # Podman omits it
+    labels: dict[str, str] | None = None
+    ports: list[Json] | None = None
+    network_settings: _Networks | None = None
+    image_id: str = msgspec.field(name="ImageID", default="")
+
+    @property
+    def name(self) -> str:
+        """Legacy links add names of the form /parent/alias."""
+        return next((name[1:] for name in self.names or () if name.count("/") == 1), self.id)
+
+    @property
+    def addresses(self) -> set[str]:
+        networks = self.network_settings.networks if self.network_settings else None
+        return {network.address for network in (networks or {}).values()}
+
+    @property
+    def is_healer(self) -> bool:
+        return self.state == "running" and "autoheal" in self.image.rpartition("/")[2].partition(":")[0]
+
+    @property
+    def network_owner(self) -> str:
+        """The id or name of the container whose network it shares, or ""."""
+        kind, _, reference = (self.host_config or _HostConfig()).network_mode.partition(":")
+        return reference if kind == "container" else ""
+
+    def uses_network_of(self, other: Container) -> bool:
+        return self.network_owner in (other.id, other.name)
+
+
+def jobs_among(listed: Iterable[Listed]) -> set[DockerSpec]:
+    """The workloads that are meant to end: those labelled so, and those whose completion a Compose service awaits."""
+    jobs: set[DockerSpec] = set()
+    for entry in listed:
+        found = entry.labels or {}
+        needs = labels.dependencies(found)
+        jobs.update(spec for spec, condition in needs.items() if condition == labels.COMPLETED)
+        if found.get(labels.JOB) == "true":
+            jobs.update(labels.specs_of(entry.name, found))
+    return jobs
+
+
+_LIST = msgspec.json.Decoder(list[Listed])
+
+
+class Inventory:
+    """`with_health` applies a declared health check to every container that is returned."""
+
+    def __init__(self, engine: Engine, with_health: Callable[[Container], Container] = lambda each: each) -> None:
+        self._with_health = with_health
+        self._engine = engine
+        self._caching = False
+        # Invalidation drops the inner dict, so an inspection that raced with an event is stored where nobody reads.
+        self._cache: dict[str, dict[str, tuple[object, Container]]] = {}
+        self._host_configs: dict[str, _HostConfig] = {}  # by id, where the list omits them; they never change
+
+    def list(self) -> list[Listed]:
+        listed, inspected = _LIST.decode(self._engine.read("/containers/json", all=1)), {}
+        for entry in (entry for entry in listed if entry.host_config is None):
+            entry.host_config = inspected[entry.id] = self._host_configs.get(entry.id) or self._host_config(entry.id)
+        self._host_configs = inspected
+        return listed
+
+    def _host_config(self, container_id: str) -> _HostConfig:
+        body = self._engine.find(f"/containers/{container_id}/json") or {}
+        return msgspec.convert(body.get("HostConfig", {}), _HostConfig)
+
+    def inspect(self, container_id: str) -> Container | None:
+        """A fresh inspection, or None if the container has been removed."""
+        container = self._inspect(container_id)
+        return container and self._with_health(container)
+
+    def _inspect(self, container_id: str) -> Container | None:
+        body = self._engine.find(f"/containers/{container_id}/json")
+        return None if body is None else Container.from_inspection(body)
+
+    def details(self, entry: Listed) -> Container | None:
+        """An inspection that is as recent as the entry."""
+        slot = self._cache.setdefault(entry.id, {}) if self._caching else {}
+        period = monotonic() // EXITED_S if entry.state == "exited" else 0
+        fingerprint = (entry.names, entry.status.partition("(")[2].partition(")")[0], entry.network_settings, period)
+        if (cached := slot.get(entry.state)) is not None and cached[0] == fingerprint:
+            return self._with_health(cached[1])
+        container = self._inspect(entry.id)
+        slot.clear()
+        # No event announces a failed start.
+        if (
+            container is not None
+            and container.health != "starting"
+            and container.state != "created"
+            and not container.unpaused
+        ):
+            slot[container.state] = (fingerprint, container)
+        return container and self._with_health(container)
+
+    def invalidate(self, container_id: str) -> None:
+        self._cache.pop(container_id, None)
+
+    def reset(self, *, caching: bool) -> None:
+        self._cache, self._caching = {}, caching

@@ -1,0 +1,1 @@
+"""Commands for tokens, the store, its records and assistants."""

@@ -1,0 +1,1 @@
+"""Commands for incoming alerts and outgoing notifications."""

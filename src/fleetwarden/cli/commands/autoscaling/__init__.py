@@ -1,0 +1,1 @@
+"""Commands that feed, compare and tune autoscaling."""

@@ -1,0 +1,99 @@
+"""`restart`, `start`, `stop`, `scale`, `deploy` and `rollback`: short forms of `action propose`."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+import typer
+
+from fleetwarden.cli.commands.changes.action import SHORT, submit
+from fleetwarden.cli.commands.inspection.status import ServiceArgument
+from fleetwarden.cli.context import Call, connected
+
+__all__ = ["deploy", "restart", "rollback", "scale", "start", "stop"]
+
+REASON = "requested from the command line"
+Reason = Annotated[str, typer.Option("--reason", "-m", metavar="TEXT", help="Reason, for the audit log.")]
+Wait = Annotated[bool, typer.Option("--wait", help="Wait for approval and outcome; exit 1 unless it succeeds.")]
+BreakGlass = Annotated[
+    bool, typer.Option("--break-glass", help="Pass freezes, windows and rate limits (admin only; notifies).")
+]
+
+
+def _propose(call: Call, verb: str, service: str, reason: str, wait: bool, break_glass: bool, **params: object) -> None:
+    given = {name: value for name, value in params.items() if value is not None}
+    body = {"kind": SHORT[verb], "target": service, "params": given, "reason": reason}
+    submit(call, {**body, "break_glass": True} if break_glass else body, wait=wait)
+
+
+@connected
+def restart(
+    call: Call, service: ServiceArgument, reason: Reason = REASON, wait: Wait = False, break_glass: BreakGlass = False
+) -> None:
+    """Restart a service, one replica at a time."""
+    _propose(call, "restart", service, reason, wait, break_glass)
+
+
+@connected
+def start(
+    call: Call,
+    service: ServiceArgument,
+    reason: Reason = REASON,
+    wait: Wait = False,
+    break_glass: BreakGlass = False,
+    as_before: Annotated[
+        bool, typer.Option("--as-before", help="Start it as it last ran, without an edited definition or count.")
+    ] = False,
+) -> None:
+    """Start a stopped service."""
+    _propose(call, "start", service, reason, wait, break_glass, as_before=as_before or None)
+
+
+@connected
+def stop(
+    call: Call, service: ServiceArgument, reason: Reason = REASON, wait: Wait = False, break_glass: BreakGlass = False
+) -> None:
+    """Stop a service. It stays stopped until it is started."""
+    _propose(call, "stop", service, reason, wait, break_glass)
+
+
+@connected
+def scale(
+    call: Call,
+    service: ServiceArgument,
+    replicas: Annotated[int, typer.Argument(metavar="REPLICAS", min=0, help="Replica count.")],
+    reason: Reason = REASON,
+    wait: Wait = False,
+    break_glass: BreakGlass = False,
+) -> None:
+    """Set a service's replica count. It applies until `override clear`."""
+    _propose(call, "scale", service, reason, wait, break_glass, replicas=replicas)
+
+
+@connected
+def deploy(
+    call: Call,
+    service: ServiceArgument,
+    version: Annotated[str, typer.Argument(metavar="VERSION", help="Version or image.")],
+    reason: Reason = REASON,
+    wait: Wait = False,
+    break_glass: BreakGlass = False,
+) -> None:
+    """Deploy a version of a service.
+
+    If fleet.yml declares a version, change it there: no other one can be deployed.
+    """
+    _propose(call, "deploy", service, reason, wait, break_glass, version=version)
+
+
+@connected
+def rollback(
+    call: Call,
+    service: ServiceArgument,
+    version: Annotated[str | None, typer.Argument(metavar="[VERSION]", help="Default: the stable one.")] = None,
+    reason: Reason = REASON,
+    wait: Wait = False,
+    break_glass: BreakGlass = False,
+) -> None:
+    """Roll a service back to an earlier version."""
+    _propose(call, "rollback", service, reason, wait, break_glass, version=version)

@@ -1,0 +1,72 @@
+"""`snapshots`: the stored copies of a service's data."""
+
+from __future__ import annotations
+
+from typing import Annotated
+from urllib.parse import quote
+
+import typer
+
+from fleetwarden.cli.commands.changes.action import SHORT, submit
+from fleetwarden.cli.commands.changes.service import REASON, Reason, Wait
+from fleetwarden.cli.commands.inspection.status import ServiceArgument
+from fleetwarden.cli.context import Call, connected
+from fleetwarden.cli.options import group
+from fleetwarden.domain.errors import NotFound
+from fleetwarden.domain.images import abbreviated
+
+__all__ = ["snapshots"]
+
+snapshots = group("snapshots", "list", "List, restore or remove the copies of a service's data.")
+SnapshotArgument = Annotated[str, typer.Argument(metavar="ID", help="The snapshot, from the list.")]
+
+
+def _path(service: str) -> str:
+    return f"/services/{quote(service, safe='')}/snapshots"
+
+
+@snapshots.command("list")
+@connected
+def list_snapshots(call: Call, service: ServiceArgument) -> None:
+    """List a service's snapshots, the latest first."""
+    body = call.plane().ask("GET", _path(service)).body
+    if call.as_json:
+        call.show_json(body)
+    elif not body["items"]:
+        call.screen.line(f"{service} has no snapshots. Each deploy makes one if rollout.snapshot is set.")
+    else:
+        rows = [
+            (
+                each["id"],
+                each["at"],
+                "before a restore" if each["replaced"] else "before a deploy",
+                abbreviated(each["version"]),
+            )
+            for each in body["items"]
+        ]
+        call.screen.table(("ID", "TAKEN", "WHEN", "VERSION"), rows)
+
+
+@snapshots.command("restore")
+@connected
+def restore(
+    call: Call, service: ServiceArgument, snapshot: SnapshotArgument, reason: Reason = REASON, wait: Wait = False
+) -> None:
+    """Roll a service back to a snapshot and its version. The present data is kept as another snapshot."""
+    stored = call.plane().ask("GET", _path(service)).body["items"]
+    if (found := next((each for each in stored if each["id"] == snapshot), None)) is None:
+        raise NotFound(f"{service} has no snapshot {snapshot!r}", hint=f"fleetwarden snapshots list {service}")
+    params = {"version": found["version"], "definition": found["definition"], "snapshot": snapshot}
+    reason = f"{reason}; the writes since {found['at']} are set aside"
+    submit(call, {"kind": SHORT["rollback"], "target": service, "params": params, "reason": reason}, wait=wait)
+
+
+@snapshots.command("remove")
+@connected
+def remove(call: Call, service: ServiceArgument, snapshot: SnapshotArgument) -> None:
+    """Delete a snapshot for good."""
+    body = call.plane().ask("DELETE", f"{_path(service)}/{quote(snapshot, safe='')}").body
+    if call.as_json:
+        call.show_json(body)
+    else:
+        call.screen.line(f"The snapshot {snapshot} of {service} is removed.")

@@ -1,0 +1,1 @@
+"""Commands that show services, incidents and updates."""

@@ -1,0 +1,1 @@
+"""Commands for the policy, approvals and whatever else holds an action."""

@@ -1,0 +1,1 @@
+"""Commands that configure, start, diagnose and stop a plane."""
