@@ -461,6 +461,10 @@ class Oracle:
                 queued_at = min((first for first, last in outages if 0 <= at - last <= self._lag_s), default=at)
                 since = queued_at - self._lag_s - PROBES_S  # a message waits in the store for the next plane
                 true = any(self._ready_between(name, since, at + 1)) or self._kinds(name, since, at) & DELIBERATE
+                true = true and not any(
+                    (event.kind, event.service, event.value) == ("failing_starts", name, "late") and first < at < last
+                    for event, (first, last) in self._periods.items()
+                )  # it serves for a moment in each run
                 self._require(
                     true or self._was_warned_of_guess(self.story.shape(name)), "false_resolve", name, message["summary"]
                 )

@@ -140,7 +140,13 @@ COMMON = {
     "prune": Kind("unused images are removed", 0.5, platforms=(COMPOSE,), fleet_wide=True),
     "plane_outage": Kind("the plane is stopped", 1, (5, 100), fleet_wide=True),
     "store_outage": Kind("the store accepts no write", 0.7, (10, 120), fleet_wide=True),
-    "engine_outage": Kind("the platform's API is unreachable", 0.7, (20, 150), platforms=_ENGINES, fleet_wide=True),
+    "engine_outage": Kind(
+        "the platform's API is unreachable; with `restart`, its containers end too",
+        0.7,
+        (20, 150),
+        platforms=_ENGINES,
+        fleet_wide=True,
+    ),
     "registry_outage": Kind("no image can be pulled", 0.7, (200, FOREVER), platforms=_ENGINES, fleet_wide=True),
 }
 _compose = partial(Kind, platforms=(COMPOSE,))

@@ -765,3 +765,10 @@ def test_an_update_is_not_proposed_until_its_dependency_is_back():
         assert history.play() == [], history.oracle.trace()
         deploys = [each["state"] for each in world.get("/actions")["items"] if each["kind"] == "deploy_service"]
         assert deploys == ["succeeded"]
+
+
+@pytest.mark.parametrize("restart_at", [400, 425, 440])
+def test_a_crash_loop_without_a_health_check_is_not_resolved_by_a_restart_of_the_engine(restart_at):
+    events = (3, "failing_starts", FOREVER, "late"), (restart_at, "engine_outage", 20, "restart")
+    result = outcome(single(COMPOSE, Shape("worker", probed_by=""), *events))
+    assert len(result.pages) == 1

@@ -247,6 +247,8 @@ class SimulatedWorld(ExitStack):
                 self._writable = over
             case "engine_outage":
                 self.managed.reachable = over
+                for platform in (self.managed, self.twin) if event.value == "restart" and not over else ():
+                    platform.reboot()
             case "registry_outage":
                 self.registry.available = over
         for platform in (self.managed, self.twin):

@@ -11,7 +11,7 @@ from statistics import median
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.records import Record
 
-__all__ = ["RUNS_JUDGED", "EndedRun", "is_crash_loop", "outlasts", "typical_s"]
+__all__ = ["RUNS_JUDGED", "SHORT_RUN", "EndedRun", "is_crash_loop", "outlasts", "typical_s"]
 
 RUNS_JUDGED = 3
 SHORT_RUN: Micros = 200 * SECOND  # shorter ones make three restarts in ten minutes

@@ -25,7 +25,7 @@ from fleetwarden.adapters.substrates.docker.workloads.container import UNFINISHE
 from fleetwarden.adapters.substrates.docker.workloads.inventory import Inventory, Listed, jobs_among
 from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
 from fleetwarden.adapters.substrates.docker.workloads.state import EndpointState
-from fleetwarden.domain.availability.crash_loops import is_crash_loop, typical_s
+from fleetwarden.domain.availability.crash_loops import RUNS_JUDGED, is_crash_loop, typical_s
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.fleet import Inactive, InstanceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros
@@ -137,8 +137,9 @@ class Endpoint:
         lost, cannot_start = followers.shared_namespaces(container, self._owners(container))
         on_request_only, restart_due = container.on_request_only(cause, job=job), ""
         starting_since, history = self._starting_since(container), self.state.history(container.id)
-        earlier = history.ended_runs(checked=bool(container.health))[: container.restart_count]
-        unproven = container.state == "running" and container.health != "healthy" and container.restarts_endlessly
+        earlier = history.ended_runs(checked=bool(container.health))[: (restarts := history.restarts(container))]
+        endless = restarts > RUNS_JUDGED and not container.retries_max
+        unproven = container.state == "running" and container.health != "healthy" and endless
         age = self.clock.now() - container.started_at
         if looping := unproven and status is not InstanceStatus.UNKNOWN and is_crash_loop(earlier, age):
             status, detail = InstanceStatus.DOWN, f"crash loop: exited with code {history.exit_code}"
@@ -184,7 +185,7 @@ class Endpoint:
             starting_since=None if lost or looping else starting_since,
             crash_looping=(looping or container.state == "restarting") and leftover is None,
             crashed_after_s=typical_s(earlier),
-            crashes=min(history.crashes, container.restart_count) if earlier else None,
+            crashes=min(history.crashes, container.restart_count) if earlier and container.restart_count else None,
             recycles=container.restart_count > history.crashes + 1 and any(run.recycled for run in earlier),
         )
 

@@ -19,7 +19,7 @@ from fleetwarden.adapters.substrates.docker.workloads.configuration import image
 from fleetwarden.adapters.substrates.docker.workloads.container import Container, ExitCause
 from fleetwarden.adapters.substrates.docker.workloads.image_defaults import Defaults
 from fleetwarden.domain.actions import Revision
-from fleetwarden.domain.availability.crash_loops import RUNS_JUDGED, EndedRun
+from fleetwarden.domain.availability.crash_loops import RUNS_JUDGED, SHORT_RUN, EndedRun
 from fleetwarden.domain.identifiers import SECOND, Micros
 
 __all__ = ["REVISIONS_MAX", "STEADY", "EndpointState", "SwarmNames", "Vanished"]
@@ -51,6 +51,7 @@ class History(msgspec.Struct, frozen=True, omit_defaults=True):
     started_at: Micros = -1
     unpaused_at: Micros = -1
     runs: tuple[Micros, ...] = ()  # the lengths of the last ones that have ended, the latest first
+    starts: tuple[Micros, ...] = ()  # of those runs, and of the one before them
     exit_code: int = 0  # of the latest of them; the engine clears it with the next start
     crashes: int = 0  # since its last requested stop, without the runs that were recycled
     auto_removed_run: Micros = -1  # the start time of a run at whose end the engine removes it
@@ -61,6 +62,14 @@ class History(msgspec.Struct, frozen=True, omit_defaults=True):
         """Of the run at whose end the engine removes it."""
         run = self.auto_removed_run
         return self.own_run == run or (self.signalled_at >= run and not self.by_shutdown)
+
+    def restarts(self, container: Container) -> int:
+        """How often in a row its restart policy has restarted it. The engine forgets its own count when it restarts."""
+        recent = self.starts and container.started_at - self.starts[0] - self.runs[0] < SHORT_RUN
+        if not (recent and container.state == "running" and container.restart_policy in ("always", "unless-stopped")):
+            return container.restart_count
+        requested_at = max(self.own_at, -1 if self.by_shutdown else self.signalled_at)
+        return max(container.restart_count, sum(requested_at < start for start in self.starts))
 
     def ended_runs(self, *, checked: bool) -> list[EndedRun]:
         """The latest first. Only its exit code is known. `checked`: the container has a health check."""
@@ -146,11 +155,17 @@ class EndpointState:
             if 0 <= history.auto_removed_run < at:
                 selector, name = history.auto_removed_as
                 self.record_vanished(selector, None if history.stop_was_requested else Vanished(name, at, exit_code))
+            if history.by_shutdown and history.started_at <= history.signalled_at:  # says nothing of its program
+                self.update(container_id, died_at=at, crashes=0)
+                return
             runs = (at - history.started_at, *history.runs) if history.died_at < history.started_at <= at else ()
+            starts = (history.started_at, *history.starts)[: RUNS_JUDGED + 1] if runs else ()
             ended = EndedRun(length=runs[0] if runs else STEADY, clean=not exit_code)
             requested = 0 <= history.started_at <= max(history.signalled_at, history.own_at)
             crashes = 0 if requested else history.crashes + (not ended.recycled)
-            self.update(container_id, died_at=at, runs=runs[:RUNS_JUDGED], exit_code=exit_code, crashes=crashes)
+            self.update(
+                container_id, died_at=at, runs=runs[:RUNS_JUDGED], starts=starts, exit_code=exit_code, crashes=crashes
+            )
 
     def expect_removal(self, container: Container, selector: str) -> None:
         """Remember a running container that the engine will remove when it ends."""
