@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import typer
 
 from tests.architecture.test_style import PACKAGE, ROOT, modules, parsed
 
@@ -71,13 +72,7 @@ def command_names(command: Any, words: tuple[str, ...] = ()) -> Iterator[str]:
 
 def command_tree() -> Any:
     """The click command behind the `fleetwarden` script."""
-    cli = load("fleetwarden.cli")
-    typer = importlib.import_module("typer")
-    for module in (cli, *(value for value in vars(cli).values() if hasattr(value, "__name__"))):
-        for value in vars(module).values() if hasattr(module, "__dict__") else ():
-            if isinstance(value, typer.Typer):
-                return typer.main.get_command(value)
-    pytest.fail("fleetwarden.cli shows no Typer application")
+    return typer.main.get_command(load("fleetwarden.cli").app)
 
 
 def test_every_command_is_documented() -> None:

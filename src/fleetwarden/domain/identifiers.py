@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import hashlib
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from datetime import UTC, datetime, timedelta
 from typing import Any, TypeAlias, overload
 
@@ -21,6 +21,7 @@ __all__ = [
     "JsonValue",
     "Micros",
     "canonical_json",
+    "describe_replicas",
     "digest",
     "host_problem",
     "instant",
@@ -31,6 +32,7 @@ __all__ = [
     "rfc3339",
     "seconds",
     "show_id",
+    "show_replica",
 ]
 
 Micros: TypeAlias = int  # microseconds since the epoch, UTC
@@ -147,3 +149,16 @@ _HOST = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9._-]{0,251}[A-Za-z0-9])?")
 def host_problem(name: str) -> str | None:
     """Why `name` cannot be a machine's name, or None if it can."""
     return None if _HOST.fullmatch(name) else f"{name[:80]!r} is not a valid host name"
+
+
+def show_replica(replica: str) -> str:
+    """`#0` for a number, and a name as it is."""
+    return f"#{replica}" if replica.isdecimal() else replica
+
+
+def describe_replicas(states: Iterable[tuple[str, str]]) -> str:
+    """Replicas and their states as one text, which has each state once: `#0, #2 starting; #1 exited with code 1`."""
+    names: dict[str, list[str]] = {}
+    for replica, state in states:
+        names.setdefault(state, []).append(show_replica(replica))
+    return "; ".join(f"{', '.join(replicas)} {state}" for state, replicas in names.items())

@@ -47,7 +47,7 @@ def test_only_the_unhealthy_replica_is_restarted_once_and_explain_says_why(world
     eventually(lambda: web(world)["ready"] == 3)
     assert [now == then for now, then in zip(rig.started(*names), before, strict=True)] == [True, False, True]
     explained = " ".join(world.run("explain", "web").out.split())
-    for expected in (f"web#{names[1]} is down", "health check failed", "404", "policy.yml"):
+    for expected in (f"{names[1]} is down", "health check failed", "404", "policy.yml"):
         assert expected in explained
     assert len(actions(world)) == 1
     assert world.run("down", "--services").code == 0

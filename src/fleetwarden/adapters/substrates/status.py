@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from fleetwarden.domain.fleet import Inactive, InstanceStatus, ObservedInstance, Presence, ServiceStatus
+from fleetwarden.domain.identifiers import describe_replicas
 
 __all__ = ["roll_up"]
 
@@ -19,7 +20,9 @@ def roll_up(
         return _empty(wanted, presence)
     states = [instance.status for instance in instances]
     ready = states.count(InstanceStatus.UP)
-    detail = "; ".join(f"#{instance.id} {instance.detail or instance.status.value}" for instance in _worst(instances))
+    detail = describe_replicas(
+        (instance.id, instance.detail or instance.status.value) for instance in _worst(instances)
+    )
     if ready + sum(instance.inactive in _BY_DESIGN for instance in instances) == total:
         return ServiceStatus.UP, detail
     if all(state is InstanceStatus.UNKNOWN for state in states):

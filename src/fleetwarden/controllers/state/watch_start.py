@@ -14,7 +14,7 @@ import msgspec
 from fleetwarden.controllers.state import releases
 from fleetwarden.controllers.state.watch_finish import end_watch
 from fleetwarden.domain.actions import ActionRequest, Kind, OutboxRecord, Outcome, Source, stands_for_intent
-from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros
+from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, describe_replicas
 from fleetwarden.domain.lifecycles import OutboxState
 from fleetwarden.domain.rollout_state import CheckState, Rollout
 from fleetwarden.domain.rollouts.releases import EXTERNAL, FailureCause, Origin, Release
@@ -41,6 +41,7 @@ from fleetwarden.domain.rollouts.watch import (
     Sight,
     WatchStatus,
     WatchVerdict,
+    down_verdict,
     with_probe,
 )
 from fleetwarden.ports.stores import Page, Tx, WorkDraft
@@ -267,14 +268,14 @@ def _shown_down(tx: Tx, watch: DeployWatch, request: ActionRequest) -> Probe | N
     found = found or (_crashed(watch, request) and watch.findings.crashes + 1 >= CRASHES_MAX)
     if not found and not _fell_again(tx, watch, request, down):
         return None
-    detail = "; ".join(f"#{instance.get('id')} {instance.get('detail')}" for instance in down if instance.get("detail"))
+    detail = describe_replicas((str(each.get("id")), str(each["detail"])) for each in down if each.get("detail"))
     return Probe(
         at=seen,
         sight=Sight.DOWN,
         ready=int(facts.get("ready", 0)),
         total=int(facts.get("total", 0)),
         version=str(facts.get("version", "")),
-        detail=(detail or str(facts.get("detail", "")) or "down, and repaired meanwhile")[:300],
+        detail=(detail or str(facts.get("detail", "")) or "it needed a repair")[:300],
     )
 
 
@@ -308,7 +309,7 @@ def _fail(tx: Tx, watch: DeployWatch, probe: Probe) -> None:
         usable=watch.usable + 1,
         last_at=probe.at,
     )
-    end_watch(tx, seen, WatchVerdict(status=WatchStatus.FAILED, reason=f"down: {probe.detail}"))
+    end_watch(tx, seen, down_verdict(probe))
 
 
 PULL_AGAIN: Micros = 60 * SECOND

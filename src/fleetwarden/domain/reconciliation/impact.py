@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from fleetwarden.domain.actions import ACTUATED_KINDS, ActionRequest, Kind, Revision
 from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService, Service
+from fleetwarden.domain.identifiers import show_replica
 from fleetwarden.domain.rollouts.restoring import rollback_effect
 from fleetwarden.domain.rollouts.revisions import DEFINITION, applies_edits
 from fleetwarden.domain.rollouts.versions import DATA_STAYS, SNAPSHOT
@@ -119,7 +120,7 @@ def _availability(fewest: int | None, observed: ObservedService, *, stops_ready:
 def _named(names: Sequence[str], total: int) -> str:
     if not names or len(names) > NAMED_MAX:
         return _replicas(len(names) or total)
-    return ", ".join(f"#{name}" if name.isdecimal() else name for name in names)
+    return ", ".join(map(show_replica, names))
 
 
 def _replicas(count: int) -> str:

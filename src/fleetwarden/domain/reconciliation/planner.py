@@ -214,7 +214,8 @@ def _restart(service: Service, replica: ObservedInstance) -> PlannedAction:
     elif replica.id.isdigit():
         params["replica"] = int(replica.id)
     detail = f" ({replica.detail[:DETAIL_MAX]})" if replica.detail else ""
-    return PlannedAction(kind=Kind.RESTART, params=params, reason=f"{service.name}#{replica.id} is down{detail}")
+    name = f"{service.name}#{replica.id}" if replica.id.isdecimal() else replica.id
+    return PlannedAction(kind=Kind.RESTART, params=params, reason=f"{name} is down{detail}")
 
 
 def _count(service: Service, observed: ObservedService, bad: list[ObservedInstance]) -> PlannedAction | NoAction:

@@ -19,7 +19,7 @@ from msgspec.structs import replace
 from fleetwarden.domain.actions import ActionRequest, Kind, Outcome
 from fleetwarden.domain.availability.allowance import CRASHES_TOLERATED, allowance_s
 from fleetwarden.domain.availability.outages import OUTAGE_MIN
-from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros
+from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, show_replica
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollout_state import SNAPSHOT_VERBS, Halt, JobProgress, Rollout, Stage, Step, Verb
 from fleetwarden.domain.rollouts.backup import Backup, next_of_backup
@@ -176,7 +176,7 @@ def next_step(kind: str, rollout: Rollout, view: View, situation: Situation) -> 
     if rollout.replica:
         if (replica := next((each for each in view.replicas if each.id == rollout.replica), None)) is not None:
             return _continued(kind, rollout, replica, view, situation)
-        rollout = _released(halted(rollout, TARGET_CHANGED, f"{_named(rollout.replica)} was removed"))
+        rollout = _released(halted(rollout, TARGET_CHANGED, f"{show_replica(rollout.replica)} was removed"))
     if (job := open_job(rollout, view.jobs)) is not None:  # a halt waits for it too
         return _with_job(rollout, job, situation)
     if view.data is not None and rollout.halt is not None:
@@ -229,7 +229,7 @@ def _wait_for_recovery(rollout: Rollout, view: View, situation: Situation) -> Ro
     limit_s = allowance_s(situation.block, has_volume=view.has_volume, needs_volume=False, release=False)
     if not name or situation.now - since >= limit_s * SECOND:
         return None
-    waiting = f"waiting for {_named(name)}, which may be recovering its data"
+    waiting = f"waiting for {show_replica(name)}, which may be recovering its data"
     return replace(rollout, waiting=waiting, done_at={**rollout.done_at, RECOVERING: since})
 
 
@@ -324,24 +324,24 @@ def _after_failures(rollout: Rollout, view: View, situation: Situation) -> Rollo
     """Halt if a replaced replica has crashed or lost its health, unless a shared outage explains it."""
     replaced = (each for each in view.replicas if rollout.replaced.get(each.id))
     if undone := next((each for each in replaced if rollout.release and not each.current), None):
-        return halted(rollout, SUPERSEDED, f"another tool has given {_named(undone.id)} a different revision")
+        return halted(rollout, SUPERSEDED, f"another tool has given {show_replica(undone.id)} a different revision")
     copies = _replaced_copies(rollout, view)
     for name, copy in copies.items():
         if not _has_relapsed(rollout, name, copy):
             continue
         if outage := _shared_outage(rollout, view, situation):
             excused = tuple(each.identity for each in copies.values())
-            waiting = f"{_named(name)} fails, but {outage}"
+            waiting = f"{show_replica(name)} fails, but {outage}"
             return replace(rollout, excused_at=situation.now, excused=excused, waiting=waiting)
         if copy.life is Life.EXITED and copy.identity in rollout.excused:  # its repair may be in backoff
-            return replace(rollout, excused_at=situation.now, waiting=f"{_named(name)} awaits its repair")
+            return replace(rollout, excused_at=situation.now, waiting=f"{show_replica(name)} awaits its repair")
         if situation.now >= rollout.excused_at + RECOVERY:
             detail = copy.detail or (
                 "it exited and was restarted" if copy.identity != rollout.replaced[name] else copy.life.value
             )
-            return halted(rollout, NOT_UP, f"{_named(name)} failed after its replacement: {detail}")
+            return halted(rollout, NOT_UP, f"{show_replica(name)} failed after its replacement: {detail}")
         if copy.life is not Life.READY:
-            return replace(rollout, waiting=f"{_named(name)} may recover from an outage")
+            return replace(rollout, waiting=f"{show_replica(name)} may recover from an outage")
         rollout = replace(rollout, replaced={**rollout.replaced, name: copy.identity})
     return rollout
 
@@ -369,7 +369,7 @@ def _wait_between_replicas(
         return replace(rollout, waiting=f"a check fails: {problem}")
     new = ((each.id, each.new or each.old) for each in view.replicas if rollout.release and each.id in rollout.replaced)
     if name := next((name for name, copy in new if copy is not None and copy.failing), ""):
-        return replace(rollout, waiting=f"the latest probe of {_named(name)} has failed")
+        return replace(rollout, waiting=f"the latest probe of {show_replica(name)} has failed")
     block = situation.block
     counts = block.counts(rollout.total) if block.steps else [rollout.updated] if block.pause_s else []
     staged = rollout.release or not block.steps
@@ -436,7 +436,7 @@ class _Replacement:
         if Verb.RESTORE in done_at or self._replica.leftover:
             return Step(verb=Verb.RESTORE)
         if new is None and Verb.START in done_at and self._is_recreated():
-            reason = f"another tool has recreated {_named(self._replica.id)}"
+            reason = f"another tool has recreated {show_replica(self._replica.id)}"
             self._rollout = _released(halted(self._rollout, SUPERSEDED, reason))
             return None
         started = new is not None and new.life is not Life.PENDING
@@ -522,7 +522,7 @@ class _Replacement:
         if passes and retries and self._replica.old is not None:
             self._rollout = replace(rollout, reverting=True, retries=rollout.retries + 1)
             return
-        reason = f"{_named(self._replica.id)} did not come up: {reason}" + (f", but {outage}" if outage else "")
+        reason = f"{show_replica(self._replica.id)} did not come up: {reason}" + (f", but {outage}" if outage else "")
         self._rollout = halted(self._rollout, SHARED_OUTAGE if outage else NOT_UP, reason)
 
     def _first(self, *copies: tuple[Copy, bool] | None, then: Verb) -> Step | None:
@@ -553,7 +553,7 @@ class _Replacement:
         if copy.life is Life.ORPHANED and sweep.name not in done_at:
             return sweep
         if kill.name in done_at and self._elapsed(kill.name, KILL_WAIT / SECOND):
-            reason = f"{which} of {_named(self._replica.id)} has not ended after SIGKILL"
+            reason = f"{which} of {show_replica(self._replica.id)} has not ended after SIGKILL"
             self._rollout = _released(halted(self._rollout, "still_ending", reason))
             return None
         return self._wait(f"{which} to exit")
@@ -562,7 +562,9 @@ class _Replacement:
         return self._situation.now - self._rollout.done_at.get(step, self._situation.now) >= seconds * SECOND
 
     def _wait(self, what: str) -> Step | None:
-        self._rollout = replace(self._rollout, waiting=f"replacing {_named(self._replica.id)}: waiting for {what}")
+        self._rollout = replace(
+            self._rollout, waiting=f"replacing {show_replica(self._replica.id)}: waiting for {what}"
+        )
         return None
 
 
@@ -601,7 +603,7 @@ def settled(rollout: Rollout, outcome: Outcome | None, now: Micros) -> Rollout:
     if outcome.detail and outcome.detail not in (*rollout.notes, rollout.halt and rollout.halt.reason):
         rollout = replace(rollout, notes=(*rollout.notes[1 - NOTES_MAX :], outcome.detail[:600]))
     if not outcome.ok:  # it cannot be tidied up either, so it is left to a repair
-        return _released(halted(rollout, outcome.code, f"{_named(rollout.replica)} could not be completed"))
+        return _released(halted(rollout, outcome.code, f"{show_replica(rollout.replica)} could not be completed"))
     if step.verb is Verb.COMMIT:
         return _released(replace(rollout, replaced_at=now, approvers={}, skippers=()))
     if step.verb is Verb.RESTORE:
@@ -664,8 +666,4 @@ def outcome_of(request: ActionRequest, rollout: Rollout, caveat: str = "") -> Ou
 
 def _listed(replicas: list[str]) -> str:
     more = f" and {len(replicas) - NOTES_MAX} more" if len(replicas) > NOTES_MAX else ""
-    return ", ".join(map(_named, replicas[:NOTES_MAX])) + more
-
-
-def _named(replica: str) -> str:
-    return f"#{replica}" if replica.isdecimal() else replica
+    return ", ".join(map(show_replica, replicas[:NOTES_MAX])) + more

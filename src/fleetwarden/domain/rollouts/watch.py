@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from fleetwarden.domain.actions import Kind, Revision
 from fleetwarden.domain.availability.judgement import Availability, is_healthy, judge
 from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService
-from fleetwarden.domain.identifiers import SECOND, Micros, show_id
+from fleetwarden.domain.identifiers import SECOND, Micros, describe_replicas, show_id
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollout_state import CheckState
 from fleetwarden.domain.rollouts.checks import Poll, polled, violation
@@ -39,6 +39,7 @@ __all__ = [
     "WatchStatus",
     "WatchVerdict",
     "checked",
+    "down_verdict",
     "has_ready_replica",
     "probe_observation",
     "proves",
@@ -360,11 +361,14 @@ def with_crashes(watch: DeployWatch, probe: Probe, observed: ObservedService | N
 
 
 def _because(instances: Sequence[ObservedInstance]) -> str:
-    return "; ".join(
-        f"#{instance.id} {instance.detail}"
-        for instance in instances
-        if instance.status is InstanceStatus.DOWN and instance.detail
-    )[:DETAIL_MAX]
+    down = (each for each in instances if each.status is InstanceStatus.DOWN and each.detail)
+    return describe_replicas((each.id, each.detail) for each in down)[:DETAIL_MAX]
+
+
+def down_verdict(probe: Probe) -> WatchVerdict:
+    """The verdict of a probe that found the service down."""
+    reason = "down" if probe.detail in ("", "down") else f"down: {probe.detail}"
+    return WatchVerdict(status=WatchStatus.FAILED, reason=reason)
 
 
 def checked(
@@ -418,7 +422,7 @@ def with_pull_error(watch: DeployWatch, ends: WatchVerdict, observed: ObservedSe
 def verdict(watch: DeployWatch, now: Micros, checks: Sequence[SignalCheck] = ()) -> WatchVerdict | None:
     """Return the watch's verdict at `now`, or None if it continues."""
     if watch.last is Sight.DOWN:
-        return WatchVerdict(status=WatchStatus.FAILED, reason=f"down: {watch.probes[-1].detail}")
+        return down_verdict(watch.probes[-1])
     if now < watch.deadline:
         return None
     if watch.usable == 0:

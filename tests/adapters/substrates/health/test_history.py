@@ -123,4 +123,4 @@ def test_the_detail_names_the_dead_first_and_not_everybody() -> None:
     many += [ObservedInstance(id=str(n), status=STARTING) for n in range(3, 9)]
     many += [ObservedInstance(id="9", status=DOWN, detail="exited with code 1")]
     _, detail = roll_up(many, total=10, wanted=10, presence=Presence.STARTED)
-    assert detail == "#9 exited with code 1; #3 starting; #4 starting"
+    assert detail == "#9 exited with code 1; #3, #4 starting"
