@@ -9,7 +9,7 @@ BIN := .venv/bin
 UV ?= uv
 
 .DEFAULT_GOAL := help
-.PHONY: help up down test test-integration test-deep trial soak year lint format types contracts docs dist bench bench-deps lock clean venv venv-dev
+.PHONY: help up down test test-integration test-deep trial soak year lint format types contracts docs site dist bench bench-deps lock clean venv venv-dev
 
 help: ## this list
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 18
@@ -57,6 +57,10 @@ contracts: venv-dev ## the layers, as import contracts
 docs: venv-dev ## regenerate the CLI, HTTP and settings references
 	@$(BIN)/python -P scripts/reference.py
 
+site: venv-dev ## the manual as a web site with search, in build/site
+	@$(BIN)/python -m pip --quiet --disable-pip-version-check install --require-hashes --requirement requirements-site.lock
+	@$(BIN)/python -P scripts/manual.py
+
 dist: venv ## the wheel, the image and the chart, in dist/; needs docker and helm (ARGS="wheel" selects)
 	@$(BIN)/python -P scripts/dist.py $(ARGS)
 
@@ -78,6 +82,9 @@ lock: ## resolve what pyproject.toml asks for (needs uv; LOCK=--upgrade for the 
 	UV_PYTHON_DOWNLOADS=never $(UV) pip compile --group bench --universal \
 	  --constraint requirements-dev.lock --python-version 3.11 --generate-hashes --annotation-style line \
 	  --custom-compile-command "make lock" --quiet --output-file requirements-bench.lock
+	UV_PYTHON_DOWNLOADS=never $(UV) pip compile --group site --universal \
+	  --constraint requirements-dev.lock --python-version 3.11 --generate-hashes --annotation-style line \
+	  --custom-compile-command "make lock" --quiet --output-file requirements-site.lock
 
 clean: ## remove the environment, caches and builds; the quickstart's data stays
 	rm -rf .venv .venv-* .venv.lock build dist .mypy_cache .pytest_cache .ruff_cache .hypothesis .import_linter_cache .coverage*

@@ -16,7 +16,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [test, test-integration]
+        target: [test, test-integration, site]
     steps:
       - uses: actions/checkout@v4
         with:

@@ -1,0 +1,62 @@
+"""Build the manual as a web site with navigation and search (`make site`). A broken link or an unlisted page fails."""
+
+from __future__ import annotations
+
+import re
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+import yaml
+
+ROOT = Path(__file__).resolve().parents[1]
+SITE = ROOT / "build" / "site"
+PROJECT = {"Changelog": "CHANGELOG.md", "Contributing": "CONTRIBUTING.md", "Security": "SECURITY.md"}
+LINKED = ("LICENSE", "compose.yml", "deploy", "examples", "schemas")  # by pages, with their paths in the repository
+SECTIONS = {
+    "Tutorial": "tutorial",
+    "How-to guides": "how-to",
+    "Reference": "reference",
+    "Explanation": "explanation",
+    "Decision records": "decisions",
+}
+
+
+def section(folder: str) -> list[dict[str, str]]:
+    """The pages of a folder of docs/, as its README lists them."""
+    index = (ROOT / "docs" / folder / "README.md").read_text(encoding="utf-8")
+    pages = {page: title for title, page in re.findall(r"\[([^]]+)\]\(([\w.-]+\.md)\)", index)}
+    return [{title: f"docs/{folder}/{page}"} for page, title in ({"README.md": "Overview"} | pages).items()]
+
+
+def navigation() -> list[object]:
+    start = [{"Where to start": "docs/README.md"}, {"Glossary": "docs/glossary.md"}, {"Claims": "docs/claims.md"}]
+    sections = [{title: section(folder)} for title, folder in SECTIONS.items()]
+    return [{"Home": "README.md"}, *start, *sections, {"Project": [{title: page} for title, page in PROJECT.items()]}]
+
+
+def main() -> int:
+    """MkDocs takes one folder, so the pages and what they link to are copied, without the data of any plane."""
+    listing = ["git", "ls-files", "-z", "README.md", "docs", *PROJECT.values(), *LINKED]
+    with TemporaryDirectory() as temporary:
+        for name in subprocess.check_output(listing, cwd=ROOT, text=True).split("\0")[:-1]:
+            (copy := Path(temporary, "pages", name)).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copyfile(ROOT / name, copy)
+        settings = {
+            "site_name": "fleetwarden",
+            "docs_dir": "pages",
+            "site_dir": str(SITE),
+            "theme": {"name": "readthedocs", "highlightjs": False},  # which would be loaded from another host
+            "use_directory_urls": False,
+            "nav": navigation(),
+            "not_in_nav": "/examples/\n/deploy/",
+            "validation": {"omitted_files": "warn", "anchors": "warn"},
+        }
+        (file := Path(temporary, "mkdocs.yml")).write_text(yaml.safe_dump(settings), encoding="utf-8")
+        return subprocess.call([sys.executable, "-m", "mkdocs", "build", "--strict", "--config-file", file])
+
+
+if __name__ == "__main__":
+    sys.exit(main())
