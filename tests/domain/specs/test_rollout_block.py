@@ -1,7 +1,7 @@
 import pytest
 
 from fleetwarden.domain.parsing.nodes import Findings, located
-from fleetwarden.domain.specs.rollout import Before, RolloutBlock, SnapshotBlock, read_rollout
+from fleetwarden.domain.specs.rollout import Before, RolloutBlock, SnapshotBlock, check_steps, read_rollout
 from fleetwarden.domain.specs.watch import SignalCheck, read_watch
 
 PROCESS, CONTAINER = {"stepped": True, "adopts": False}, {"stepped": True, "adopts": True}
@@ -121,3 +121,18 @@ def test_a_mistake_in_a_check_is_refused_with_its_reason(keys, reason):
     found, [problem] = read(read_watch, {"checks": [{"signal": "errors", "max": 1, **keys}]})
     assert found is None
     assert reason in problem
+
+
+@pytest.mark.parametrize(
+    ("steps", "replicas", "named"),
+    [([10, 50, 100], 4, "10"), ([10, 50, 100], None, "100"), ([1, "50%"], 1, ""), ([2, 10], None, "")],
+)
+def test_steps_that_were_written_as_weights_get_a_warning(steps, replicas, named):
+    findings = Findings()
+    check_steps(findings, located({}, "fleet.yml", 7), RolloutBlock(steps=tuple(steps)), replicas)
+    assert [each.reason.rpartition(" ")[2] for each in findings.warnings] == [f'"{named}%"'] * bool(named)
+
+
+def test_a_duration_in_words_is_told_its_short_form():
+    _, [reason] = read(read_rollout, {"pause_s": "2 days"}, **PROCESS)
+    assert reason.endswith("expected a number from 0 to 86,400; a duration is written 2d")

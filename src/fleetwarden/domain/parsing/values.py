@@ -6,6 +6,7 @@ coercion: "3" is not a count, true is not 1, and 1.10 is a number that has alrea
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable
 from difflib import get_close_matches
 
@@ -26,6 +27,7 @@ __all__ = [
 ]
 
 SHOWN_MAX = 60
+_SPELLED_DURATION = re.compile(r"(\d{1,9}) ?(day|hour|hr|minute|min|second|sec)s?", re.IGNORECASE)
 CONTROL = frozenset(map(chr, (*range(32), 127)))
 
 
@@ -69,9 +71,11 @@ def problem_of_whole(node: Node, low: int, high: int) -> str | None:
 def problem_of_number(node: Node, low: float, high: float, *, above: bool = False) -> str | None:
     """Return an error unless the value is a finite number in [low, high], or (low, high] if `above`."""
     value = node.value
-    wanted = f"a number {'above' if above else 'from'} {low:,g} to {high:,g}"
+    wanted = f"a number {'above' if above else 'from'} {low:,.12g} to {high:,.12g}"
     if type(value) not in (int, float):
-        return f"{described(node)}, expected {wanted}{_unquote(node)}"
+        spelled = _SPELLED_DURATION.fullmatch(node.text)
+        hint = f"; a duration is written {spelled[1]}{spelled[2][0].lower()}" if spelled else _unquote(node)
+        return f"{described(node)}, expected {wanted}{hint}"
     if not low <= value <= high or (above and value == low):  # false for NaN, too
         return f"{quoted(node)} is out of range, expected {wanted}"
     return None

@@ -31,7 +31,7 @@ from fleetwarden.domain.reconciliation.dependencies import read_depends_on
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.registry.substrates import ParseContext, SubstrateParser
 from fleetwarden.domain.specs.follow import FollowBlock, is_off, read_follow
-from fleetwarden.domain.specs.rollout import RolloutBlock, read_rollout
+from fleetwarden.domain.specs.rollout import RolloutBlock, check_steps, read_rollout
 from fleetwarden.domain.specs.watch import read_watch
 
 __all__ = ["OVERRIDABLE", "Entry", "Group", "build_service", "invalid_entry", "read_entry", "version_of"]
@@ -165,6 +165,9 @@ def build_service(
     scaling, scaling_error, warnings = _scaling(keys.get("scaling"), held, capabilities)
     if scaling is not None and "replicas" not in keys:
         replicas = min(max(replicas, scaling.min), scaling.max)
+    if rollout.steps:
+        known = "replicas" in keys or not capabilities.adopts
+        check_steps(findings, keys["rollout"], rollout, scaling.max if scaling else replicas if known else None)
     service = Service(
         name=entry.name,
         group=group,

@@ -19,6 +19,7 @@ __all__ = [
     "Before",
     "RolloutBlock",
     "SnapshotBlock",
+    "check_steps",
     "read_rollout",
 ]
 
@@ -167,6 +168,14 @@ def _snapshot(findings: Findings, block: Mapping[str, Node]) -> SnapshotBlock:
     }
     image = text(findings, "rollout snapshot image", keys["image"], longest=300) if "image" in keys else ""
     return SnapshotBlock(paths=tuple(paths), image=image or "", **given)
+
+
+def check_steps(findings: Findings, node: Node, block: RolloutBlock, replicas_max: int | None) -> None:
+    """Warn of counts that were probably meant as percentages. `replicas_max` is None if the count is left as found."""
+    limit = 99 if replicas_max is None else replicas_max
+    if beyond := next((step for step in block.steps if isinstance(step, int) and step > limit), None):
+        reason = f'rollout steps: {beyond} is a count, and more than its replicas; for a share, write "{beyond}%"'
+        findings.warn(node, reason)
 
 
 def _steps(findings: Findings, node: Node) -> tuple[int | str, ...]:

@@ -48,7 +48,8 @@ def follower_of(service: Service, observed: ObservedService | None) -> Follower 
         return state(UpdateState.WAITING, "it cannot be observed now")
     reference, image = parse_reference(running), observed.image or RunningImage()
     if reference is None or not reference.tag:
-        remedy = "set kubernetes.container" if not running else "run it by a tag"
+        choose = "choose its container with kubectl's default-container annotation, or with kubernetes.container"
+        remedy = "run it by a tag" if running else choose
         return state(UpdateState.ERROR, f"its image has no tag to follow: {remedy}")
     if block.track is not Track.DIGEST and not is_version(reference.tag):
         return state(UpdateState.ERROR, f"{reference.tag} is not a version: use follow: digest, or run a version tag")
