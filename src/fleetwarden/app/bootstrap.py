@@ -176,8 +176,6 @@ class Plane:
         self._fleet_id = fleet_id(settings, self.store, self.ids)
         built = substrates.Substrates(settings, self.clock, self._fleet_id, self._ended)
         self._substrates = built
-        if isinstance(self.configuration, SelectedConfiguration):
-            self.configuration.unchanged_s = built.unchanged_s
         if self.neighbours is not None and built.observers:
             self.neighbours.register(self.ids.new())
         served = {**built.actuators, **put.actuators} if actuators is None else dict(actuators)
@@ -360,8 +358,8 @@ class Plane:
         self.messages = self.remedies.telling.views
         self.events = self.remedies.events.operations
         self._build_worker()
-        if isinstance(self.configuration, SelectedConfiguration):
-            self.configuration.observed = self.sightings.last
+        if isinstance(source := self.configuration, SelectedConfiguration):
+            source.observed, source.unchanged_s = self.sightings.last, self._substrates.unchanged_s
         self.checkpoints = CheckpointFile(settings.fleet_data_dir)
         self.sealer = Sealer(store, self.checkpoints)
         self.loop: Loop = Loop(

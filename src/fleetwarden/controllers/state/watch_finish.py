@@ -77,7 +77,10 @@ def end_watch(tx: Tx, watch: DeployWatch, verdict: WatchVerdict) -> DeployWatch:
     release = releases.watch_ended(tx, ended, verdict, rolls_back=watch.on_fail is OnFail.ROLLBACK)
     if release is not None and release.phase is Phase.KEPT and verdict.status is WatchStatus.SUCCESS:
         _keep(tx, ended, release)
-    if watch.kind == RECOVERY:  # its release has failed already, and that was reported
+    if watch.kind == RECOVERY:  # its release has failed already, but a stop may have ended that incident
+        current = tx.releases.of(watch.service).current if failed else None
+        if current and current.has_failed and not (current.accepted or tx.faults.assigned([watch.service])):
+            escalate_service(tx, watch.service, "failed_watch", verdict.reason)
         return ended
     if failed:
         quarantined = quarantine(tx, ended, verdict.reason) if release is not None and release.quarantines else None

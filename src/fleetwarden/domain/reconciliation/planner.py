@@ -117,7 +117,8 @@ def _next(service: Service, observed: ObservedService | None) -> PlannedAction |
         return _towards_started(service, observed)
     bad = [instance for instance in observed.instances if instance.status is InstanceStatus.DOWN]
     curable = not bad or not all(replica.incurable for replica in bad)  # otherwise the count need not wait
-    fix_forward = bad and (service.capabilities.async_rollout or not curable or _have_failed(service, observed, bad))
+    stays_down = all(replica.incurable or replica.left_exited for replica in bad)
+    fix_forward = bad and (service.capabilities.async_rollout or stays_down or _have_failed(service, observed, bad))
     fix_forward = fix_forward and not (service.rolled_back or service.quarantined)
     if fix_forward and (differs := versions.differing(service, observed)) is not None:
         return _rollout(service, differs)  # a restart would only bring the failing version back

@@ -132,6 +132,7 @@ def _instance(replica: Replica) -> ObservedInstance:
         recovering=(replica.starting_since or 0) > replica.container.started_at,
         start_period_s=replica.container.start_period_s,
         unchecked=not replica.container.health,
+        left_exited=replica.container.state == "exited" and bool(replica.on_request_only) and not replica.job,
     )
 
 
