@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from fleetwarden.domain.availability.allowance import allowance_s
 from fleetwarden.domain.availability.judgement import Availability, is_stopping, judge
-from fleetwarden.domain.fleet import InstanceStatus, ObservedService, Service
+from fleetwarden.domain.fleet import InstanceStatus, ObservedService, Presence, Service
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.records import Record
 
@@ -88,14 +88,16 @@ def _started_at(observed: ObservedService) -> Micros:
 def outage_among(service: Service, seen: Mapping[str, ObservedService], *, released_at: Micros | None = None) -> str:
     """Names a dependency whose state would explain a failure of the service, or "".
 
-    It has replicas and none ready. Or it has restarted since the service's release, and may be recovering its data
+    It has replicas and none ready, or was stopped. Or it has restarted since the service's release, and may be recovering its data
     unnoticed: without a health check, that is presumed for the release's allowance.
     """
     for observed in (seen[name] for name in service.depends_on if name in seen):
         availability, doubtful = judge(None, observed), any(each.check_unproven for each in observed.instances)
         known = availability.is_known or availability is Availability.EXITED or is_stopping(observed)
         down = availability.is_outage and known
-        if observed.total and down and not (observed.ready or doubtful):
+        stopped = observed.presence is Presence.STOPPED_BY_OTHER and not observed.scalers  # else it may only be idle
+        stopped = stopped or (observed.presence is Presence.STOPPED_BY_US and observed.has_volume)
+        if ((observed.total and down) or stopped) and not (observed.ready or doubtful):
             return f"its dependency {observed.name} is down"
         if released_at is not None and released_at < (started_at := _started_at(observed)):
             seconds = allowance_s(service.rollout, has_volume=False, needs_volume=True, release=True)
