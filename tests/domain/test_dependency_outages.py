@@ -10,7 +10,7 @@ from fleetwarden.domain.fleet import ObservedService, Presence, Service, Service
     ("facts", "explains"),
     [
         ({"presence": Presence.STOPPED_BY_OTHER}, True),
-        ({"presence": Presence.STOPPED_BY_OTHER, "scalers": ("keda-hpa-db",)}, False),
+        ({"presence": Presence.STOPPED_BY_OTHER, "scalers": {"keda": "db"}}, False),
         ({"presence": Presence.STOPPED_BY_US, "has_volume": True}, True),
         ({"presence": Presence.STOPPED_BY_US}, False),
         ({"presence": Presence.STARTED, "has_volume": True}, False),

@@ -211,7 +211,10 @@ class Oracle:
             return f"in {len(incidents)} open incidents"
         if all(each["key"] != incidents[0]["key"] for _, each in self._pages()):
             return "and its incident has not paged"
-        texts = (each["summary"] for _, each in self.world.messages if each["key"] == incidents[0]["key"])
+        since, paged = self._outages[shape.name].since, {each["key"] for _, each in self._pages()}
+        merged = (each for at, each in self.world.messages if at >= since and "of a wider incident" in each["summary"])
+        keys = {incidents[0]["key"], *paged.intersection(each["key"] for each in merged)}
+        texts = (each["summary"] for _, each in self.world.messages if each["key"] in keys)
         return "" if any(re.search(rf"\b{shape.name}\b|\d+ more", text) for text in texts) else "and no page names it"
 
     def _was_warned_of_guess(self, shape):
@@ -691,7 +694,10 @@ class Oracle:
         behind, asks = any(map(self._is_behind_twin, names)), self.story.needs_approval
         of_plane = ("vote", "rollout", "invalid_entry", "freeze")  # the twin is not affected
         last = [each for each in self.story.events if each.service in names and each.kind not in of_plane]
-        restarted = last and last[-1].kind == "revert"
+        reverts = (self._periods[each][0] for each in last if each.kind == "revert" and each in self._periods)
+        restarted = (last and last[-1].kind == "revert") or any(
+            not any(self._ready_between(shape.name, at)) for at in reverts
+        )
         unexplained = "power_cut" in self._kinds("", 0) and not all(self.story.shape(n).restart_policy for n in names)
         unexplained = unexplained or any(self._is_taken_for_job(self.story.shape(name)) for name in names)
         used = sum((each["kind"], each["target"]) == ("restart_service", shape.name) for each in actions)
