@@ -206,7 +206,8 @@ def severity_due(incident: Incident, group: Group, now: Micros) -> str:
     managed = [fault for fault in group.faults if fault.managed]
     due = [fault for fault in managed if fault.notify_at is not None and fault.notify_at <= now]
     down = sum(not (fault.ready or fault.observer) and fault.healthy_since is None for fault in managed)
-    wide = bool(group.storms) or (down >= WIDE and not any(fault.frozen for fault in managed))
+    waits = any(fault.frozen or _awaits_rollback_decision(fault, now) for fault in managed)
+    wide = bool(group.storms) or (down >= WIDE and not waits)
     if not (due or wide):
         return ""
     stuck = bool(group.storms) or (wide and not _is_being_repaired(group))
@@ -247,6 +248,12 @@ def unannounced(incident: Incident, group: Group) -> list[Fault]:
         return []
     missing = {each.name for each in incident.services}.difference(incident.announced or ())
     return [fault for fault in group.faults if fault.overdue and fault.service in missing]
+
+
+def _awaits_rollback_decision(fault: Fault, now: Micros) -> bool:
+    """Its release has just failed. Within seconds it is known whether a person is needed, and for what."""
+    undecided = fault.kind is IncidentKind.FAILED_RELEASE and not (fault.critical or fault.progress)
+    return undecided and fault.notify_at is not None and now < fault.notify_at
 
 
 def _is_being_repaired(group: Group) -> bool:
