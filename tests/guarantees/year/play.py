@@ -168,7 +168,8 @@ class Year(ExitStack):
             failed = [each.sent_at for each in self.managed.client.between(period.start, inf) if not each.release]
             since, short = min(failed, default=inf), digest.removeprefix("sha256:")[:12]
             messages = (each for at, each in self.webhook.received.copy() if at > since or short in each["text"])
-            return {each["key"] for each in messages if each["severity"] in PAGES and not each["resolved"]}
+            incidents = (each for each in messages if each["kind"] == "incident")  # others may be of the last release
+            return {each["key"] for each in incidents if each["severity"] in PAGES and not each["resolved"]}
 
         if until(lambda: recovered() or pages()) and until(recovered, PLAYED_S):
             return True
