@@ -440,6 +440,8 @@ def verdict(watch: DeployWatch, now: Micros, checks: Sequence[SignalCheck] = ())
         return _interrupted("its failures fell into the outage of a dependency, or the time to recover from it")
     if watch.kind == RECOVERY and watch.findings.excused:
         return _interrupted("it crashed again, perhaps because a dependency failed")
+    if watch.made == 1 and any(watch.findings.restarts.values()) and watch.deadline - watch.settled > 3 * watch.poll:
+        return _interrupted("it was probed only once, which cannot show whether its replicas keep being restarted")
     if silent := [check.signal for check in checks if check.signal not in watch.judged]:
         reason = f"no value of {', '.join(silent)} since the action was within bounds: the version could not be judged"
         return WatchVerdict(status=WatchStatus.UNOBSERVED, reason=reason)
