@@ -49,7 +49,7 @@ class Substrates:
         self._open: dict[str, Substrate] = {}
         self.actuators: dict[str, FleetActuator] = {}
         for name, provider in providers(self.fallbacks.append).items():
-            if settings.generated and not (name in settings.fleet_actuator or getattr(provider, "opt_in_sources", ())):
+            if settings.generated and not (name in settings.fleet_actuator or hasattr(provider, "opt_in_sources")):
                 continue
             context = SubstrateContext(
                 clock=clock,

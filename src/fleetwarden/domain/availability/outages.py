@@ -30,7 +30,7 @@ CRASH_MAX_S = 30.0  # a longer run did not end for want of a dependency
 
 
 class Shortage(Record):
-    """Consecutive observations, from `since` to `seen_at`, of an outage or else of an incomplete service."""
+    """Consecutive observations, from `since` to `seen_at`, of an outage or else of a service that lacks a replica."""
 
     since: Micros
     seen_at: Micros
@@ -44,7 +44,7 @@ def continued(
 ) -> Shortage | None:
     """The shortage after this observation, or None."""
     outage = availability.is_outage
-    if not (outage or availability is Availability.INCOMPLETE):
+    if not (outage or availability in (Availability.INCOMPLETE, Availability.DEGRADED)):
         return None
     at, replicas = (now, ()) if observed is None else (observed.observed_at, observed.instances)
     ready = frozenset(each.identity for each in replicas if each.status is InstanceStatus.UP)
@@ -88,8 +88,8 @@ def _started_at(observed: ObservedService) -> Micros:
 def outage_among(service: Service, seen: Mapping[str, ObservedService], *, released_at: Micros | None = None) -> str:
     """Names a dependency whose state would explain a failure of the service, or "".
 
-    It has replicas and none ready, or was stopped. Or it has restarted since the service's release, and may be recovering its data
-    unnoticed: without a health check, that is presumed for the release's allowance.
+    It has replicas and none ready, or was stopped. Or it has restarted since the service's release, and may be
+    recovering its data unnoticed: without a health check, that is presumed for the release's allowance.
     """
     for observed in (seen[name] for name in service.depends_on if name in seen):
         availability, doubtful = judge(None, observed), any(each.check_unproven for each in observed.instances)
