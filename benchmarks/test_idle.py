@@ -16,7 +16,7 @@ from tests.docker_rig import IMAGE, private_engine
 from tests.guarantees.soak.link import serving
 from tests.webhook import Webhook
 
-pytestmark = pytest.mark.needs("docker")
+pytestmark = [pytest.mark.needs("docker"), pytest.mark.skipif(not shutil.which("jq"), reason="the loop needs jq")]
 SETTLE_S, MEASURE_S, ALONE_S = 75, 60, 20
 LOOP = """
 while :; do
