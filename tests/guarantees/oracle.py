@@ -135,6 +135,11 @@ class Oracle:
     def _ready_between(self, name, since, until=math.inf):
         return [sum(run.ready for run in runs) for runs in self._runs_between(name, since, until)]
 
+    def _is_steady(self, name):
+        """Ready throughout the last watch. The restarts of a build that keeps crashing may fall between samples."""
+        crashes = any(run.build.behaviour == "late" for run in self.world.runs(name))
+        return all(self._ready_between(name, self.world.now() - WATCH_S)) and not crashes
+
     def _require(self, holds, rule, name, text):
         if not holds and all((each.rule, each.service) != (rule, name) for each in self.findings):
             self.findings.append(Finding(rule, name, text))
@@ -626,9 +631,7 @@ class Oracle:
         self._check_blame(shape, failed)
         if kinds & {*DELIBERATE, *UNOBSERVABLE} or self._kinds_needed(name, self.world.now() - 2 * WATCH_S):
             return
-        if not all(
-            all(self._ready_between(each, self.world.now() - WATCH_S)) for each in self.story.dependencies(name)
-        ):
+        if not all(map(self._is_steady, self.story.dependencies(name))):
             return
         bad = {run.build.tag for run in self.world.runs(name) if run.build.behaviour == "late"}
         judged = any(each["on_fail"] == "rollback" or each["kind"] == "rollback_service" for each in failed[:200])

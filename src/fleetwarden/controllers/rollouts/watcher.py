@@ -41,6 +41,7 @@ from fleetwarden.domain.rollouts.watch import (
     WatchVerdict,
     checked,
     has_ready_replica,
+    has_uncounted_crashes,
     probe_observation,
     verdict,
     with_crashes,
@@ -333,7 +334,7 @@ class _Batch:
         changed = last is None or not _same(last, probe)
         after = _counted(adopted, probe, findings, changed=changed)
         after, ends = self._surroundings.judged(self._tx, after, self._fleet, self._seen, self._responses)
-        after = self._outlasting_doubt(after, service)
+        after = self._outlasting_doubt(adopted, after, service)
         new = changed or (after.findings, after.deadline) != (adopted.findings, adopted.deadline) or bool(outage)
         earliest_end = now + PROBES_AFTER_ROLLOUT * after.poll
         undecided = now >= after.deadline and not (after.healthy and after.serves)
@@ -380,11 +381,14 @@ class _Batch:
             return msgspec.structs.replace(ends, reason=f"{ends.reason}; watch.http never worked, and was ignored")
         return with_pull_error(watch, ends, self._seen.get(watch.service))
 
-    def _outlasting_doubt(self, watch: DeployWatch, service: Service | None) -> DeployWatch:
-        """A URL or dependant that is failing at the end of the window gets a limited time to recover or to count."""
+    def _outlasting_doubt(self, before: DeployWatch, watch: DeployWatch, service: Service | None) -> DeployWatch:
+        """Extend it to half a window after uncounted crashes, and while a URL or dependant is failing at its end."""
+        window = int(self._window_s(service) * SECOND)
+        if has_uncounted_crashes(before.findings, watch.findings):
+            watch = msgspec.structs.replace(watch, deadline=max(watch.deadline, self._now + window // 2))
         if self._now < watch.deadline or not watch.findings.in_doubt:
             return watch
-        limit = watch.settled + int(self._window_s(service) * SECOND) + 2 * max(DEPENDANT_TOLERATED, watch.poll)
+        limit = watch.settled + window + 2 * max(DEPENDANT_TOLERATED, watch.poll)
         return msgspec.structs.replace(watch, deadline=max(watch.deadline, min(limit, self._now + watch.poll)))
 
     def _window_s(self, service: Service | None) -> float:

@@ -94,7 +94,7 @@ def end_watch(tx: Tx, watch: DeployWatch, verdict: WatchVerdict) -> DeployWatch:
         notify_watch(tx, ended, "error" if crashed or (follows and not ended.changes_version) else "critical", summary)
         if ended.kind == Kind.RESTART and ended.action_seq is not None:
             escalate(tx, tx.outbox.get(ended.action_seq), Outcome(ok=False, detail="down again within its watch"))
-    elif verdict.status is WatchStatus.UNOBSERVED:
+    elif verdict.status is WatchStatus.UNOBSERVED and not (release and release.due and release.resumed):
         notify_watch(
             tx, ended, "warning", f"{ended.service} could not be judged after {_occasion(ended)}: {verdict.reason}"
         )

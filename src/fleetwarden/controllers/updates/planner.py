@@ -32,7 +32,7 @@ from fleetwarden.domain.fleet import DesiredState, ObservedService, Presence, Se
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.images import digest_in
 from fleetwarden.domain.incidents.model import Fault
-from fleetwarden.domain.lifecycles import OPEN_RECORDS, ApprovalState
+from fleetwarden.domain.lifecycles import OPEN_RECORDS, ApprovalState, Phase
 from fleetwarden.domain.rollouts.applications import Application, Member, application_of, with_application
 from fleetwarden.domain.rollouts.releases import Origin
 from fleetwarden.domain.rollouts.watch import Quarantine
@@ -232,8 +232,12 @@ class UpdatePlanner:
         """Whether another application takes an image of theirs first, or has objected to it."""
         for member in members:
             runs = self._running.get(member.digest, ())
-            if any(member.moves_with(each) for each in runs):  # it is behind its own application already
-                continue
+            if ahead := [each.name for each in runs if member.moves_with(each)]:  # it only catches up with those
+                if (failed := next(filter(self._has_failed_release, ahead), None)) is None:
+                    continue
+                for each in members:
+                    each.set(UpdateState.WAITING, f"it moves with {failed}, whose release has failed")
+                return True
             others = [each for each in (*self._by_digest[member.digest], *runs) if each not in members]
             first = {each.attempt.stage: each for each in reversed(others)}
             if Stage.PASSED in first:
@@ -249,6 +253,10 @@ class UpdatePlanner:
             if trial or objection:
                 return True
         return False
+
+    def _has_failed_release(self, name: str) -> bool:
+        release = self._open[name].current if name in self._open else None
+        return release is not None and release.phase is Phase.FAILED and not release.accepted
 
     def _needs_fix(self, member: Candidate) -> bool:
         """Whether it runs an image that has failed, or has not recovered from one."""

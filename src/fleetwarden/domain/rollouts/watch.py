@@ -41,6 +41,7 @@ __all__ = [
     "checked",
     "down_verdict",
     "has_ready_replica",
+    "has_uncounted_crashes",
     "probe_observation",
     "proves",
     "verdict",
@@ -360,6 +361,11 @@ def with_crashes(watch: DeployWatch, probe: Probe, observed: ObservedService | N
     return probe, replace(before, restarts=restarts, crashes=crashes, excused=excused)
 
 
+def has_uncounted_crashes(before: Findings, after: Findings) -> bool:
+    """Whether a replica had been restarted when it was first seen ready. Only more time shows if that goes on."""
+    return any(count for name, count in after.restarts.items() if name not in before.restarts)
+
+
 def _because(instances: Sequence[ObservedInstance]) -> str:
     down = (each for each in instances if each.status is InstanceStatus.DOWN and each.detail)
     return describe_replicas((each.id, each.detail) for each in down)[:DETAIL_MAX]
@@ -440,8 +446,6 @@ def verdict(watch: DeployWatch, now: Micros, checks: Sequence[SignalCheck] = ())
         return _interrupted("its failures fell into the outage of a dependency, or the time to recover from it")
     if watch.kind == RECOVERY and watch.findings.excused:
         return _interrupted("it crashed again, perhaps because a dependency failed")
-    if watch.made == 1 and any(watch.findings.restarts.values()) and watch.deadline - watch.settled > 3 * watch.poll:
-        return _interrupted("it was probed only once, which cannot show whether its replicas keep being restarted")
     if silent := [check.signal for check in checks if check.signal not in watch.judged]:
         reason = f"no value of {', '.join(silent)} since the action was within bounds: the version could not be judged"
         return WatchVerdict(status=WatchStatus.UNOBSERVED, reason=reason)
