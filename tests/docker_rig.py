@@ -30,7 +30,7 @@ CONFIGURATIONS = {
     "compose2": Configuration("trixie", "overlay2", "2"),
     "podman": Configuration("podman"),
 }
-DEFAULT = "overlay2"
+DEFAULT = "containerd"
 
 
 def configuration_named(text):
@@ -185,7 +185,8 @@ class Rig:
     def clear(self):
         script = "" if PODMAN else "docker service ls -q | xargs -r docker service rm"
         script += """
-            docker ps -aq | xargs -r docker rm -f
+            docker ps -q --filter status=paused | xargs -r docker unpause
+            docker ps -aq | xargs -r timeout 30 docker rm -f
             docker volume ls -q | xargs -r docker volume rm
             docker network prune -f --filter label=com.docker.compose.project
         """  # Swarm removes its tasks concurrently, so single steps may fail
