@@ -3,7 +3,7 @@
 # Podman's health checks are systemd timers, so it runs on Debian 13 with systemd as its init, in namespaces with no route out.
 # Its cgroup has no controllers, so containers have no usage figures or limits.
 # Needs root, a mounted cgroup2 hierarchy, micromamba and the packages that scripts/components.py lists for podman.
-# RIG_COMPOSE and RIG_TOOLS are those of docker.sh.
+# RIG_COMPOSE and RIG_TOOLS are those of docker.sh. RIG_SHARE names a folder that containers can mount by its own path.
 USAGE="up DIR | down DIR | run DIR COMMAND..."
 set -euo pipefail
 die() { echo "${0##*/}: $*" >&2; exit 1; }
@@ -34,7 +34,7 @@ build_root() (
 )
 
 boot() {
-  (join; exec setsid unshare -m -n -p -u -i -C -f --kill-child env -i PATH=/usr/sbin:/usr/bin S="$S" ROOT="$ROOT" DROP="$DROP" bash -euc '
+  (join; exec setsid unshare -m -n -p -u -i -C -f --kill-child env -i PATH=/usr/sbin:/usr/bin S="$S" ROOT="$ROOT" DROP="$DROP" SHARE="${RIG_SHARE:-}" bash -euc '
     mount -t overlay -o lowerdir=$ROOT,upperdir=$S/upper,workdir=$S/scratch overlay $S/root; cd $S/root
     mount -t proc proc proc; mount -t sysfs -o ro sysfs sys; mount -t cgroup2 cgroup2 sys/fs/cgroup
     # Only /proc/sys/net, which belongs to the network namespace, stays writable.
@@ -42,6 +42,7 @@ boot() {
     mount -t tmpfs -o mode=755 tmpfs dev; mkdir dev/pts; mount -t devpts -o newinstance,ptmxmode=666 devpts dev/pts; ln -s pts/ptmx dev/ptmx
     cp -a $ROOT/dev/{null,zero,full,random,urandom,tty} dev/
     mount --bind -m $S/containers var/lib/containers; mount --bind -m $S/sockets rig
+    [ -z "$SHARE" ] || mount --bind -m "$SHARE" "./$SHARE"
     mkdir -p .old; pivot_root . .old; hash -r; umount -l /.old; mount --make-rshared /
     exec setpriv --bounding-set $DROP env -i container=rig /sbin/init') </dev/null >>"$D/log/init.log" 2>&1 &
   disown; await pgrep -P $! -x systemd; pgrep -P $! -x systemd >"$S/pid"
@@ -72,7 +73,7 @@ up() {
   trap down EXIT
   put etc/hostname rig; put etc/hosts '127.0.0.1 localhost rig'; put etc/resolv.conf 'nameserver 127.0.0.1'
   put etc/machine-id "$(tr -d - </proc/sys/kernel/random/uuid)"
-  mask tmp.mount timers.target getty.target ldconfig.service podman-auto-update.service netavark-dhcp-proxy.{service,socket} \
+  mask tmp.mount systemd-tmpfiles-{setup,clean}.service timers.target getty.target ldconfig.service podman-auto-update.service netavark-dhcp-proxy.{service,socket} \
     modprobe@.service systemd-{sysctl,binfmt,modules-load,random-seed,remount-fs,pstore}.service \
     proc-sys-fs-binfmt_misc.{automount,mount} sys-{kernel-{config,debug,tracing},fs-fuse-connections}.mount dev-hugepages.mount
   put etc/systemd/system/podman.socket.d/rig.conf '[Socket]' 'ListenStream=' 'ListenStream=/rig/engine.sock'

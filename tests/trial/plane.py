@@ -27,7 +27,9 @@ SHARING = {"FLEET_HTTP_PORT": "0", "FLEET_DATA_DIR": "fleet/data", "FLEET_FENCE_
 
 def within_cpu_share(rig_folder):
     """A command prefix that joins the rig's CPU cgroup, or else a busy rig would starve its planes."""
-    groups = (Path(rig_folder) / "state/cgroups").read_text().split()
+    if not (listed := Path(rig_folder, "state/cgroups")).exists():  # Podman's rig has no CPU controller
+        return []
+    groups = listed.read_text().split()
     [cpu] = [group for group in groups if group.startswith("/sys/fs/cgroup/cpu/")]
     return ["sh", "-c", 'echo $$ >"$0" && exec "$@"', f"{cpu}/cgroup.procs"]
 

@@ -36,7 +36,8 @@ def main():
             return f"{name} is missing. Get it: {COMPONENTS[name].how_to_get}"
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda *_: INTERRUPTED.set())
-    folder = Path(tempfile.mkdtemp(prefix=f"fw-soak-{options.platform}-", dir="/tmp"))  # the rigs see /tmp
+    folder = Path(tempfile.mkdtemp(prefix=f"fw-soak-{options.platform}-", dir="/tmp"))
+    os.environ["RIG_SHARE"] = str(folder)
     print(f"Traces and the planes' files are in {folder}.", flush=True)
     with site_for(options.platform) as site:
         outcomes = soak(site, folder, options)

@@ -24,8 +24,8 @@ NEEDS = {
 
 def site_for(platform):
     """A site of the trial. With a rig, it also has `images`, and the block runs in the rig's network."""
-    if PODMAN and platform in (COMPOSE, SWARM):
-        raise SystemExit("Podman has no Swarm, and its rig no host folders: choose another FLEETWARDEN_TEST_DOCKER")
+    if PODMAN and platform == SWARM:
+        raise SystemExit("Podman has no Swarm: choose another FLEETWARDEN_TEST_DOCKER")
     return host_site() if platform == PROCESS else _rig_site(platform)
 
 
