@@ -125,7 +125,10 @@ INJECTED = Capabilities(external_scaling=True)  # of services without a substrat
 
 
 class SubstrateSpec(Protocol):
-    """The parsed substrate block of a service.  Immutable and free of I/O."""
+    """The parsed substrate block of a service.  Immutable and free of I/O.
+
+    It may have an `application`: the name under which the console groups its service with others.
+    """
 
     @property
     def substrate(self) -> str:
@@ -295,6 +298,11 @@ class Service(Record):
     def spec(self) -> SubstrateSpec | None:
         """Its substrate block."""
         return self.substrate_spec if self.process is None else self.process
+
+    @property
+    def application(self) -> str:
+        """Its Compose project, Swarm stack or namespace, or ""."""
+        return str(getattr(self.substrate_spec, "application", ""))
 
     def quarantine_of(self, revision: Revision) -> str:
         """Why this revision is in quarantine, or ""."""

@@ -8,6 +8,15 @@ from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import expect, sync_playwright
 
 PHONE = {"viewport": {"width": 390, "height": 664}, "has_touch": True}  # what the browser's own bars leave
+VIEWS = ((1366, "light"), (390, "dark"), (1366, "dark"), (390, "light"))
+BROKEN_WORDS = """() => [...document.querySelectorAll("button, .button")].flatMap((button) =>
+    [...button.childNodes].filter((node) => node.data).flatMap((node) =>
+        [...node.data.matchAll(/\\w+/g)].filter((word) => {
+            const range = new Range();
+            range.setStart(node, word.index);
+            range.setEnd(node, word.index + word[0].length);
+            return range.getClientRects().length > 1;
+        }).map((word) => word[0])))"""
 
 
 @contextmanager
@@ -40,16 +49,17 @@ def tap(page, name, role="button"):
     control.tap()
 
 
-def check_layout(page, name, *, audit=True):
-    """No horizontal scrolling and no serious accessibility fault, on a desktop and a phone, light and dark."""
+def check_layout(page, name, *, audit=True, every_view=False):
+    """No horizontal scrolling, broken word in a button or serious accessibility fault, in two sizes and schemes."""
     size, folder = page.viewport_size, os.environ.get("FLEETWARDEN_SCREENSHOTS")
-    for width, scheme in ((1440, "light"), (390, "dark"), (1440, "dark"), (390, "light"))[: 4 if folder else 2]:
+    for width, scheme in VIEWS[: 4 if folder or every_view else 2]:
         page.set_viewport_size({"width": width, "height": 800})
         page.emulate_media(color_scheme=scheme)
         page.wait_for_function("() => document.documentElement.scrollWidth <= innerWidth", timeout=10_000)
+        assert (name, page.evaluate(BROKEN_WORDS)) == (name, [])
         if folder:
-            page.screenshot(path=f"{folder}/{name}-{width}-{scheme}.png", full_page=width == 1440)
-        if audit and (width == 1440) == (scheme == "light"):
+            page.screenshot(path=f"{folder}/{name}-{width}-{scheme}.png", full_page=width == 1366)
+        if audit and (width == 1366) == (scheme == "light"):
             found = Axe().run(page).response["violations"]
             serious = [each for each in found if each["impact"] in ("serious", "critical")]
             assert [(name, each["id"], each["nodes"][0]["html"]) for each in serious] == []

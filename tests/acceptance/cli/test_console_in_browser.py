@@ -101,7 +101,7 @@ def test_an_incident(world, page):
 
     page.get_by_label("Version to roll back to").select_option("1.0")
     click("Roll back")
-    expect(page.locator("main")).to_contain_text("version 1.1 → 1.0")
+    expect(page.locator("main")).to_contain_text("1.1 → 1.0")
     page.get_by_label("Reason").fill("crashes")
     click("Confirm")
     eventually(lambda: world.ask("/services/web/versions")["running"] == ["1.0"])

@@ -113,7 +113,7 @@ def approve_in_another_namespace(host, link, folder):
         page.get_by_label("Token").fill(host.rig.docker("exec", "fleetwarden", "cat", "admin.token"))
         page.get_by_role("button", name="Sign in").click()
         page.locator("article").get_by_role("button", name="Approve").click()
-        page.get_by_text("No approval is pending").wait_for()
+        page.get_by_text("is granted").wait_for()
 
 
 def test_the_readme_heals_updates_and_survives_its_own_upgrade(tmp_path):
@@ -151,7 +151,7 @@ def test_the_readme_heals_updates_and_survives_its_own_upgrade(tmp_path):
         shop.publish(good)
         host.run("updates", "check")
         approve_in_another_namespace(
-            host, host.until(lambda: re.search(r"\S+/approvals", host.messages()))[0], tmp_path
+            host, host.until(lambda: re.search(r"\S+/approvals\?id=A-\d+", host.messages()))[0], tmp_path
         )
         host.until(lambda: shop.serves(good))
         host.until(lambda: "VERSION=2" in rig.shell(["docker exec wiki-wiki-1 env || :"], "/"))

@@ -395,7 +395,7 @@ def test_whoever_dies_before_a_follow_up_is_written_down_tells_people_once(world
         world.poll(90)
     world.poll(90)
     assert died == ["watch_followed"]
-    assert sum("rollback of app to 1.0 goes ahead" in notice for notice in world.bench.notices()) == 1
+    assert sum("app: the rollback to 1.0 goes ahead" in notice for notice in world.bench.notices()) == 1
 
 
 def lost_on_the_way(world: Watched, times: int) -> None:

@@ -79,8 +79,8 @@ def test_ids_link_below_the_public_path():
 @pytest.mark.parametrize(
     ("running", "said"),
     [
-        (["1.2"], "version 1.2 → 1.1"),
-        (["1.2", "1.1"], "version 1.2 → 1.1, which some replicas already run"),
+        (["1.2"], "1.2 → 1.1"),
+        (["1.2", "1.1"], "1.2 → 1.1, which some replicas already run"),
         (["1.1"], "version 1.1 again"),
     ],
 )

@@ -100,12 +100,12 @@ def test_a_spent_budget_is_passed_by_an_administrator_with_a_reason(fleet):
 def test_a_bad_release_is_readable_and_its_quarantine_can_be_cleared(fleet):
     fleet.release(rollback="approval_required")
     user = fleet.user()
-    assert re.search(r"version 1\.2 → 1\.1", user.open("/incidents/INC-1"))
+    assert re.search(r"Change 1\.2 → 1\.1", user.open("/incidents/INC-1"))
     user.open("/")
     user.press("Approve the rollback")
     fleet.run(60)
     assert "Deploy 1.2 (quarantined)" in user.open("/services/shop")
-    assert "shop 1.2 is no longer in quarantine" in user.press("Clear the quarantine of 1.2", reason="fixed")
+    assert "shop 1.2 is no longer in quarantine" in user.press("Clear the quarantine", reason="fixed")
     assert "(quarantined)" not in user.page
 
 
@@ -224,7 +224,7 @@ def test_the_service_page_states_each_action_and_approval_once(fleet):
     above, _, history = user.open("/services/shop").partition("History")
     assert (history.lower().count("deploy of 1.2"), history.lower().count("rollback to 1.1")) == (1, 1)
     assert ("Approve the rollback" in above, "Pending approval" in above) == (True, False)
-    assert "Version 1.2: it failed, as described above" in above
+    assert (above.count("did not come up"), above.count("approval"), user.page.count('class="primary"')) == (1, 0, 1)
 
 
 def test_the_change_of_a_moved_tag_names_the_earlier_image():

@@ -142,7 +142,7 @@ class RegistryClient:
         return Image(
             digest=digest,
             platforms=dict(sorted(platforms.items())),
-            version=_label(labels, "version"),
+            version="" if _is_of_ubuntu(labels) else _label(labels, "version"),
             source=_label(labels, "source"),
             built_at=_built_at(config.created or ""),
         )
@@ -196,6 +196,11 @@ def _built_at(created: str) -> Micros:
 
 def _sha256(body: bytes) -> str:
     return f"sha256:{hashlib.sha256(body).hexdigest()}"
+
+
+def _is_of_ubuntu(labels: Mapping[str, str]) -> bool:
+    """Whether the version label is inherited from that base image."""
+    return _label(labels, "ref.name") == "ubuntu" and _label(labels, "version").endswith((".04", ".10"))
 
 
 def _label(labels: Mapping[str, str], name: str) -> str:

@@ -29,6 +29,7 @@ from fleetwarden.controllers.reconciler.controller import CADENCE as LEADING
 from fleetwarden.controllers.reconciler.controller import Reconciler, ReconcileStatus
 from fleetwarden.controllers.runtime.scheduler import TickState
 from fleetwarden.controllers.state.desired import effective_configuration
+from fleetwarden.controllers.state.names import version_names
 from fleetwarden.domain.actions import ActionApproval, ActionDecision, ActionExecution, Kind
 from fleetwarden.domain.availability.judgement import judge
 from fleetwarden.domain.errors import Misconfigured, NotFound, StoreUnavailable
@@ -39,6 +40,7 @@ from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
 from fleetwarden.domain.policy import freezes
 from fleetwarden.domain.reconciliation.ownership import writer_conflict
 from fleetwarden.domain.reconciliation.planner import NoAction, converge
+from fleetwarden.domain.rollouts.names import Names
 from fleetwarden.domain.rollouts.revisions import as_rebuilt
 from fleetwarden.domain.rollouts.summary import summary
 from fleetwarden.ports.configuration import ConfigurationSource
@@ -86,7 +88,9 @@ class PlaneFacts:
 class _Rows:
     """Stored state of all services from one read transaction, and the FREEZE file found just before it."""
 
-    def __init__(self, tx: Tx, names: list[str], freeze_file: str) -> None:
+    def __init__(self, tx: Tx, services: Mapping[str, Service], freeze_file: str) -> None:
+        names = list(services)
+        self.version_names = version_names(tx, [name for name in names if services[name].capabilities.runs_images])
         self.freeze_file = freeze_file
         self.now = tx.now()
         self.decisions: Mapping[str, ActionDecision] = tx.decisions.latest_by_target(names)
@@ -222,7 +226,7 @@ class FleetViews:
     def pending_approvals(self, caller: Caller) -> list[tuple[core.Approval, str]]:
         """Every pending approval with the group of its service, oldest first."""
         require(caller, Role.VIEWER)
-        pending = self._store.read(lambda tx: tx.approvals.in_state(ApprovalState.PENDING))
+        pending = self._store.read(_pending)
         return [(serializers.approval(each), each.request.group) for each in sorted(pending, key=lambda each: each.seq)]
 
     def reconciles(self, name: str) -> bool:
@@ -237,7 +241,7 @@ class FleetViews:
         def read(tx: Tx) -> tuple[dict[str, Service], _Rows]:
             fleet = effective_configuration(tx, files, names).last_good_fleet.services
             services = {name: fleet[name] for name in (sorted(fleet) if names is None else names) if name in fleet}
-            return services, _Rows(tx, list(services), file)
+            return services, _Rows(tx, services, file)
 
         return self._store.read(read)
 
@@ -292,6 +296,7 @@ class FleetViews:
         }
         if waiting is not None and (waiting.request.kind, waiting.status) == (Kind.ROLLBACK, ApprovalState.PENDING):
             item["reason"] = f"waiting for approval {waiting.id} of the rollback"
+        _add_names(item, service, rows.version_names.get(service.name, {}))
         if service.scaling_error is not None:
             item["scaling_error"] = plain(service.scaling_error)
         self._scaling.add(item, service, rows.scaling, rows.intents.get(service.name))
@@ -351,9 +356,10 @@ class FleetViews:
         offset: int = 0,
         limit: int = 50,
     ) -> core.Overview:
-        """`status` with one page of services, problems first.  `matching` counts those that pass the filters.
+        """`status` with one page of services.  `matching` counts those that pass the filters.
 
-        `sort` is one of `SORTS`, with `-` before it for descending order. Raises Misconfigured for another.
+        Without a `sort` they are grouped by application, and what needs a person comes first. It is one of `SORTS`,
+        with `-` before it for descending order. Raises Misconfigured for another.
         """
         require(caller, Role.VIEWER)
         if (column := sort.removeprefix("-")) not in ("", *SORTS):
@@ -381,7 +387,10 @@ class FleetViews:
                 names = [name for name in names if word in texts[name]]
         if group:
             names = [name for name in names if services[name].group == group]
-        if column == "name":
+        if not sort and limit:
+            waiting = {each.request.target for each in self._store.read(_pending)}
+            names = _by_application(names, services, {*by_state["down"], *by_state["degraded"], *waiting})
+        elif column == "name":
             names.sort()
         elif column == "group":  # services without one come last
             names.sort(key=lambda name: (not services[name].group, services[name].group))
@@ -542,6 +551,28 @@ class FleetViews:
     def ready(self) -> bool:
         """Whether this plane serves (readiness probe)."""
         return self._dependencies.evidence().ready
+
+
+def _pending(tx: Tx) -> Sequence[ActionApproval]:
+    return tx.approvals.in_state(ApprovalState.PENDING)
+
+
+def _add_names(item: core.Service, service: Service, names: Names) -> None:
+    if service.application:
+        item["application"] = service.application
+    requests = (each["params"] for each in (item["approval"], item["open_action"]) if each)
+    holders = (*item["instances"], item["observed"] or {}, item["desired"], *requests)
+    versions = {str(each.get("version")) for each in holders}
+    if own := {version: names[version] for version in sorted(versions & names.keys())}:
+        item["version_names"] = own
+
+
+def _by_application(names: list[str], services: Mapping[str, Service], first: Collection[str]) -> list[str]:
+    """Keep each application together, in the place of its most urgent service. Those in `first` lead the others."""
+    members: dict[str, list[str]] = {}
+    for name in sorted(names, key=lambda name: name not in first):
+        members.setdefault(services[name].application, []).append(name)
+    return [name for each in members.values() for name in each]
 
 
 def _counts(decision: ActionDecision | None, execution: ActionExecution | None) -> list[JsonValue] | None:

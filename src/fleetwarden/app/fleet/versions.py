@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
+
 from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.fleet.status import FleetViews
+from fleetwarden.app.fleet.timeline import TimelineEntry, timeline
 from fleetwarden.app.serializers import Item
+from fleetwarden.controllers.state.names import version_names
 from fleetwarden.controllers.state.versions import redeploy_refusal, rolled_back
 from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.fleet import Service
@@ -53,6 +57,19 @@ class VersionViews:
             "note": refusal or older,
             "history": [_ran(row) for row in ran],
         }
+
+    def names(self, caller: Caller, services: Collection[str]) -> dict[str, str]:
+        """The short names of these services' versions."""
+        require(caller, Role.VIEWER)
+        declared = self._configuration.current().last_good_fleet.services
+        if not (own := {name for name in services if name in declared and declared[name].capabilities.runs_images}):
+            return {}
+        found = self._store.read(lambda tx: version_names(tx, own))
+        return {version: name for each in found.values() for version, name in each.items()}
+
+    def releases(self, caller: Caller, name: str) -> list[TimelineEntry]:
+        require(caller, Role.VIEWER)
+        return self._store.read(lambda tx: timeline(tx, name))
 
 
 def _known(service: Service, released: History) -> list[Item]:

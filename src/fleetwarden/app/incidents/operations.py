@@ -2,19 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from msgspec import to_builtins
+from msgspec.structs import replace
 
 from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.responses import incidents as responses
 from fleetwarden.app.responses.core import PageOf
 from fleetwarden.controllers.incidents.timeline import with_ledger
+from fleetwarden.controllers.state.names import version_names
 from fleetwarden.domain.identifiers import parse_id, rfc3339, show_id
 from fleetwarden.domain.incidents import wording
 from fleetwarden.domain.incidents.faults import is_repair
 from fleetwarden.domain.incidents.model import PREFIX, Entry, Incident
 from fleetwarden.domain.lifecycles import ApprovalState
+from fleetwarden.domain.rollouts.names import Names, is_image, named
 from fleetwarden.ports.pages import Page
 from fleetwarden.ports.stores import Store, Tx
 
@@ -30,8 +33,14 @@ class IncidentViews:
     def page(self, caller: Caller, page: Page) -> PageOf[responses.Incident]:
         """Newest first. The state `open` includes those that are recovering, and `target` is the root cause."""
         require(caller, Role.VIEWER)
-        found = self._store.read(lambda tx: tx.incidents.list(page))
-        return {"items": [_item(each) for each in found], "next": found[-1].seq if len(found) == page.limit else None}
+
+        def read(tx: Tx) -> PageOf[responses.Incident]:
+            found = tx.incidents.list(page)
+            names = _names(tx, found)
+            items = [_item(each, names.get(each.subject, {})) for each in found]
+            return {"items": items, "next": found[-1].seq if len(found) == page.limit else None}
+
+        return self._store.read(read)
 
     def show(self, caller: Caller, incident_id: str) -> responses.IncidentDetail:
         """Raises NotFound, or Misconfigured for a malformed id."""
@@ -44,13 +53,20 @@ class IncidentViews:
         require(caller, Role.VIEWER)
 
         def read(tx: Tx) -> responses.Incident | None:
-            seq = tx.faults.assigned([name]).get(name)
-            return _item(tx.incidents.get(seq)) if seq else None
+            if not (seq := tx.faults.assigned([name]).get(name)):
+                return None
+            incident = tx.incidents.get(seq)
+            return _item(incident, _names(tx, [incident]).get(incident.subject, {}))
 
         return self._store.read(read)
 
 
-def _item(incident: Incident) -> responses.Incident:
+def _names(tx: Tx, incidents: Sequence[Incident]) -> Mapping[str, Names]:
+    on_images = (each for each in incidents if any(is_image(service.version) for service in each.services[:1]))
+    return version_names(tx, {each.subject for each in on_images} - {""})
+
+
+def _item(incident: Incident, names: Names) -> responses.Incident:
     active = incident.failing or incident.storms
     return {
         "id": incident.id,
@@ -58,7 +74,7 @@ def _item(incident: Incident) -> responses.Incident:
         "state": "resolved" if incident.resolved_at is not None else "open" if active else "recovering",
         "kind": incident.kind,
         "service": incident.subject,
-        "title": incident.title,
+        "title": named(incident.title, names),
         "opened_at": rfc3339(incident.opened_at),
         "resolved_at": rfc3339(incident.resolved_at),
         "notified_at": rfc3339(incident.notified_at),
@@ -67,9 +83,9 @@ def _item(incident: Incident) -> responses.Incident:
         "affected": incident.affected,
         "failing": incident.failing,
         "cause": incident.cause,
-        "blocked_by": incident.blocked_by,
-        "progress": incident.progress,
-        "next_steps": list(to_builtins(incident.steps)),
+        "blocked_by": named(incident.blocked_by, names),
+        "progress": named(incident.progress, names),
+        "next_steps": [to_builtins(replace(step, label=named(step.label, names))) for step in incident.steps],
     }
 
 
@@ -79,18 +95,18 @@ def _detail(tx: Tx, incident: Incident) -> responses.IncidentDetail:
         incident, members = with_ledger(tx, incident), tx.faults.assigned()
         approvals = (each for each in tx.approvals.in_state(ApprovalState.PENDING) if is_repair(each.request))
         pending = [each.id for each in approvals if members.get(each.request.target) == incident.seq]
-    output = to_builtins(incident.output)
+    output, names = to_builtins(incident.output), _names(tx, [incident]).get(incident.subject, {})
     if output is not None:
         output["lines"] = list(output["lines"])
     return {
-        **_item(incident),
+        **_item(incident, names),
         "services": list(to_builtins(incident.services)),
         "output": output,
         "approvals": pending,
-        "tried": _entries(incident.tried),
-        "timeline": _entries(sorted((*incident.entries, *incident.tried), key=lambda entry: entry.at)),
+        "tried": _entries(incident.tried, names),
+        "timeline": _entries(sorted((*incident.entries, *incident.tried), key=lambda entry: entry.at), names),
     }
 
 
-def _entries(entries: Sequence[Entry]) -> list[responses.TimelineEntry]:
-    return [{"at": rfc3339(entry.at), "text": entry.text, "ref": entry.ref} for entry in entries]
+def _entries(entries: Sequence[Entry], names: Names) -> list[responses.TimelineEntry]:
+    return [{"at": rfc3339(entry.at), "text": named(entry.text, names), "ref": entry.ref} for entry in entries]

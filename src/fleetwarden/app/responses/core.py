@@ -355,6 +355,8 @@ class Service(TypedDict):
     observed: Observed | None
     status: ServiceStatus
     availability: NotRequired[Availability]  # older planes omit it
+    application: NotRequired[str]  # its Compose project, Swarm stack or namespace
+    version_names: NotRequired[dict[str, str]]  # the short name of each image that it runs or is requested to run
     ready: int
     instances: list[Instance]
     last_decision: Decision | None

@@ -13,8 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 from fleetwarden.cli.invocation import from_here
 from fleetwarden.cli.terminal import Screen
-from fleetwarden.domain.images import abbreviated
-from fleetwarden.presentation.labels import act, acting_on, counted, status_word
+from fleetwarden.presentation.labels import act, acting_on, counted, status_word, with_names
 from fleetwarden.presentation.times import localised, parsed
 
 if TYPE_CHECKING:
@@ -89,7 +88,7 @@ def outcome_of(item: core.Service, command: Command, *, began: object = None) ->
     now = parsed(item.get("at"))
     stopped = desired["state"] == "stopped"
     wanted = 0 if stopped else int(desired["replicas"])
-    version = abbreviated((observed["version"] if observed else None) or desired["version"] or "")
+    version = with_names((observed["version"] if observed else None) or desired["version"] or "", item)
     ready = f"{item['ready']} of {wanted} ready" if observed else "not observed"
     waiting = item.get("approval")
     if observed and item["ready"] >= wanted and not (stopped and observed["existing"]):

@@ -29,7 +29,7 @@ from fleetwarden.domain.notifications.wording import headline
 from fleetwarden.domain.rollout_state import Rollout
 from fleetwarden.domain.rollouts.revisions import releases_edit
 from fleetwarden.domain.rollouts.snapshots import left_removed
-from fleetwarden.domain.rollouts.steps import outcome_of
+from fleetwarden.domain.rollouts.steps import outcome_of, result_of
 from fleetwarden.domain.rollouts.versions import (
     ABORTED,
     BACKUP_LATER,
@@ -195,7 +195,10 @@ def _notify(tx: Tx, record: OutboxRecord, to: OutboxState, outcome: Outcome, set
         severity, label = "info", "was cancelled"
     elif outcome.code == BACKUP_LATER:
         severity, label = "info", "was postponed"
-    summary = f"{headline(request)} {label}" + (f": {outcome.detail}" if outcome.detail else "")
+    rest = outcome.detail
+    if record.rollout is not None and to is OutboxState.SUCCEEDED:
+        rest = rest.removeprefix(result_of(request)).lstrip(",; ")  # the headline says that
+    summary = f"{headline(request)} {label}" + (f": {rest}" if rest else "")
     unknown, kind = to is OutboxState.RECOVERY_PENDING, NoticeKind.ACTION.detail()
     if left := record.rollout and to is OutboxState.FAILED and left_removed(record.rollout):
         severity, summary = "critical", f"{request.target} is down: {left}. Cause: {outcome.detail}"

@@ -14,12 +14,14 @@ from msgspec.structs import replace
 
 from fleetwarden.controllers.notifications.needless import why_needless
 from fleetwarden.controllers.notifications.relay import mark_of, origin
+from fleetwarden.controllers.state.names import version_names
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.identifiers import JsonValue, Micros
 from fleetwarden.domain.incidents.model import Incident
 from fleetwarden.domain.notifications.grouping import CRITICAL, WINDOW, Fields, RoutedNotice, fold
 from fleetwarden.domain.notifications.kinds import ABOUT_HEALTH, UNCOVERED, NoticeKind, kind_of
 from fleetwarden.domain.notifications.parser import SEVERITIES
+from fleetwarden.domain.rollouts.names import Names, is_image, named
 from fleetwarden.ports.notices import NotifySource
 from fleetwarden.ports.stores import JournalEntry, Store, Tx
 
@@ -62,8 +64,9 @@ class NotificationRouter:
         paging = {entry.subject for entry in entries if entry.subject and entry.severity in PAGING}
         covered = tx.incidents.covering(sorted(paging)) if paging and document.routes else ()
         alerted: dict[str, set[str]] = {}  # by key: the targets with an open alert, this batch included
+        versions = version_names(tx, {each.subject for each in entries if document.routes and _may_name_image(each)})
         for entry in entries:
-            notice, paged = _routed_notice(entry, covered), set[str]()
+            notice, paged = _routed_notice(entry, covered, versions.get(entry.subject, {})), set[str]()
             if (incident := _incident_of_break_glass(tx, notice)) is not None:
                 notice = replace(notice, key=incident.key)
             if notice.key and notice.key not in alerted:
@@ -115,7 +118,11 @@ def _incident_of_break_glass(tx: Tx, notice: RoutedNotice) -> Incident | None:
     return None if incident.notified_at is None else incident
 
 
-def _routed_notice(entry: JournalEntry, covered: Collection[str]) -> RoutedNotice:
+def _may_name_image(entry: JournalEntry) -> bool:
+    return bool(entry.subject) and any(is_image(word.rstrip(".,:;)")) for word in entry.summary.split())
+
+
+def _routed_notice(entry: JournalEntry, covered: Collection[str], names: Names) -> RoutedNotice:
     """`covered` holds the services for which an incident pages."""
     detail, kind = entry.detail, kind_of(entry.actor, entry.detail)
     key = _text(detail, "key")
@@ -131,7 +138,7 @@ def _routed_notice(entry: JournalEntry, covered: Collection[str]) -> RoutedNotic
         severity=severity,
         subject=entry.subject,
         kind=_text(detail, "incident") or entry.actor,
-        summary=entry.summary,
+        summary=named(entry.summary, names),
         key=key,
         fields=Fields(
             kind=kind.value,
@@ -142,7 +149,7 @@ def _routed_notice(entry: JournalEntry, covered: Collection[str]) -> RoutedNotic
             command=command if incident or command.startswith("fleetwarden ") else "",
             cause=_text(incident, "cause"),
             output=_text(incident, "output"),
-            blocked_by=_text(incident, "blocked_by"),
+            blocked_by=named(_text(incident, "blocked_by"), names),
         ),
     )
 

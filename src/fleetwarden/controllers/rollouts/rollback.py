@@ -197,7 +197,7 @@ class WatchFollowUp:
             return self._later(
                 watch,
                 HELD_S,
-                f"rollback of {watch.service} to {target.name} is deferred: {blocker.reason}",
+                f"the rollback to {target.name} is deferred: {blocker.reason}",
                 held=True,
             )
         [admission] = self._gate.admit([request], fence=fence)
@@ -223,7 +223,7 @@ class WatchFollowUp:
 
     def _answered(self, watch: DeployWatch, target: Target, answer: Admission, *, has_data: bool) -> Step:
         caveats = "".join(f"; {each}" for each in (target.caveat, DATA_STAYS * has_data) if each)
-        description = f"rollback of {watch.service} to {target.name}"
+        description = f"the rollback to {target.name}"
         if answer.answer in (AdmissionResult.BUSY, AdmissionResult.STALE, AdmissionResult.DEFERRED):
             wait_s = BUSY_S if answer.answer is AdmissionResult.BUSY else AGAIN_S
             return self._later(watch, wait_s, f"{description} waits: {answer.reason}")
@@ -324,12 +324,16 @@ class WatchFollowUp:
         return Step.later(wait_s, why)
 
     def _escalated(self, watch: DeployWatch, why: str, *, severity: str = "critical") -> Step:
-        return replace(self._result_with_notice(watch, severity, f"no action is taken: {why}"), refusal=why)
+        """Its notice may be read alone, so it names the failure again."""
+        release = self._store.read(lambda tx: tx.releases.of(watch.service)).of_watch(watch.seq)
+        note = f"no action is taken: {why}"
+        told = f"{describe_failure(watch, release)}, and {note}"
+        return FollowUpResult(after_s=None, note=note, severity=severity, told=told, refusal=why)
 
     def _result_with_notice(self, watch: DeployWatch, severity: str, what: str, *, action: int = 0) -> FollowUpResult:
-        release = self._store.read(lambda tx: tx.releases.of(watch.service)).of_watch(watch.seq)
-        summary = f"{describe_failure(watch, release)}: {what}"
-        return FollowUpResult(after_s=None, note=what, severity=severity, told=summary, action=action)
+        return FollowUpResult(
+            after_s=None, note=what, severity=severity, told=f"{watch.service}: {what}", action=action
+        )
 
 
 def _needs_approval(

@@ -84,7 +84,7 @@ def end_watch(tx: Tx, watch: DeployWatch, verdict: WatchVerdict) -> DeployWatch:
         return ended
     if failed:
         quarantined = quarantine(tx, ended, verdict.reason) if release is not None and release.quarantines else None
-        aside = "" if quarantined is None else f"; version {quarantined.version} is in quarantine ({quarantined.id})"
+        aside = "" if quarantined is None else f". That version is in quarantine ({quarantined.id})"
         if release is not None and release.origin is Origin.ROLLBACK:
             aside = "; that revision worked before, so look at what was not restored, such as its data or a dependency"
         summary = f"{describe_failure(ended, release)}: {verdict.reason}{aside}"

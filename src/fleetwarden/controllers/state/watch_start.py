@@ -29,7 +29,6 @@ from fleetwarden.domain.rollouts.versions import (
     SHARED_OUTAGE,
     SUPERSEDED,
     failed_by,
-    not_up,
 )
 from fleetwarden.domain.rollouts.watch import (
     CRASHES_MAX,
@@ -112,9 +111,8 @@ def fail_rollout(
     """
     before = tx.watches.running(record.request.target)
     watch = open_watch(tx, _of_release(_draft(tx.now(), record, outcome, before, window_s), release), before)
-    reason = f"{'not up: ' * not_up(outcome)}{outcome.detail[:300]}"
     cause = next((cause for code, cause in _CAUSES.items() if failed_by(outcome, code)), None)
-    return end_watch(tx, watch, WatchVerdict(status=WatchStatus.FAILED, reason=reason, cause=cause))
+    return end_watch(tx, watch, WatchVerdict(status=WatchStatus.FAILED, reason=outcome.detail[:300], cause=cause))
 
 
 def _of_release(draft: WatchDraft, release: Release | None) -> WatchDraft:

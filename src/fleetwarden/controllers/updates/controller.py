@@ -30,7 +30,7 @@ from fleetwarden.domain.reconciliation.planner import PlannedAction
 from fleetwarden.domain.rollouts.applications import application_of, request_of_member
 from fleetwarden.domain.rollouts.releases import REPLACES
 from fleetwarden.domain.updates.candidates import Follower, follower_of
-from fleetwarden.domain.updates.model import Repository, Update, UpdateState
+from fleetwarden.domain.updates.model import Repository, Update, UpdateState, with_labels
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.ports.system import IdSource
@@ -169,9 +169,8 @@ class UpdateController:
         return [*updates, *(each for each in found.values() if isinstance(each, Update))], requests
 
     def _request(self, follower: Follower, update: Update) -> ActionRequest:
-        reason = "its registry has another image" + f", labelled version {update.version_label}" * bool(
-            update.version_label
-        )
+        labels = " → ".join(dict.fromkeys(filter(None, (update.running_label, update.version_label))))
+        reason = "its registry has another image" + f" ({labels})" * bool(update.version_label)
         reason += f"; {update.reason}" if update.reason and update.state is UpdateState.AVAILABLE else ""
         need = PlannedAction(kind=Kind.DEPLOY, params={"version": update.available}, reason=reason)
         request = request_for(
@@ -200,7 +199,8 @@ class UpdateController:
         polled: Sequence[Repository],
         unused: Sequence[str],
     ) -> None:
-        states = {each.service: as_announced(each, before.get(each.service)) for each in updates}
+        known = ((each, before.get(each.service)) for each in updates)
+        states = {each.service: with_labels(as_announced(each, old), old) for each, old in known}
         changed = [each for each in states.values() if each != before.get(each.service)]
         gone = before.keys() - states.keys()
 

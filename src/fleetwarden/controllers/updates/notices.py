@@ -26,8 +26,7 @@ def notify_of_update(tx: Tx, update: Update, before: Update | None) -> None:
     """Once for each image, when it is first found or has become old enough."""
     known = "" if before is None else as_announced(before, before).announced
     if update.state in _FOR_A_PERSON and update.available not in ("", known):
-        label = f" (version {update.version_label})" if update.version_label else ""
-        summary = f"{update.service}: {abbreviated(update.available)}{label} is available; {update.reason}"
+        summary = f"{update.service}: {abbreviated(update.available)} is available; {update.reason}"
         _write(tx, update.service, "info", summary)
 
 

@@ -109,7 +109,7 @@ class UpdatePlanner:
             for digest in follower.image.digests:
                 self._running[digest].append(member)
             known = before.get(member.name)
-            same = known is not None and replace(known, verified=(), announced="") == update
+            same = known is not None and replace(known, verified=(), announced="", labels={}) == update
             settled = same and not self._quarantined(follower)
             if known is not None and settled and known.verified == follower.image.digests:
                 member.update = known

@@ -78,8 +78,8 @@ _BY_NAME: Final = {kind.value: kind for kind in NoticeKind}
 
 def pending_approval(approval: str) -> dict[str, JsonValue]:
     """The detail of a notice that asks for this approval."""
-    command = f"fleetwarden approvals grant {approval}"
-    return {**NoticeKind.APPROVAL.detail(), "approval": approval, "link": "/approvals", "command": command}
+    command, link = f"fleetwarden approvals grant {approval}", f"/approvals?id={approval}"
+    return {**NoticeKind.APPROVAL.detail(), "approval": approval, "link": link, "command": command}
 
 
 def kind_of(actor: str, detail: Mapping[str, JsonValue]) -> NoticeKind:

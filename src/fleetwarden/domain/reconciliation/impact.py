@@ -15,7 +15,7 @@ from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedS
 from fleetwarden.domain.identifiers import show_replica
 from fleetwarden.domain.rollouts.restoring import rollback_effect
 from fleetwarden.domain.rollouts.revisions import DEFINITION, applies_edits
-from fleetwarden.domain.rollouts.versions import DATA_STAYS, SNAPSHOT
+from fleetwarden.domain.rollouts.versions import BACKS_UP, DATA_STAYS, SNAPSHOT
 
 __all__ = ["FACT", "summary_of", "with_impact"]
 
@@ -31,7 +31,10 @@ def summary_of(request: ActionRequest) -> str:
 
 
 def with_impact(request: ActionRequest, service: Service, observed: ObservedService) -> ActionRequest:
-    """Add `{summary, replicas, fewest_ready, notes}` to its evidence. `fewest_ready` is None if it is unknown."""
+    """Add `{summary, replicas, fewest_ready, notes}` to its evidence. `fewest_ready` is None if it is unknown.
+
+    The deploy of a service that may hold data also has `data`: how that is protected.
+    """
     kind, params = request.kind, request.params
     if kind not in ACTUATED_KINDS:
         return request
@@ -75,7 +78,18 @@ def with_impact(request: ActionRequest, service: Service, observed: ObservedServ
         notes[:0] = filter(None, [_definition_change(request, service, observed, chosen)])
     summary = "; ".join(filter(None, [change, _availability(fewest, observed, stops_ready=stops_ready), *notes]))
     fact = {"summary": summary, "replicas": touched[:LISTED_MAX], "fewest_ready": fewest, "notes": notes}
+    if kind == Kind.DEPLOY and (data := _data_in_deploy(service, observed)):
+        fact["data"] = data
     return replace(request, evidence=replace(request.evidence, facts={**request.evidence.facts, FACT: fact}))
+
+
+def _data_in_deploy(service: Service, observed: ObservedService) -> str:
+    backs_up = BACKS_UP in observed.side_effects.get(Kind.DEPLOY, ())
+    if service.rollout.snapshot is not None:
+        return f"{BACKS_UP}; " * backs_up + "a snapshot is taken, which a rollback restores"
+    if backs_up or observed.has_volume or observed.needs_volume:
+        return f"{BACKS_UP if backs_up else 'no backup runs first'}; a rollback does not restore it"
+    return ""
 
 
 def _target(rollback: ActionRequest) -> Revision:

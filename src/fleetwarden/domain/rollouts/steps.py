@@ -44,6 +44,7 @@ __all__ = [
     "leaves_gap",
     "next_step",
     "outcome_of",
+    "result_of",
     "settled",
     "suspects",
 ]
@@ -656,12 +657,17 @@ def outcome_of(request: ActionRequest, rollout: Rollout, caveat: str = "") -> Ou
         evidence = {**rollout.evidence, "failures": [halt.code]}
         detail = "; ".join([halt.reason, *notes])
         return Outcome(ok=False, code="partial" if names else halt.code, detail=detail, evidence=evidence)
-    version = f"version {request.params.get('version', 'unversioned')} of {request.target}"
-    verbs: Mapping[str, str] = {Kind.DEPLOY: f"deployed {version}", Kind.ROLLBACK: f"rolled back to {version}"}
-    done = verbs.get(request.kind, f"restarted {request.target}")
+    done = result_of(request)
     if (already := rollout.total - len(names)) > 0 and request.kind in ROLLOUTS:
         done += f", {already} of {rollout.total} ran it already"
     return Outcome(ok=True, detail="; ".join([done, *notes]), evidence=rollout.evidence)
+
+
+def result_of(request: ActionRequest) -> str:
+    """The beginning of the detail of its success."""
+    version = f"version {request.params.get('version', 'unversioned')} of {request.target}"
+    verbs: Mapping[str, str] = {Kind.DEPLOY: f"deployed {version}", Kind.ROLLBACK: f"rolled back to {version}"}
+    return verbs.get(request.kind, f"restarted {request.target}")
 
 
 def _listed(replicas: list[str]) -> str:

@@ -373,8 +373,7 @@ def _because(instances: Sequence[ObservedInstance]) -> str:
 
 def down_verdict(probe: Probe) -> WatchVerdict:
     """The verdict of a probe that found the service down."""
-    reason = "down" if probe.detail in ("", "down") else f"down: {probe.detail}"
-    return WatchVerdict(status=WatchStatus.FAILED, reason=reason)
+    return WatchVerdict(status=WatchStatus.FAILED, reason=probe.detail or "down")
 
 
 def checked(

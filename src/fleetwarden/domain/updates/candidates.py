@@ -88,12 +88,14 @@ def same_image(image: Image, digests: Iterable[str], follower: Follower, reposit
 def compared(follower: Follower, repository: Repository | None, now: Micros) -> tuple[Update, Image | None]:
     """The follower's state, with the new image if there is one. It is `available` once nothing here holds it."""
     service, reference = follower.service, follower.reference
+    images = () if repository is None else filter(None, map(repository.images.get, follower.image.digests))
     update = Update(
         service=service.name,
         group=service.group,
         track=follower.block.track,
         repository=reference.repository,
         running=follower.observed.version,
+        running_label=next((each.version for each in images), ""),
     )
     offer = None if repository is None else repository.offers.get(follower.key)
     if repository is not None and (problem := repository.problem or (offer and offer.problem)):

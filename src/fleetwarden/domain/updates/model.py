@@ -5,11 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from enum import StrEnum, auto
 
+from msgspec.structs import replace
+
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.specs.follow import FollowBlock, Track
 
-__all__ = ["Image", "Offer", "Repository", "Update", "UpdateState", "offer_key"]
+__all__ = ["Image", "Offer", "Repository", "Update", "UpdateState", "offer_key", "with_labels"]
+
+LABELS_MAX = 20
 
 
 class Image(Record):
@@ -99,7 +103,7 @@ class Update(Record):
 
     `until` is when a wait ends, `approval` the one that it waits for, and `command` what a person can do.
     `verified` are the digests of the running image if that has passed the watch of a release that named only its tag.
-    `announced` is the last image of which people were notified.
+    `announced` is the last image of which people were notified. `labels` has the version label of each recent image.
     """
 
     service: str
@@ -111,6 +115,8 @@ class Update(Record):
     available: str = ""
     version_label: str = ""
     source_label: str = ""
+    running_label: str = ""
+    labels: Mapping[str, str] = {}
     seen_at: Micros | None = None
     reason: str = ""
     until: Micros | None = None
@@ -118,3 +124,13 @@ class Update(Record):
     command: str = ""
     verified: tuple[str, ...] = ()
     announced: str = ""
+
+
+def with_labels(update: Update, before: Update | None) -> Update:
+    """Add the labels of its running and its new image. A tag that has had two keeps neither."""
+    labels = dict({} if before is None else before.labels)
+    for version, label in ((update.running, update.running_label), (update.available, update.version_label)):
+        if version and label and labels.setdefault(version, label) != label:
+            labels[version] = ""
+    recent = {*list(labels)[-LABELS_MAX:], update.running}
+    return replace(update, labels={version: label for version, label in labels.items() if version in recent})

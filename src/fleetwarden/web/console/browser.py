@@ -36,7 +36,7 @@ _TEMPLATES = jinja2.Environment(
     lstrip_blocks=True,
     auto_reload=False,
 )
-_TEMPLATES.globals |= {"fmt": formatting, "labels": labels, "records": records}
+_TEMPLATES.globals |= {"fmt": formatting, "labels": labels, "records": records, "names": {}}
 _PAGE = re.compile(r"(/|(/[\w%~-][\w.%~-]*)+)(\?[\w.%~+=&-]*)?", re.ASCII)
 _BELOW_ROOT = "_path"  # ends the name of a cookie that is limited to the public path
 

@@ -11,6 +11,7 @@ from markupsafe import Markup
 
 from fleetwarden.app.responses import core
 from fleetwarden.domain.images import abbreviated
+from fleetwarden.domain.rollouts.names import Names, named
 from fleetwarden.presentation import times
 from fleetwarden.presentation.labels import (
     acting_on,
@@ -24,12 +25,12 @@ from fleetwarden.presentation.labels import (
     state_counts,
     state_of,
     status_word,
+    with_names,
 )
 from fleetwarden.presentation.times import spelled
 
 __all__ = [
     "RECORD_TOPICS",
-    "abbreviated",
     "ago",
     "approval_facts",
     "between",
@@ -37,6 +38,7 @@ __all__ = [
     "change",
     "clock_time",
     "freeze_in_words",
+    "is_web_address",
     "last_action",
     "linked",
     "load_in_words",
@@ -46,6 +48,7 @@ __all__ = [
     "ready",
     "seen_in_words",
     "service_state",
+    "short",
     "state_label",
     "status_facts",
     "tone",
@@ -71,7 +74,7 @@ _TONES = {
     ),
     **dict.fromkeys(("degraded", "unknown", "starting", "recovery_pending", "unobserved", "held", "warning"), "warn"),
     **dict.fromkeys(("queue_approval", "approval_required", "pending", "frozen"), "warn"),
-    **dict.fromkeys(("progressing", "paused", "watching", "unverified", "verifying", "recovering"), "warn"),
+    **dict.fromkeys(("progressing", "paused", "watching", "unverified", "verifying", "recovering", "running"), "warn"),
 }
 _OUTCOMES = {
     "prepared": "about to begin",
@@ -220,12 +223,21 @@ def approval_facts(approval: core.Approval, now: str) -> list[str]:
     return facts
 
 
-def linked(text: object, root: str | None = "") -> Markup:
+def short(text: object, names: Names) -> str:
+    """With the short names of versions, and abbreviated digests."""
+    return abbreviated(named(str(text), names))
+
+
+def is_web_address(text: str) -> bool:
+    return re.fullmatch(r"https?://[^\s@]+", text) is not None
+
+
+def linked(text: object, root: str | None = "", names: Names | None = None) -> Markup:
     """Escaped text with times for the reader's zone, and long durations and sizes in larger units.
 
     Record ids link to their pages below `root`, unless it is None.
     """
-    parts, end, text = [], 0, abbreviated(str(text))
+    parts, end, text = [], 0, short(text, names or {})
     for found in _MARKED.finditer(text):
         parts += [text[end : found.start()], _marked(found, root)]
         end = found.end()
@@ -254,8 +266,8 @@ def versions(service: core.Service) -> str:
     found = dict.fromkeys(filter(None, (replica["version"] for replica in service["instances"])))
     shown, declared = ", ".join(found) or running_versions(service), service["desired"]["version"]
     if shown and declared and declared not in (*found, shown):
-        return f"{shown} (declared {declared})"
-    return abbreviated(shown or declared or "")
+        return with_names(f"{shown} (declared {declared})", service)
+    return with_names(shown or declared or "", service)
 
 
 def tone(state: str) -> str:
@@ -276,7 +288,7 @@ def change(request: Item) -> str:
             return f"an earlier image or definition ({revision}) of version {params['version']}"
         if not old:
             return f"version {params['version']} again"
-        return f"version {old} → {params['version']}" + (
+        return f"{old} → {params['version']}" + (
             ", which some replicas already run" if params["version"] in running else ""
         )
     if "replicas" in params or request["kind"] == "stop_service":

@@ -13,6 +13,7 @@ from fleetwarden.app.auth.identity import Caller, Role, SignInEnded, Unauthentic
 from fleetwarden.app.fleet.trends import SPAN_S
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import FleetError, Misconfigured, NotFound
+from fleetwarden.domain.images import digest_in
 from fleetwarden.domain.policy.validation import replica_param
 from fleetwarden.ports.stores import Page
 from fleetwarden.presentation.labels import act
@@ -142,12 +143,23 @@ def fleet(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> Value
         "groups": plane.fleet.groups(caller),
         "incidents": [(incident, steps.of(incident)) for incident in opened[:INCIDENTS_SHOWN]],
         "more_incidents": len(opened) > INCIDENTS_SHOWN,
+        "updates": _updates(plane, caller),
+        "names": plane.versions.names(caller, [each["name"] for each in status["services"]]),
     }
 
 
 @_page("/updates", "updates.html")
 def updates(plane: ServedPlane, caller: Caller, _: Mapping[str, str]) -> Values:
-    return dict(plane.remedies.updates.operations.list(caller))
+    found, status = plane.remedies.updates.operations.list(caller), plane.fleet.overview(caller, limit=0)
+    names = plane.versions.names(caller, [each["service"] for each in found["items"]])
+    return {**found, "status": status, "names": names, "pending": Steps(plane, caller, status).pending}
+
+
+def _updates(plane: ServedPlane, caller: Caller) -> Mapping[str, Mapping[str, Any]]:
+    """By service, for those that have a new image."""
+    updates = plane.remedies.updates
+    items = updates.operations.list(caller)["items"] if updates.in_use() else ()
+    return {each["service"]: each for each in items if each["available"]}
 
 
 @_page("/incidents", "incidents.html")
@@ -158,6 +170,7 @@ def incidents(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> V
     return {
         "status": status,
         "incidents": [(incident, steps.of(incident)) for incident in opened["items"]],
+        "names": plane.versions.names(caller, [each["service"] for each in opened["items"]]),
         "open_next": opened["next"],
         "page": views.page(caller, Page(state="resolved", before=before, limit=RECORDS_SHOWN)),
     }
@@ -171,7 +184,9 @@ def incident(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> Va
         if item["merged_into"]:
             item = views.show(caller, item["merged_into"])
     merged = asked if asked is not item else None
-    return {"status": status, "incident": item, "merged": merged, "steps": Steps(plane, caller, status).of(item)}
+    steps = Steps(plane, caller, status).of(item)
+    names = plane.versions.names(caller, [each["name"] for each in item["services"]])
+    return {"status": status, "incident": item, "merged": merged, "steps": steps, "names": names}
 
 
 @_page("/incidents/{id}/markdown")
@@ -191,11 +206,15 @@ def service(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> Val
     entries = plane.history.of(caller, name, limit=3 * HISTORY_SHOWN)["items"]
     span_s = 3600 if query.get("span") == "hour" else SPAN_S
     figures, usage_problem = plane.replicas.of(caller, name)
-    current = views.of_service(caller, name)
+    current, steps = views.of_service(caller, name), Steps(plane, caller, status)
     return {
         "status": status,
         "service": item,
-        "incidents": [] if current is None else [(current, Steps(plane, caller, status).of(current))],
+        "incidents": [] if current is None else [(current, steps.of(current))],
+        "request": item["approval"] and steps.pending.get(item["approval"]["short_id"]),
+        "update": _updates(plane, caller).get(name),
+        "names": plane.versions.names(caller, [name]),
+        "releases": plane.versions.releases(caller, name),
         "chart": {"series": plane.trends.of(caller, name, span_s), "marks": marks},
         "figures": figures,
         "usage_problem": usage_problem,
@@ -256,6 +275,9 @@ def propose(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> Val
         wanted = {"version": desired["version"]} if action["kind"] == Kind.DEPLOY else {"replicas": desired["replicas"]}
         action["params"] = {key: value for key, value in wanted.items() if value is not None}
     preview = plane.proposing.preview(caller, **action, break_glass=break_glass)
+    names = plane.versions.names(caller, [name])
+    if action["kind"] == Kind.DEPLOY and not digest_in(version := action["params"].get("version", "")):
+        names.pop(version, None)  # the tag may have moved
     blocked = preview["verdict"] in ("deny", "queue_approval") and not break_glass
     glass_helps = blocked and plane.proposing.preview(caller, **action, break_glass=True)["verdict"] not in (
         "deny",
@@ -267,6 +289,7 @@ def propose(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> Val
     return {
         "status": status,
         "preview": preview,
+        "names": names,
         "may_approve": may_approve and preview["verdict"] == "queue_approval",
         "break_glass": break_glass,
         "glass_helps": glass_helps,
@@ -286,7 +309,15 @@ def approvals(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> V
         approval["decision"] = plane.lists.show(caller, "decisions", approval["decision_id"])
         stops = approval["kind"] == Kind.STOP or approval["params"].get("replicas") == 0
         approval["dependants"] = plane.fleet.dependants(caller, approval["target"]) if stops else []
-    return {"status": status, "pending": pending, "shown": shown, "offset": offset, "size": RECORDS_SHOWN}
+    return {
+        "status": status,
+        "pending": pending,
+        "shown": shown,
+        "offset": offset,
+        "size": RECORDS_SHOWN,
+        "updates": _updates(plane, caller),
+        "names": plane.versions.names(caller, [each["target"] for each in shown]),
+    }
 
 
 @_page("/activity", "activity.html")
@@ -299,7 +330,8 @@ def activity(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> Va
     page = plane.lists.page(caller, topic, wanted)
     if topic == "actions":
         page["items"] = _with_watches(plane, caller, page["items"])
-    return {"topics": ACTIVITY, "topic": topic, "page": page, "unknown": unknown}
+    names = plane.versions.names(caller, {each["target"] or "" for each in page["items"]})
+    return {"topics": ACTIVITY, "topic": topic, "page": page, "unknown": unknown, "names": names}
 
 
 @_page("/records/{id}", "record.html")
@@ -315,7 +347,8 @@ def record(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> Valu
         captured = plane.lists.show(caller, "executions", item["id"])["captured"]
         if item["kind"] == Kind.DEPLOY and records.summary(topic, item).state != "succeeded":
             output = _output_after(plane, caller, item)
-    return {"record": item, "topic": topic, "captured": captured, "output": output}
+    names = plane.versions.names(caller, [item.get("target") or ""])
+    return {"record": item, "topic": topic, "captured": captured, "output": output, "names": names}
 
 
 def _output_after(plane: ServedPlane, caller: Caller, deploy: Values) -> Mapping[str, Any] | None:

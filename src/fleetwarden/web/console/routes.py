@@ -22,6 +22,7 @@ from fleetwarden.domain.errors import FleetError, StoreUnavailable
 from fleetwarden.domain.incidents.wording import action_phrase
 from fleetwarden.domain.parsing.durations import parse_duration
 from fleetwarden.domain.policy import freezes
+from fleetwarden.domain.rollouts.names import Names, named
 from fleetwarden.web.api.auth import SECRET_LENGTH_MAX
 from fleetwarden.web.api.bodies import form_of
 from fleetwarden.web.api.context import plane_of
@@ -152,7 +153,7 @@ def _answer_approval(request: Request, caller: Caller, form: Form) -> str:
             if isinstance(error, StoreUnavailable):
                 break
         else:
-            done.append(_answered(answer))
+            done.append(_answered(answer, plane_of(request).versions.names(caller, [answer["target"]])))
             outcomes["need more votes" if answer["outcome"] == "noted" else answer["outcome"]] += 1
     if len(jobs) > MESSAGES_SHOWN:
         counts = [f"{count} {outcome}" for outcome, count in outcomes.items()]
@@ -164,9 +165,9 @@ def _answer_approval(request: Request, caller: Caller, form: Form) -> str:
     return " ".join(done)
 
 
-def _answered(answer: core.Answered) -> str:
+def _answered(answer: core.Answered, names: Names) -> str:
     """The result of a vote, with the service first and the approval's id last."""
-    action = f"the {action_phrase(answer['kind'], answer['params'])}"
+    action = named(f"the {action_phrase(answer['kind'], answer['params'])}", names)
     return f"{answer['target']}: {answer['message'].replace(answer['short_id'], action, 1)} ({answer['short_id']})."
 
 
@@ -213,7 +214,9 @@ def _propose(request: Request, caller: Caller, form: Form) -> str:
             return waits
         approving, reason = plane_of(request).approving, form.get("reason", "")
         try:
-            return _answered(approving.answer(caller, str(result["approval_id"]), decision="approved", reason=reason))
+            names = plane_of(request).versions.names(caller, [action_of(form)["target"]])
+            answer = approving.answer(caller, str(result["approval_id"]), decision="approved", reason=reason)
+            return _answered(answer, names)
         except FleetError as error:
             raise FleetError(f"The request was made, but not approved: {error.message}", hint=error.hint) from error
     return f"The request is allowed{' as a dry run' if result['dry_run'] else ''} ({result['action_id']})."

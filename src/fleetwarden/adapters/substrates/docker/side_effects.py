@@ -16,7 +16,7 @@ from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.fleet import Service
-from fleetwarden.domain.rollouts.versions import DATA_STAYS
+from fleetwarden.domain.rollouts.versions import BACKS_UP, DATA_STAYS
 from fleetwarden.domain.specs.follow import Track
 
 __all__ = ["side_effects", "unconfirmed"]
@@ -37,7 +37,7 @@ def side_effects(
     endpoint: Endpoint,
 ) -> Mapping[str, tuple[str, ...]]:
     spec, first = spec_of(service), replicas[0].container
-    deploy = [_LOST, *["a backup runs first"] * (before_of(service, first) is not None)]
+    deploy = [_LOST, *[BACKS_UP] * (before_of(service, first) is not None)]
     if declared is not None and (declared.jobs or declared.pre_start) and (jobs := _jobs(first, declared, endpoint)[0]):
         deploy.append(f"it runs {jobs} before it replaces a replica")
     if service.rollout.snapshot is not None:

@@ -66,6 +66,11 @@ class DockerSpec(Record):
             return f"Swarm service {self.swarm}"
         return f"container {self.container}" if self.container else f"Compose service {self.project}/{self.service}"
 
+    @property
+    def application(self) -> str:
+        """A stack is the prefix of its services' names."""
+        return self.project or (self.swarm.partition("_")[0] if "_" in self.swarm else "")
+
     def identity(self, version: str, observed: ObservedService | None) -> Mapping[str, JsonValue]:
         uid = "" if observed is None else observed.uid
         return {"host": self.host, "endpoint": self.endpoint, "selector": self.selector, "version": version, "uid": uid}

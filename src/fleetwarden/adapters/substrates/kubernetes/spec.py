@@ -52,6 +52,10 @@ class KubernetesSpec(Record):
     versions: ClassVar[Mapping[str, VersionSpec]] = {}
     env: ClassVar[Mapping[str, str]] = {}
 
+    @property
+    def application(self) -> str:
+        return self.namespace
+
     def __str__(self) -> str:
         return f"{self.workload_kind} {self.namespace}/{self.name}"
 

@@ -1,0 +1,102 @@
+"""A service's releases as the console shows them: for each, its backup, snapshot, jobs, replicas and verdict."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from fleetwarden.controllers.state.applications import record_of
+from fleetwarden.domain.identifiers import rfc3339, show_id
+from fleetwarden.domain.lifecycles import Phase
+from fleetwarden.domain.rollout_state import JobProgress, Rollout, Stage, Task
+from fleetwarden.domain.rollouts.backup import EXECS
+from fleetwarden.domain.rollouts.releases import Origin, Release
+from fleetwarden.ports.stores import Tx
+
+__all__ = ["Milestone", "TimelineEntry", "timeline"]
+
+RELEASES_SHOWN = 5
+_HOW = {
+    Origin.FOUND: "found running",
+    Origin.DEPLOY: "deployed",
+    Origin.EDIT: "restarted with an edit",
+    Origin.FOLLOW: "updated from its registry",
+    Origin.EXTERNAL: "released by another tool",
+    Origin.ROLLBACK: "restored by a rollback",
+}
+_JOBS = {JobProgress.STARTED: "running", JobProgress.DONE: "succeeded", JobProgress.FAILED: "failed"}
+
+
+class Milestone(NamedTuple):
+    """`state` is running, succeeded, failed, or "" for none of them."""
+
+    label: str
+    state: str
+
+
+class TimelineEntry(NamedTuple):
+    """`problem` is why it failed or changed nothing, and `action` the id of its action, if it has one."""
+
+    version: str
+    definition: str
+    how: str
+    at: str
+    runs: bool
+    milestones: tuple[Milestone, ...]
+    problem: str
+    action: str
+
+
+def timeline(tx: Tx, service: str) -> list[TimelineEntry]:
+    """Newest first."""
+    return [_entry(tx, each) for each in tx.releases.of(service).releases[:RELEASES_SHOWN]]
+
+
+def _entry(tx: Tx, release: Release) -> TimelineEntry:
+    record = record_of(tx, release)
+    rollout, outcome = (None, None) if record is None else (record.rollout, record.outcome)
+    cancelled = outcome.detail if outcome is not None and release.phase is Phase.CANCELLED else ""
+    return TimelineEntry(
+        version=release.revision.version,
+        definition=release.revision.definition,
+        how=_HOW[Origin.ROLLBACK if release.is_rollback else release.origin],
+        at=rfc3339(release.at),
+        runs=release.runs,
+        milestones=(*(() if rollout is None else _of_rollout(rollout, release)), *_verdict(release)),
+        problem=(release.failure.text if release.failure else cancelled) or release.unrestored,
+        action="" if release.action_seq is None else show_id("X", release.action_seq),
+    )
+
+
+def _of_rollout(rollout: Rollout, release: Release) -> Iterator[Milestone]:
+    unfinished = "running" if release.phase is Phase.ROLLING else "failed"
+    if rollout.evidence.get(EXECS):
+        yield Milestone("backup", "succeeded" if rollout.stage > Stage.BACKUP else unfinished)
+    if Task.COPY in rollout.tasks:
+        yield Milestone("snapshot", "succeeded")
+    for name, progress in rollout.jobs.items():
+        yield Milestone(f"job {name}", unfinished if progress is JobProgress.STARTED else _JOBS[progress])
+    if Task.RESTORE in rollout.tasks:
+        yield Milestone("data restored", "succeeded")
+    if rollout.replacing:
+        done = release.phase not in (Phase.ROLLING, Phase.CANCELLED) and not release.partial
+        count = rollout.total if done else sum(map(bool, rollout.replaced.values()))
+        yield Milestone(f"replicas {count}/{rollout.total}", "succeeded" if done else unfinished)
+
+
+def _verdict(release: Release) -> Iterator[Milestone]:
+    if release.failure is not None:
+        yield Milestone("halted" if release.halted else "failed", "failed")
+    match release.phase:
+        case Phase.WATCHING:
+            yield Milestone("being watched", "running")
+        case Phase.PASSED:
+            yield Milestone("verified", "succeeded")
+        case Phase.KEPT:
+            yield Milestone("recovered and kept", "succeeded")
+        case Phase.ROLLED_BACK:
+            yield Milestone("rolled back", "")
+        case Phase.CANCELLED:
+            yield Milestone("no replica was changed", "")
+        case Phase.UNVERIFIED | Phase.SUPERSEDED if release.origin is not Origin.FOUND and release.failure is None:
+            yield Milestone("not verified", "")

@@ -1,0 +1,70 @@
+"""The short name of each version of a service, for people to read. Pure.
+
+Records keep whole image references. A name replaces one only where a text is shown or sent, and never in a command.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Mapping
+
+from fleetwarden.domain.images import Reference, abbreviated, digest_in, parse_reference
+from fleetwarden.domain.rollouts.releases import History, Origin
+
+__all__ = ["Names", "is_image", "named", "names_of"]
+
+Names = Mapping[str, str]  # by version, also with an abbreviated digest
+LABEL_MAX = 32
+_DOTTED = re.compile(r"v?\d+\.\d")
+_WORDS = re.compile(r"\b(?:fleetwarden|docker|kubectl|helm) [a-z-][^;`\n]*|[\w\[][\w.:/@\[\]-]*\w")
+
+
+def is_image(version: str) -> bool:
+    return (":" in version or "/" in version) and parse_reference(version) is not None
+
+
+def names_of(history: History, labels: Mapping[str, str], requested: Collection[str] = ()) -> dict[str, str]:
+    """`labels` are those of its images, by version, and `requested` the versions that a deploy is pending for.
+
+    Of two images with one name the earlier keeps it. An image from a repository that has never worked here has none,
+    since that repository may be the cause.
+    """
+    versions = dict.fromkeys([*(each.revision.version for each in reversed(history.releases)), *labels, *requested])
+    references = {each: found for each in versions if is_image(each) and (found := parse_reference(each))}
+    proven = {references[each.version].repository for each in history.ready if each.version in references}
+    names: dict[str, str] = {}
+    owners: dict[str, str] = {}  # by name: its image
+    for version, reference in references.items():
+        if proven and reference.repository not in proven:
+            continue
+        fixed = bool(reference.digest) or (version not in requested and _named_one_image(history, version))
+        digest = digest_in(history.pinned(version) if fixed else version)
+        name = _name(reference, labels.get(version, "") if fixed else "", digest)
+        if owners.setdefault(name, digest or version) != (digest or version):
+            name = abbreviated(f"{name}@{digest}") if digest else version
+        names[version] = names[abbreviated(version)] = name
+    return names
+
+
+def _named_one_image(history: History, tag: str) -> bool:
+    """A tag that has been released may have moved."""
+    own = [each for each in history.releases if each.revision.version == tag]
+    found = all(each.origin is Origin.FOUND or each.is_rollback for each in own)
+    return found and len({each.revision.definition for each in own} - {""}) <= 1
+
+
+def _name(reference: Reference, label: str, digest: str) -> str:
+    """The image's version label, or a tag such as 3.5.0, or else the reference without its registry and owner."""
+    if _DOTTED.match(reference.tag) and not label.removeprefix("v").startswith(reference.tag.removeprefix("v")):
+        return reference.tag
+    if label and len(label) <= LABEL_MAX and label != reference.tag and not re.search(r"[^\w.+-]", label):
+        return label
+    if _DOTTED.match(reference.tag):
+        return reference.tag
+    tagged = ":".join(filter(None, (reference.path.rpartition("/")[2], reference.tag)))
+    return abbreviated(f"{tagged}@{digest}") if digest else tagged
+
+
+def named(text: str, names: Names) -> str:
+    """The text with these names in place of their versions."""
+    return _WORDS.sub(lambda found: names.get(found[0], found[0]), text) if names else text

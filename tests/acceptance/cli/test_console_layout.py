@@ -1,0 +1,36 @@
+"""Every page in Chromium, with 200 services, long image names and digests."""
+
+import re
+
+import pytest
+
+from tests.acceptance.cli.browser import PHONE, check_layout, tap
+from tests.acceptance.cli.test_console_updates import console
+from tests.registries import FakeRegistry
+from tests.web.console.applications import Applications
+
+pytestmark = [pytest.mark.needs("chromium"), pytest.mark.deep]
+
+
+@pytest.fixture
+def fleet(tmp_path):
+    with FakeRegistry() as registry:
+        made = Applications(tmp_path, registry).begin(200)
+        yield made
+        made.stop()
+
+
+def test_no_page_overflows_and_an_update_is_approved_without_scrolling(fleet):
+    [update] = [each for each in fleet.pending() if each.request.target == "wiki-web"]
+    pages = (
+        *("", "services/shop-web", "services/wiki-web", "services/shop-web/logs", "incidents", "incidents/INC-1"),
+        *("approvals", f"approvals?id={update.id}", "updates", "activity", "records/X-1", "policy", "freezes"),
+        "propose?kind=rollback_service&target=shop-web",
+    )
+    with console(fleet, "/", **PHONE) as page:
+        for path in pages:
+            assert page.goto(f"/{path}").ok, path
+            check_layout(page, re.sub(r"\W+", "-", path)[:24] or "fleet", every_view=True)
+        page.goto(f"/approvals?id={update.id}")
+        tap(page, "Approve")
+        page.get_by_text("the deploy of 1.1.0 is granted").wait_for()

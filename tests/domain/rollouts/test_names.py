@@ -1,0 +1,62 @@
+"""A version has one short name, which never stands for another image."""
+
+import pytest
+
+from fleetwarden.domain.actions import Revision
+from fleetwarden.domain.images import abbreviated
+from fleetwarden.domain.lifecycles import Phase
+from fleetwarden.domain.rollouts.names import named, names_of
+from fleetwarden.domain.rollouts.releases import History, Origin, Release
+
+SHOP = "registry.example.com:5000/team/shop"
+LATEST, A, B = f"{SHOP}:latest", f"@sha256:{'a' * 64}", f"@sha256:{'b' * 64}"
+
+
+def release(version, origin=Origin.FOLLOW, definition="", ready_at=1, **more):
+    revision = Revision(version=version, definition=definition)
+    return Release(number=1, revision=revision, origin=origin, phase=Phase.PASSED, at=1, ready_at=ready_at, **more)
+
+
+def history(*oldest_first):
+    return History(service="shop", releases=oldest_first[::-1])
+
+
+@pytest.mark.parametrize(
+    ("version", "label", "name"),
+    [
+        (LATEST + A, "3.5.0", "3.5.0"),
+        (LATEST + A, "", "shop:latest@aaaaaaaaaaaa"),
+        (LATEST + A, "latest", "shop:latest@aaaaaaaaaaaa"),
+        (LATEST + A, "a whole sentence", "shop:latest@aaaaaaaaaaaa"),
+        (f"{SHOP}:3.5{A}", "v3.5.2", "v3.5.2"),
+        (f"{SHOP}:3.5.0-alpine{A}", "9.1", "3.5.0-alpine"),
+        (f"{SHOP}:16", "", "shop:16"),
+        (SHOP + A, "", "shop@aaaaaaaaaaaa"),
+    ],
+)
+def test_a_name_is_the_label_or_the_tag(version, label, name):
+    assert names_of(history(release(version)), {version: label}) == {version: name, abbreviated(version): name}
+
+
+def test_a_rebuild_is_told_from_the_first_image_of_its_version():
+    names = names_of(history(release(LATEST + A)), {LATEST + A: "3.5.0", LATEST + B: "3.5.0"})
+    assert (names[LATEST + A], names[LATEST + B]) == ("3.5.0", "3.5.0@bbbbbbbbbbbb")
+
+
+def test_a_tag_is_named_for_its_image_only_while_it_has_had_no_other():
+    found, labels = release(LATEST, Origin.FOUND, "a"), {LATEST: "3.4.0"}
+    assert names_of(history(found), labels)[LATEST] == "3.4.0"
+    assert names_of(history(release(LATEST, Origin.FOUND, pinned=LATEST + A)), {})[LATEST] == "shop:latest@aaaaaaaaaaaa"
+    assert names_of(history(found), labels, requested=[LATEST])[LATEST] == "shop:latest"
+    assert names_of(history(found, release(LATEST, Origin.EXTERNAL, "b")), labels)[LATEST] == "shop:latest"
+
+
+def test_a_mistyped_repository_and_the_version_of_a_process_stay_whole():
+    releases = history(release(f"{SHOP}:1.0"), release(f"{SHOP}p:1.1", ready_at=None), release("1.2"))
+    assert names_of(releases, {}) == {f"{SHOP}:1.0": "1.0"}
+
+
+def test_commands_and_longer_references_keep_their_versions():
+    text = f"{LATEST} failed ({LATEST}), not {LATEST}-slim: fleetwarden rollback shop {LATEST}; or {LATEST}."
+    expected = f"3.4.0 failed (3.4.0), not {LATEST}-slim: fleetwarden rollback shop {LATEST}; or 3.4.0."
+    assert named(text, {LATEST: "3.4.0"}) == expected

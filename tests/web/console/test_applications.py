@@ -1,0 +1,63 @@
+"""Pages are built around applications, and call each version by one short name."""
+
+import re
+
+import pytest
+
+from tests.registries import SOURCE, FakeRegistry
+from tests.web.console.applications import PATH, Applications
+from tests.web.console.world import User
+
+
+@pytest.fixture
+def fleet(tmp_path):
+    with FakeRegistry() as registry:
+        made = Applications(tmp_path, registry).begin(6)
+        yield made
+        made.stop()
+
+
+@pytest.fixture
+def user(fleet):
+    made = User(fleet.plane)
+    made.shows(made.http.post("/login", data={"token": fleet.token()}))
+    return made
+
+
+def test_the_fleet_is_grouped_with_what_needs_a_person_first(user):
+    shown = user.open("/")
+    assert re.findall(r'id="(?:application|service)-([\w-]+)"', user.page)[:6] == [
+        *("shop", "shop-web", "wiki", "wiki-web", "wiki-db", "app0")
+    ]
+    assert ("shop-web 3.5.0 failed" in shown, "Waits for approval: deploy wiki-web 1.1.0" in shown) == (True, True)
+    user.open("/?sort=name")
+    assert 'id="application-' not in user.page
+
+
+def test_no_page_prints_a_reference_unless_it_is_opened(user):
+    for path in ("/", "/services/shop-web", "/services/wiki-web", "/incidents/INC-1", "/updates", "/activity"):
+        assert f"{PATH}-shop" not in user.open(path), path
+
+
+def test_a_service_shows_its_releases_and_one_main_action(fleet, user):
+    shown = user.open("/services/shop-web")
+    assert (user.page.count('class="primary"'), shown.count("Approve the rollback to 3.4.0")) == (1, 1)
+    user.press("Approve the rollback")
+    fleet.run(16)
+    releases = user.open("/services/shop-web").partition("Releases")[2]
+    assert re.match(
+        r" 3\.4\.0 runs now, restored by a rollback .* ✓ verified 3\.5\.0 updated .* ✗ failed rolled back", releases
+    )
+
+
+def test_the_link_of_an_update_shows_both_versions_its_source_and_its_data(fleet, user):
+    [approval] = [each for each in fleet.pending() if each.request.target == "wiki-web"]
+    shown = user.open(f"/approvals?id={approval.id}")
+    facts = f"Change 1.0.0 → 1.1.0 Data a snapshot is taken, which a rollback restores Source {SOURCE}"
+    assert (facts in shown.partition("Approve")[0], f'href="{SOURCE}"' in user.page) == (True, True)
+    assert "wiki-web: the deploy of 1.1.0 is granted" in user.press("Approve")
+
+
+def test_an_update_is_approved_on_its_page(user):
+    user.open("/updates")
+    assert "wiki-web: the deploy of 1.1.0 is granted" in user.press("Approve")
