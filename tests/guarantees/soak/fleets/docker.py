@@ -36,12 +36,12 @@ class DockerFleet(Fleet):
         self.engine = self.enter_context(serving(Link(rig.address.removeprefix("unix://"), path)))
         return {"DOCKER_HOST": f"unix://{path}", **rig.client}
 
-    def containers(self, *labels, stopped=False):
-        query = {"filters": json.dumps({"label": [f"soak={self.name}", *labels]}), "all": stopped}
+    def containers(self, *labels, stopped=False, **filters):
+        query = {"filters": json.dumps({"label": [f"soak={self.name}", *labels], **filters}), "all": stopped}
         return self.site.api.get("/containers/json", params=query).raise_for_status().json()
 
     def ready_hosts(self):
-        return {each["Id"][:12] for each in self.containers() if "(healthy)" in each["Status"]}
+        return {each["Id"][:12] for each in self.containers(health=["healthy"]) if each["State"] == "running"}
 
     def definition(self, shape):
         service = {"image": self.version(shape, self.declared[shape.name]), "environment": self.environment(shape)}
