@@ -5,6 +5,7 @@ CONFIG ?= examples/01-quickstart
 # Three workers for two cores: many tests wait for processes of their own.
 PYTEST_WORKERS ?= 3
 ARGS ?=
+PARTS ?=
 BIN := .venv/bin
 UV ?= uv
 
@@ -26,8 +27,9 @@ test: venv-dev ## lint, types, contracts and the fast tests (ARGS="-k words" sel
 test-integration: venv-dev ## the remaining tests: real servers and engines, the crash matrix, planted faults
 	@PYTEST_WORKERS=$(PYTEST_WORKERS) scripts/test integration $(ARGS)
 
-test-deep: venv-dev ## every test at full depth: 10,000 histories, mass mutations, long fuzzing
-	@PYTEST_WORKERS=$(PYTEST_WORKERS) scripts/test deep $(ARGS)
+test-deep: venv-dev ## every test at full depth, in parts (PARTS="crash kills" selects; PARTS=--summary shows the last results)
+	@FLEETWARDEN_TEST_DEPTH=full $(BIN)/python scripts/components.py ensure
+	@PYTEST_WORKERS=$(PYTEST_WORKERS) exec env -u PYTHONDONTWRITEBYTECODE $(BIN)/python -P scripts/deep.py $(PARTS) -- $(ARGS)
 
 trial: venv-dev ## faults on real Docker and Kubernetes, with and without the plane (ARGS="compose/stack" selects)
 	@$(BIN)/python scripts/components.py ensure

@@ -14,6 +14,7 @@ __all__ = [
     "UPDATE_TONES",
     "act",
     "acting_on",
+    "actor",
     "amount",
     "asked_for",
     "counted",
@@ -59,6 +60,7 @@ _STATUS = {
     "dead": "given up",
     "leased": "in progress",
 }
+_CONTROLLERS = {"deploy_watch": "the watch", "follow": "the update check"}
 _WORK = {"approved_action": "execute an approved action", "deploy_watch": "watch a service after a change"}
 UPDATE_TONES = {"failed": "bad", "error": "bad", "held": "warn", "available": "warn", "current": "good"}
 TONES = {
@@ -166,6 +168,11 @@ def acting_on(status: Mapping[str, Any]) -> str:
 def scaling_mode(controller_mode: str) -> str:
     """`fixed`, `auto`, or the mode that names another controller."""
     return {"static": "fixed", "native": "auto"}.get(controller_mode, controller_mode)
+
+
+def actor(name: str) -> str:
+    """A person's name, or a controller's in words."""
+    return _CONTROLLERS.get(name, name)
 
 
 def status_word(state: object) -> str:

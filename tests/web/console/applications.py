@@ -20,6 +20,7 @@ class Applications(Fleet):
             "wiki-db",
             *(f"app{number // 10}-worker-{number}" for number in range(count - 3)),
         ]
+        self.environment["DOCKER_HOST"] = f"unix://{self.folder}/absent.sock"  # a service's page reads its usage
         services = [self._entry(name) for name in names]
         self.write("fleet.yml", json.dumps({"version": 1, "services": services}))
         self.restart()

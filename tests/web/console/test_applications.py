@@ -53,9 +53,17 @@ def test_a_service_shows_its_releases_and_one_main_action(fleet, user):
 def test_the_link_of_an_update_shows_both_versions_its_source_and_its_data(fleet, user):
     [approval] = [each for each in fleet.pending() if each.request.target == "wiki-web"]
     shown = user.open(f"/approvals?id={approval.id}")
-    facts = f"Change 1.0.0 → 1.1.0 Data a snapshot is taken, which a rollback restores Source {SOURCE}"
+    facts = f"Change 1.0.0 → 1.1.0 Outage no replica stays ready during the deploy Data a snapshot is taken, which a rollback restores Source {SOURCE}"
     assert (facts in shown.partition("Approve")[0], f'href="{SOURCE}"' in user.page) == (True, True)
     assert "wiki-web: the deploy of 1.1.0 is granted" in user.press("Approve")
+
+
+def test_the_policy_shows_the_limit_that_an_automatic_rule_inherits(fleet):
+    fleet.policy({"tier": "auto"})
+    fleet.restart()
+    user = User(fleet.plane)
+    user.shows(user.http.post("/login", data={"token": fleet.token("viewer")}))
+    assert "auto default rate limit: 99 per 1 h" in user.open("/policy")
 
 
 def test_an_update_is_approved_on_its_page(user):

@@ -386,7 +386,8 @@ def _failing(
     kind = IncidentKind.FAILED_RELEASE if release else IncidentKind.DEGRADED if observed.ready else IncidentKind.DOWN
     unready = failed or [each for each in observed.instances if each.status is not InstanceStatus.UP]
     earlier = fault.cause if unready and not (failed or fault.observer or unready[0].protected) else ""
-    cause = next((each.detail for each in unready if each.detail), earlier or observed.detail) or fault.cause
+    cause = next((each.detail for each in unready if each.detail), earlier or observed.detail)
+    cause = cause or _release_failure(fault, situation) or fault.cause
     rolling_back = observed.rolling_out or (situation.running is not None and situation.running.kind == Kind.ROLLBACK)
     rolling_back = rolling_back or (_is_restoring(situation) and not observed.stepping and bool(observed.template))
     restored = fault.failed_version is not None and (rolling_back or not has_failed(observed))

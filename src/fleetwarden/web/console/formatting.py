@@ -15,6 +15,7 @@ from fleetwarden.domain.rollouts.names import Names, named
 from fleetwarden.presentation import times
 from fleetwarden.presentation.labels import (
     acting_on,
+    actor,
     amount,
     asked_for,
     counted,
@@ -214,7 +215,7 @@ def policy_approvers(numbers: Item) -> str:
 def approval_facts(approval: core.Approval, now: str) -> list[str]:
     """Describe an approval's requester, expiry and quorum."""
     facts = [
-        f"requested by {requester(approval)} {ago(approval['at'], now)}",
+        f"requested by {actor(requester(approval))} {ago(approval['at'], now)}",
         f"expires {ago(approval['expires_at'], now)}",
         _needs(approval),
     ]

@@ -144,12 +144,14 @@ def value_text(value: object) -> str:
     return ("yes" if value else "no") if isinstance(value, bool) else str(value)
 
 
-def rule_terms(rule: Item) -> Iterator[str]:
-    """A policy rule's conditions and limits."""
-    for name, value in rule.items():
+def rule_terms(rule: Item, defaults: Item | None = None) -> Iterator[str]:
+    """A policy rule's conditions and limits, with the limits that an automatic one inherits."""
+    limits = ("rate_limit", "blast_radius") if defaults and str(rule.get("tier")).startswith("auto") else ()
+    inherited = {name: (defaults or {}).get(name) for name in limits if not rule.get(name)}
+    for name, value in {**rule, **inherited}.items():
         if not value or name in ("kind", "target", "tier", "where"):
             continue
-        label = name.replace("_", " ")
+        label = "default " * (name in inherited) + name.replace("_", " ")
         if isinstance(value, Mapping) and "window_s" in value:
             yield f"{label}: {value.get('max', value.get('max_targets'))} per {spelled(value['window_s'])}"
         else:

@@ -166,6 +166,7 @@ class Engine:
             from docker.types import CancellableStream
 
             since = (self._last_event_s or "24h") if self.is_podman else 1
+            actions = [*actions, *[podman.CLEANUP] * self.is_podman]
             query = {"since": since, "filters": json.dumps({"type": ["container"], "event": actions})}
             timeout = (READ_TIMEOUT_S, STREAM_IDLE_S)
             response = _request(client, "GET", "/events", params=query, stream=True, timeout=timeout)
@@ -174,14 +175,14 @@ class Engine:
             yield CancellableStream(self._podman_events(stream) if self.is_podman else stream, response)
 
     def _podman_events(self, stream: Iterator[Json]) -> Iterator[Json]:
-        for event in podman.events(stream, self._was_stopped):
+        for event in podman.events(stream, self._podman_state):
             yield event
             self._last_event_s = event["timeNano"] // 10**9
 
-    def _was_stopped(self, container_id: str) -> bool | None:
-        """Only Podman's own API tells. None if a proxy hides that, or the container has been removed."""
+    def _podman_state(self, container_id: str) -> Json | None:
+        """Only this tells a stop from a crash. None if a proxy hides that, or the container has been removed."""
         try:
-            return bool(self.get(f"/libpod/containers/{container_id}/json")["State"].get("StoppedByUser"))
+            return dict(self.get(f"/libpod/containers/{container_id}/json")["State"])
         except EngineError as error:
             if error.status not in (401, 403, 404):
                 raise

@@ -7,8 +7,9 @@ import signal
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 
-__all__ = ["IMPLIED", "events", "inspection", "is_podman", "path"]
+__all__ = ["CLEANUP", "IMPLIED", "events", "inspection", "is_podman", "path"]
 
+CLEANUP = "cleanup"  # an event
 IMPLIED = {"StopSignal": "SIGTERM", "WorkingDir": "/"}  # shown where neither the image nor the request sets them
 _ADDED_AT_START = ("io.container.manager", "org.opencontainers.image.stopSignal", "org.systemd.property.")
 _SIGNALS = {str(each.value): each.name for each in signal.Signals}
@@ -40,22 +41,38 @@ def inspection(body: dict[str, Any]) -> dict[str, Any]:
     return body
 
 
-def events(stream: Iterable[dict[str, Any]], was_stopped: Callable[[str], bool | None]) -> Iterator[dict[str, Any]]:
+def events(
+    stream: Iterable[dict[str, Any]], state_of: Callable[[str], Mapping[str, Any] | None]
+) -> Iterator[dict[str, Any]]:
     """Podman announces no stop, and the result of every probe instead of a change of health.
 
-    `was_stopped` tells by a container's id whether somebody ended its run. If that is unknown, so is the exit's cause.
+    Nor does it announce an exit that a health check was the first to notice: only the cleanup after it shows that.
+    `state_of` returns a container's state in Podman's own API. If that is unknown, so is the cause of its exit.
     """
     health: dict[str, str] = {}
+    exited: set[str] = set()  # and not yet cleaned up
     for event in stream:
         action, container_id = event["Action"], event["Actor"]["ID"]
         if action == "health_status":
             if health.get(container_id) != (status := event.get("HealthStatus", "")):
                 health[container_id] = status
                 yield event | {"Action": f"{action}: {status}"}
-        elif action == "die":
+        elif action == CLEANUP and container_id in exited:
+            exited.remove(container_id)
+        elif action in ("die", CLEANUP):
             health.pop(container_id, None)
-            if stopped := was_stopped(container_id):
-                yield event | {"Action": "stop"}
-            yield event | {"Action": "update"} if stopped is None else event
+            exited.update([container_id] * (action == "die"))
+            yield from _exit(event, state_of(container_id))
         elif action not in ("kill", "stop"):  # these name no signal, and may follow the exit
+            exited.difference_update([container_id] * (action in ("start", "destroy")))
             yield event
+
+
+def _exit(event: dict[str, Any], state: Mapping[str, Any] | None) -> Iterator[dict[str, Any]]:
+    if state is None:
+        yield event | {"Action": "update"}
+        return
+    if state.get("StoppedByUser"):
+        yield event | {"Action": "stop"}
+    attributes = {"exitCode": str(state.get("ExitCode", 0)), **event["Actor"]["Attributes"]}
+    yield event | {"Action": "die", "Actor": event["Actor"] | {"Attributes": attributes}}

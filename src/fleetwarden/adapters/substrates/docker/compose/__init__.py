@@ -1,1 +1,1 @@
-"""What Compose files declare for a container."""
+"""The declarations of Compose files for a container."""

@@ -1,4 +1,4 @@
-"""What a container's Compose files declare, as the Compose CLI resolves them. No Compose file is parsed here.
+"""A container's declaration, as the Compose CLI resolves it from its files. No Compose file is parsed here.
 
 The files count only if they result in the hash that the container carries.
 """

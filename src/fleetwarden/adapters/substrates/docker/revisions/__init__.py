@@ -1,1 +1,1 @@
-"""What is kept of each revision, to restore it in a rollback."""
+"""The stored parts of each revision, which a rollback restores."""

@@ -1,0 +1,90 @@
+"""The deep tier in named parts. Without a name it runs them all; `--summary` only shows their last results."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import os
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[1]
+RESULTS = ROOT / "build" / "deep"  # one file for each part
+HISTORIES, GENERAL = "tests/guarantees/test_histories.py", "test_the_guarantees_hold["
+_BY_PATH = {  # a test without an engine belongs to the first that names it
+    "crash": ("tests/acceptance/crash",),
+    "histories": (f"{HISTORIES}::{GENERAL}",),
+    "releases": (HISTORIES,),
+    "kills": ("tests/guarantees/test_kills.py",),
+    "guarantees": ("tests/guarantees", "tests/changes"),
+    "simulation": ("tests/simulation",),
+    "acceptance": ("tests/acceptance",),
+    "units": ("tests",),
+}
+DOCKER = ("containerd", "overlay2", "compose2", "podman")  # the configurations of tests/docker_rig.py
+PARTS = (*(f"docker-{name}" for name in DOCKER), "kubernetes", *_BY_PATH)
+
+
+def selection(part: str) -> list[str]:
+    """Its arguments for pytest."""
+    if part not in _BY_PATH:
+        return [f"--engine={part.partition('-')[0]}"]
+    earlier = [path for name in list(_BY_PATH)[: list(_BY_PATH).index(part)] for path in _BY_PATH[name]]
+    return [
+        "--engine=none",
+        *(f"--deselect={path}" for path in earlier),
+        *(path.rstrip("[") for path in _BY_PATH[part]),
+    ]
+
+
+def commit() -> str:
+    """With `+` if tracked files differ from it."""
+    command = ["git", "describe", "--always", "--dirty=+", "--exclude=*"]
+    return subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False).stdout.strip() or "unknown"
+
+
+def run(part: str, more: list[str]) -> bool:
+    """A run with further arguments may be partial, and is not recorded."""
+    began, at = time.monotonic(), commit()
+    docker = part.removeprefix("docker-") if part.startswith("docker-") else ""
+    environment = os.environ | {"FLEETWARDEN_TEST_DEPTH": "full", "FLEETWARDEN_TEST_DOCKER": docker}
+    workers = ["--numprocesses", os.environ.get("PYTEST_WORKERS", "3"), "--dist", "worksteal"]
+    command = [sys.executable, "-m", "pytest", *workers, *selection(part), *more]
+    code = subprocess.run(command, cwd=ROOT, env=environment, check=False).returncode
+    if not more and code in (0, 1):
+        result = {"result": "failed" if code else "passed", "commit": at, "minutes": (time.monotonic() - began) / 60}
+        RESULTS.mkdir(parents=True, exist_ok=True)
+        (RESULTS / f"{part}.json").write_text(json.dumps(result))
+    return code == 0 or (bool(more) and code == 5)  # 5: no test was selected
+
+
+def summary() -> str:
+    lines = [f"The deep tier; this checkout is at {commit()}."]
+    for part in PARTS:
+        file = RESULTS / f"{part}.json"
+        last = (
+            "{result} at {commit}, in {minutes:.0f} min".format_map(json.loads(file.read_text()))
+            if file.exists()
+            else ""
+        )
+        lines.append(f"  {part:<19}{last or 'not run'}")
+    return "\n".join(lines)
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__, epilog="Arguments after -- go to pytest.")
+    parser.add_argument("parts", nargs="*", metavar="PART", help=", ".join(PARTS))
+    parser.add_argument("--summary", action="store_true")
+    words = [*sys.argv[1:], "--"]
+    options, more = parser.parse_args(words[: words.index("--")]), words[words.index("--") + 1 : -1]
+    if unknown := set(options.parts) - set(PARTS):
+        parser.error(f"unknown part {min(unknown)}; expected one of {', '.join(PARTS)}")
+    passed = [] if options.summary else [run(part, more) for part in options.parts or PARTS]
+    print(summary())
+    return 0 if all(passed) else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())
