@@ -147,6 +147,16 @@ def test_a_person_can_take_a_release_back_within_its_allowance(command):
         assert world.get("/incidents?state=open")["items"] == []
 
 
+@pytest.mark.parametrize("platform", [COMPOSE, SWARM])
+def test_messages_call_each_image_by_its_version(platform):
+    shape = replace(WEB, released_by="follow", rollout=(("reversible", False),))
+    result = outcome(single(platform, shape, (3, "release", 0, "crash"), (200, "vote", 0, "grant")))
+    texts = "\n".join(each["text"] for each in result.messages)
+    assert ("web 2.0 failed" in texts, "the rollback to 1.0" in texts, "localhost" in texts) == (True, True, False), (
+        texts
+    )
+
+
 def test_a_reversible_release_is_taken_back_when_its_health_check_fails():
     result = outcome(single(COMPOSE, replace(APP, rollout=(("reversible", True),)), (3, "release", 0, "mute")))
     assert result.serving == ["good"]

@@ -6,9 +6,6 @@ from collections import Counter
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from fleetwarden.domain.images import abbreviated
-from fleetwarden.domain.rollouts.names import named
-
 __all__ = [
     "TONES",
     "UPDATE_TONES",
@@ -29,7 +26,6 @@ __all__ = [
     "state_of",
     "status_word",
     "verdict_word",
-    "with_names",
     "work_kind",
 ]
 
@@ -144,11 +140,6 @@ def running_versions(service: Mapping[str, Any]) -> str:
     """A service's observed version, or those of its replicas while they differ; "" if none is known."""
     versions = dict.fromkeys(replica.get("version") for replica in service.get("instances") or ())
     return (service.get("observed") or {}).get("version") or ", ".join(filter(None, versions))
-
-
-def with_names(text: str, service: Mapping[str, Any]) -> str:
-    """A text about a service, with the short names of its versions."""
-    return abbreviated(named(text, service.get("version_names") or {}))
 
 
 def state_counts(status: Mapping[str, Any]) -> Mapping[str, int]:

@@ -153,7 +153,7 @@ def test_under_a_policy_that_asks_the_rollback_waits_and_people_are_told(world: 
     assert (approval.status, approval.request.kind) == (ApprovalState.PENDING, Kind.ROLLBACK)
     assert world.versions() == {"1.1"}
     assert any(
-        "waits for approval" in notice and "rollback of app to 1.0" in notice for notice in world.bench.notices()
+        "waits for approval" in notice and "app: the rollback to 1.0" in notice for notice in world.bench.notices()
     )
 
 

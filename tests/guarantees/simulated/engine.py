@@ -85,7 +85,8 @@ class Registry:
         return tag if tag in self.images else self.digests[f"{repository.name}:{tag}"]
 
     def image(self, _repository, digest):
-        return Image(digest=digest, platforms={"linux/amd64": digest})
+        label = f"{self.images[digest][1].number}.0" if digest in self.images else ""
+        return Image(digest=digest, platforms={"linux/amd64": digest}, version=label)
 
     def close(self):
         pass

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from fleetwarden.cli.terminal import Screen
 from fleetwarden.domain.images import abbreviated
-from fleetwarden.domain.rollouts.names import named
+from fleetwarden.domain.rollouts.names import named, short
 from fleetwarden.presentation.labels import (
     TONES,
     acting_on,
@@ -21,7 +21,6 @@ from fleetwarden.presentation.labels import (
     scaling_mode,
     state_counts,
     state_of,
-    with_names,
 )
 from fleetwarden.presentation.times import ago, localised, parsed, shown, spelled
 
@@ -96,10 +95,10 @@ def _row(item: core.Service, now: Any) -> list[str]:
         str(item["name"]),
         state_of(item),
         f"{item['ready']}/{max(observed['total'], wanted)}" if observed else "–",
-        with_names(running_versions(item) or item["desired"]["version"] or "–", item),
+        short(running_versions(item) or item["desired"]["version"] or "–", item.get("version_names", {})),
         scaling_mode(item["controller_mode"])
         + ("" if item.get("acts") else " (dry run)" if item["mode"] != "observe" else ""),
-        with_names(last_action(item, now), item),
+        short(last_action(item, now), item.get("version_names", {})),
         named(why(item, now), item.get("version_names", {})),
     ]
 

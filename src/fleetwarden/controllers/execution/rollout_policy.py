@@ -76,7 +76,7 @@ def _with_others(tx: Tx, record: OutboxRecord, rollout: Rollout, others: Others)
     if others.failed:
         reason = f"the update of {others.failed}, which it moves with, has failed"
         return Halt(code=MEMBER_FAILED if rollout.replacing else SUPERSEDED, reason=reason)
-    if others.cancelled and not rollout.replacing:
+    if others.cancelled and (others.unproven or not rollout.replacing):  # nothing can prove its new replica now
         return Halt(code=SUPERSEDED, reason=f"the update of {others.cancelled}, which it moves with, has ended")
     late = others.absent and tx.now() > (record.started_at or 0) + JOIN_WITHIN
     if late and not tx.approvals.open_of(others.absent, record.request.kind):

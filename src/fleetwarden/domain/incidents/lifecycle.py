@@ -50,7 +50,9 @@ def advanced(group: Group, now: Micros) -> Incident:
         blocked_by="" if lead is None or (leading[1:] and _asks(lead.steps) == "") else lead.blocked_by,
     )
     if group.storms:
-        after = replace(after, blocked_by="", progress="Automatic repairs are paused until the fleet has been stable for 5 minutes")
+        after = replace(
+            after, blocked_by="", progress="Automatic repairs are paused until the fleet has been stable for 5 minutes"
+        )
     if after.title != before.title:
         after = _logged(after, now if before.seq else opened_at, after.title)
     if after.blocked_by and _asks(after.steps) != _asks(before.steps) and after.steps[0].action is not Remedy.APPROVE:

@@ -11,7 +11,7 @@ from collections.abc import Collection, Mapping
 from fleetwarden.domain.images import Reference, abbreviated, digest_in, parse_reference
 from fleetwarden.domain.rollouts.releases import History, Origin
 
-__all__ = ["Names", "is_image", "named", "names_of"]
+__all__ = ["Names", "is_image", "named", "names_of", "short"]
 
 Names = Mapping[str, str]  # by version, also with an abbreviated digest
 LABEL_MAX = 32
@@ -68,3 +68,8 @@ def _name(reference: Reference, label: str, digest: str) -> str:
 def named(text: str, names: Names) -> str:
     """The text with these names in place of their versions."""
     return _WORDS.sub(lambda found: names.get(found[0], found[0]), text) if names else text
+
+
+def short(text: str, names: Names) -> str:
+    """`named`, with the remaining digests abbreviated."""
+    return abbreviated(named(text, names))

@@ -10,8 +10,7 @@ from typing import Any
 from markupsafe import Markup
 
 from fleetwarden.app.responses import core
-from fleetwarden.domain.images import abbreviated
-from fleetwarden.domain.rollouts.names import Names, named
+from fleetwarden.domain.rollouts.names import Names, short
 from fleetwarden.presentation import times
 from fleetwarden.presentation.labels import (
     acting_on,
@@ -26,7 +25,6 @@ from fleetwarden.presentation.labels import (
     state_counts,
     state_of,
     status_word,
-    with_names,
 )
 from fleetwarden.presentation.times import spelled
 
@@ -224,11 +222,6 @@ def approval_facts(approval: core.Approval, now: str) -> list[str]:
     return facts
 
 
-def short(text: object, names: Names) -> str:
-    """With the short names of versions, and abbreviated digests."""
-    return abbreviated(named(str(text), names))
-
-
 def is_web_address(text: str) -> bool:
     return re.fullmatch(r"https?://[^\s@]+", text) is not None
 
@@ -238,7 +231,7 @@ def linked(text: object, root: str | None = "", names: Names | None = None) -> M
 
     Record ids link to their pages below `root`, unless it is None.
     """
-    parts, end, text = [], 0, short(text, names or {})
+    parts, end, text = [], 0, short(str(text), names or {})
     for found in _MARKED.finditer(text):
         parts += [text[end : found.start()], _marked(found, root)]
         end = found.end()
@@ -267,8 +260,8 @@ def versions(service: core.Service) -> str:
     found = dict.fromkeys(filter(None, (replica["version"] for replica in service["instances"])))
     shown, declared = ", ".join(found) or running_versions(service), service["desired"]["version"]
     if shown and declared and declared not in (*found, shown):
-        return with_names(f"{shown} (declared {declared})", service)
-    return with_names(shown or declared or "", service)
+        return short(f"{shown} (declared {declared})", service.get("version_names", {}))
+    return short(shown or declared or "", service.get("version_names", {}))
 
 
 def tone(state: str) -> str:

@@ -70,7 +70,12 @@ class Redis(Server):
 
 
 class Nginx(Server):
-    command, port = ("nginx", "-e", "stderr", "-c", "/app/nginx.conf"), 80
+    command, port = ("nginx", "-e", "stderr", "-c", "/tmp/nginx.conf"), 80
+
+    def start(self, schema, work_s):
+        resolver = Path("/etc/resolv.conf").read_text().partition("nameserver ")[2].split()[0]  # differs by engine
+        Path("/tmp/nginx.conf").write_text(Path("/app/nginx.conf").read_text().replace("RESOLVER", resolver))
+        super().start(schema, work_s)
 
 
 class PostgreSQL(Server):
