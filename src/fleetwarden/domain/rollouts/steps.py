@@ -54,10 +54,12 @@ KILL_WAIT: Micros = 30 * SECOND  # after SIGKILL, only an uninterruptible system
 RECOVERY: Micros = 60 * SECOND  # for new replicas, once an outage that they shared is over
 OTHER_TOOL_S = 10.0  # `compose up` may remove the copy that it has stopped, so the other one is kept until then
 RETRIES_MAX = 2  # the release itself may be what causes the outage
+RETRY_AFTER: Micros = 300 * SECOND
 UNANSWERED_MAX = 3
 NOTES_MAX = 6
 TARGET_CHANGED = "target_changed"
 RECOVERING = "recovering"  # in `done_at`: when the wait for an old replica began
+RETRYING = "retrying"  # likewise, for the stable replicas
 
 
 class Life(StrEnum):
@@ -347,6 +349,18 @@ def _after_failures(rollout: Rollout, view: View, situation: Situation) -> Rollo
     return rollout
 
 
+def _wait_for_retry(rollout: Rollout, view: View, situation: Situation, outage: str) -> Rollout | None:
+    """Stable replicas never recover if the copy that was taken back has migrated their data, so that wait ends."""
+    since = rollout.done_at.get(RETRYING, situation.now)
+    has_data = allowance_s(situation.block, has_volume=view.has_volume, needs_volume=view.needs_volume, release=True)
+    if has_data and not situation.outage and situation.now >= since + RETRY_AFTER:
+        return None
+    done_at = {**rollout.done_at, RETRYING: since}
+    if situation.outage:  # its time begins once the dependency is back
+        del done_at[RETRYING]
+    return replace(rollout, waiting=f"a new replica could not be judged, because {outage}", done_at=done_at)
+
+
 def _wait_between_replicas(
     kind: str, rollout: Rollout, pending: list[Replica], view: View, situation: Situation
 ) -> Rollout | None:
@@ -358,7 +372,7 @@ def _wait_between_replicas(
     if not view.prepared:
         return replace(rollout, waiting=view.preparing) if view.preparing else None
     if rollout.retries and (outage := _shared_outage(rollout, view, situation)):
-        return replace(rollout, waiting=f"a new replica could not be judged, because {outage}")
+        return _wait_for_retry(rollout, view, situation, outage)
     protects = any(_is(each.old, Life.READY) for each in pending)  # otherwise waiting only prolongs an outage
     serves = any(_is(each.new or each.old, Life.READY) for each in view.replicas if each.id in rollout.replaced)
     repaired = rollout.release and serves and any(each.id in rollout.ready_before for each in pending)
