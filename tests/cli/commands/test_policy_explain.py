@@ -242,3 +242,16 @@ def test_a_case_that_is_denied_only_as_malformed_draws_a_warning(shell, folder, 
     (folder / "cases.yml").write_text(f"now: 2026-12-02T12:00:00Z\ncases: [{case}]\n")
     ran = shell("policy", "test", "fleet/cases.yml")
     assert (ran.code, "no rule was tested" in ran.out) == (0, warns)
+
+
+def test_the_manual_predicts_the_rules_per_caller(shell: Shell, folder: Path) -> None:
+    page = (HOW_TO.parents[1] / "reference/policy-yml.md").read_text()
+    general, rows = re.search(r"Beside `(.*?)`", page)[1], re.findall(r"^\| `(\{caller.*)` \| (\w+)", page, re.MULTILINE)
+    (folder / "fleet.yml").write_text("{version: 1, groups: {prod: {}}, services: [{name: shop, group: prod}]}")
+    verdicts = []
+    for rule, _ in rows:
+        (folder / "policy.yml").write_text(f"{{version: 1, rules: [{general}, {rule}]}}")
+        ran = shell("policy", "explain", "restart", "shop", "--caller", "bot", "--json")
+        verdicts.append(json.loads(ran.out)["verdict"])
+    words = {"Approval": "queue_approval", "It": "allow", "Denied": "deny"}
+    assert (verdicts, len(rows)) == ([words[result] for _, result in rows], 4)

@@ -2,8 +2,10 @@
 
 from dataclasses import replace
 
+from tests.docker_rig import PODMAN
 from tests.guarantees.story import BYSTANDER, COMMON, COMPOSE, Shape, generate
 
+UNSTAGED = ("replay", *["lost_route"] * PODMAN)  # Podman recreates a bridge, with its address, for each first container
 STACK = (
     Shape("db", volume=True),
     Shape("cache", probed_by=""),
@@ -21,5 +23,5 @@ def on_stack(story):
 
 
 def story_of(seed, platform):
-    story = generate(seed, platform, kinds=[*(kind for kind in COMMON if kind != "replay"), "invalid_entry"])
+    story = generate(seed, platform, kinds=[*(kind for kind in COMMON if kind not in UNSTAGED), "invalid_entry"])
     return on_stack(story) if platform == COMPOSE else story

@@ -291,6 +291,9 @@ def _of_service(watch: DeployWatch, observed: ObservedService, availability: Ava
     mixed = watch.changes_version and watch.version and len(running(observed)) > 1
     if is_healthy(observed) and (watch.findings.partial or not mixed):
         return Sight.HEALTHY, ""
+    active = [each for each in observed.instances if each in ours or not each.inactive]
+    if ours and len(ours) == len(active) < len(observed.instances) and has_ready_replica(watch, observed):
+        return Sight.AWAY, "replicas of another version have exited, and are left to a person"
     return Sight.DEGRADED, observed.detail or f"{observed.ready} of {observed.total} ready"
 
 

@@ -62,7 +62,7 @@ class Compose(DockerFleet):
     def create(self):
         # The plane probes a container on its first network by name, so it can lose that one alone.
         self._probed = {each.service: f"a-{each.service}" for each in self.story.events if each.kind == "lost_route"}
-        self._networks, self._bridges = {name: {} for name in self._probed.values()}, {}
+        self._networks = {name: {} for name in self._probed.values()}
         self.file = self.write(self.story.shapes, networks=self._networks)
         self.callback(self.compose, "down", "--timeout=0", "--volumes")
 
@@ -107,11 +107,7 @@ class Compose(DockerFleet):
         network = self.site.api.get(f"/networks/{self.name}_{self._probed[shape.name]}").json()
         [pool] = network["IPAM"]["Config"]
         address = f"{pool['Gateway']}/{pool['Subnet'].partition('/')[2]}"
-        if address not in self._bridges:  # each engine names its bridges differently
-            self._bridges[address] = self.site.rig.script(
-                "run", "ip", "-brief", "address", "show", "to", address
-            ).split()[0]
-        self.site.rig.script("run", "ip", "address", verb, address, "dev", self._bridges[address])
+        self.site.rig.script("run", "ip", "address", verb, address, "dev", f"br-{network['Id'][:12]}")
 
     def begin_stop(self, shape):
         self.compose("stop", shape.name)
