@@ -1,6 +1,8 @@
 """Stories whose right result is more exact than the guarantees. Each also has to satisfy the oracle."""
 
 import json
+import os
+import re
 from dataclasses import replace
 from functools import partial
 from types import SimpleNamespace
@@ -27,6 +29,7 @@ from tests.guarantees.story import (
     single,
 )
 from tests.guarantees.world import Build
+from tests.web.console.world import User
 
 pytestmark = pytest.mark.deep
 WEB, APP, DB = Shape("web"), Shape("web", needs="db"), Shape("db", volume=True)
@@ -634,6 +637,21 @@ def application(*events, job=False, snapshot=False, **policy):
 def test_a_queue_takes_an_image_right_after_the_migration(job, pages):
     result = outcome(application((3, "release", "web", 0, "migrates"), job=job))
     assert (result.serving, result.actions, len(result.pages)) == (["migrates"], ["deploy"] * 2, pages)
+
+
+def test_the_console_shows_the_steps_of_a_release():
+    story = application((3, "release", "web", 0, "good"), job=True, snapshot=True)
+    with SimulatedWorld(story) as world:
+        assert not History(story, world.start()).play()
+        user = User(world.plane)
+        user.shows(user.http.post("/login", data={"token": os.environ["FLEET_TOKEN"]}))
+        shown = user.open("/services/web").partition("Releases")[2]
+    assert re.match(r" 2\.0 runs now, .* ✓ snapshot ✓ job migrate ✓ replicas 1/1 ✓ verified 1\.0 found", shown), shown
+
+
+def test_a_held_update_is_notified_by_its_name():
+    story = single(COMPOSE, replace(WEB, released_by="follow"), (3, "freeze", FOREVER), (20, "release", 0, "good"))
+    assert [each["text"] for each in outcome(story).messages if each["text"].startswith("web: 2.0 is available")]
 
 
 def test_a_freeze_between_a_migration_and_its_replicas_pages():

@@ -119,7 +119,8 @@ def _incident_of_break_glass(tx: Tx, notice: RoutedNotice) -> Incident | None:
 
 
 def _may_name_image(entry: JournalEntry) -> bool:
-    return bool(entry.subject) and any(is_image(word.rstrip(".,:;)")) for word in entry.summary.split())
+    words = (word.partition("@")[0].strip(".,:;()") for word in entry.summary.split())  # a digest may be abbreviated
+    return bool(entry.subject) and any(map(is_image, words))
 
 
 def _routed_notice(entry: JournalEntry, covered: Collection[str], names: Names) -> RoutedNotice:
