@@ -246,7 +246,10 @@ def test_a_case_that_is_denied_only_as_malformed_draws_a_warning(shell, folder, 
 
 def test_the_manual_predicts_the_rules_per_caller(shell: Shell, folder: Path) -> None:
     page = (HOW_TO.parents[1] / "reference/policy-yml.md").read_text()
-    general, rows = re.search(r"Beside `(.*?)`", page)[1], re.findall(r"^\| `(\{caller.*)` \| (\w+)", page, re.MULTILINE)
+    general, rows = (
+        re.search(r"Beside `(.*?)`", page)[1],
+        re.findall(r"^\| `(\{caller.*)` \| (\w+)", page, re.MULTILINE),
+    )
     (folder / "fleet.yml").write_text("{version: 1, groups: {prod: {}}, services: [{name: shop, group: prod}]}")
     verdicts = []
     for rule, _ in rows:

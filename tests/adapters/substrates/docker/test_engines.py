@@ -2,6 +2,7 @@
 
 import gzip
 import json
+import uuid
 from contextlib import closing
 from pathlib import Path
 
@@ -33,7 +34,9 @@ def registry(rig, tmp_path):
 
 
 def build(rig, version):
-    return rig.build(APP, f'ENV VERSION={version} TOKEN=baked-{version}\nCMD ["sh", "-c", "sleep 600 # {version}"]')
+    """A new image each time, since the rollback tag of an earlier test would keep its record."""
+    settings = f"ENV VERSION={version} TOKEN=baked-{version}\nLABEL build={uuid.uuid4().hex}"
+    return rig.build(APP, f'{settings}\nCMD ["sh", "-c", "sleep 600 # {version}"]')
 
 
 def runs(rig, name="app"):

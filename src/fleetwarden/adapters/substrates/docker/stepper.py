@@ -188,13 +188,19 @@ class _Steps:
         """The id of the wanted image, or "" until it has been pulled. The first new container pins it."""
         if self._kind == Kind.RESTART or self._background.running(self._key, PULL):
             return ""
-        pinned = str(self._rollout.evidence.get(DEFINITION, ""))
+        pinned = str(self._rollout.evidence.get(DEFINITION, "")) or self._created_definition()
         if not (pinned or self._background.begun(self._key, PULL)) and images.is_moving(self.operation):
             return ""
         image = images.container_image(self.operation, pinned)
         if not image and (reason := self._background.failure(self._key, PULL)):
             raise images.missing(self.operation.version, reason)
         return image
+
+    def _created_definition(self) -> str:
+        """That of a new container, since the outcome of its creation is lost if the plane was killed meanwhile."""
+        found = self._endpoint.replicas_of(self._spec) if self._rollout.replacing else ()
+        copies = (self._copies(each)[1] for each in found)
+        return next((each.revision.definition for each in copies if each is not None), "")
 
     def _failure(self, targets: Sequence[Found]) -> Halt | None:
         for replica in (each for each in targets if each.name != self._rollout.replica):

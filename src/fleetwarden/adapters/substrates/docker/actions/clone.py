@@ -169,8 +169,9 @@ def _copy(source: Json, *, same_replica: bool, macs: Collection[str] = (), hold_
     held = {name: deepcopy(network) for name, network in networks.items() if hold_aliases and network["Aliases"]}
     for name in held:
         networks[name]["Aliases"] = []
-    # Before API 1.44, a container is created with one network.
-    body["NetworkingConfig"] = {"EndpointsConfig": dict(list(networks.items())[:1])}
+    # Before API 1.44, a container is created with one network. Later engines take a MAC address only at its creation.
+    first = {name: each for place, (name, each) in enumerate(networks.items()) if not place or "MacAddress" in each}
+    body["NetworkingConfig"] = {"EndpointsConfig": first}
     body["Labels"] = {**(body.get("Labels") or {}), labels.NETWORKS: json.dumps(dict(list(networks.items())[1:]))}
     body["Labels"][labels.SOURCE] = source["Id"]
     for label in (labels.REPLACES, labels.FORMER_IDS, labels.ALIASES, labels.ADDRESSES, f"{labels.COMPOSE}replace"):
