@@ -76,6 +76,7 @@ class DriftDetector:
         self._store = store
         self._hold: Micros = int(hold_s * SECOND)
         self._removals: dict[str, ScalingBlock] = {}  # by service: the removed block that was last handled
+        self.writes = 0  # a pass that sees it rise has read its desired state too early
 
     def expire(self, fence: LeaseFence) -> int:
         """End expired overrides and holds, with notices, and return the count. Raises Fenced or StoreUnavailable."""
@@ -104,6 +105,7 @@ class DriftDetector:
         def write(names: Sequence[str], tx: Tx) -> int:
             tx.lock_admission(exclusive=True)
             tx.leases.check(fence)
+            self.writes += 1
             drop_outdated(tx, configuration.fleet, covered_by(fence))
             return self.judge(tx, configuration, {name: seen[name] for name in names})
 
