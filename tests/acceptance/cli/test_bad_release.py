@@ -118,7 +118,7 @@ def test_a_rollback_that_requires_approval_waits_and_notifies(broken: Broken, wo
     eventually(lambda: broken.asked("rollback_service"))
     [waiting] = [one for one in world.json("approvals", "list")["items"] if one["kind"] == "rollback_service"]
     assert (waiting["status"], "1.0" not in broken.running()) == ("pending", True)
-    eventually(lambda: f"rollback of web to 1.0 waits for approval {waiting['short_id']}" in world.run("journal").out)
+    eventually(lambda: f"web: the rollback to 1.0 waits for approval {waiting['short_id']}" in world.run("journal").out)
     granted = world.run("approvals", "grant", waiting["short_id"], "--reason", "looked")
     assert granted.code == 0, granted
     eventually(lambda: broken.running() == ["1.0"] and len(world.pids("web")) == 2)
