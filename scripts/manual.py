@@ -8,6 +8,7 @@ import subprocess
 import sys
 from pathlib import Path
 from tempfile import TemporaryDirectory
+from textwrap import indent
 
 import yaml
 
@@ -37,6 +38,12 @@ def navigation() -> list[object]:
     return [{"Home": "README.md"}, *start, *sections, {"Project": [{title: page} for title, page in PROJECT.items()]}]
 
 
+def indent_steps(text: str) -> str:
+    """MkDocs nests under a numbered step only what is indented by four spaces, and no fenced block."""
+    text = re.sub(r"(?ms)^ {3}```\w*\n(.*?)^ {3}```\n", lambda block: indent(block[1], "    "), text)
+    return re.sub(r"(?m)^(\d\. .*\n)((?: {3}.*\n|\n)+)", lambda step: step[1] + indent(step[2], " "), text)
+
+
 def main() -> int:
     """MkDocs takes one folder, so the pages and what they link to are copied, without the data of any plane."""
     listing = ["git", "ls-files", "-z", "README.md", "docs", *PROJECT.values(), *LINKED]
@@ -44,6 +51,8 @@ def main() -> int:
         for name in subprocess.check_output(listing, cwd=ROOT, text=True).split("\0")[:-1]:
             (copy := Path(temporary, "pages", name)).parent.mkdir(parents=True, exist_ok=True)
             shutil.copyfile(ROOT / name, copy)
+            if copy.suffix == ".md":
+                copy.write_text(indent_steps(copy.read_text(encoding="utf-8")), encoding="utf-8")
         settings = {
             "site_name": "fleetwarden",
             "docs_dir": "pages",
