@@ -5,6 +5,7 @@ import sys
 from collections import Counter
 from concurrent.futures import ProcessPoolExecutor
 
+from tests.guarantees import messages
 from tests.guarantees.simulated.world import play
 from tests.guarantees.story import (
     generate,
@@ -30,13 +31,15 @@ def _show(story, rule):
     return bool(rules)
 
 
-def _survey(generate, seeds, processes):
-    histories = Counter()
+def _survey(generate, seeds, processes, *, listed):
+    histories, lines = Counter(), []
     with ProcessPoolExecutor(processes) as pool:
-        for seed, found in zip(seeds, pool.map(_judged, map(generate, seeds)), strict=True):
+        for seed, (found, trace) in zip(seeds, pool.map(play, map(generate, seeds)), strict=True):
+            lines += messages.lines_of(trace) * listed
             histories["failed" if found else "passed"] += 1
             sys.stdout.writelines(f"{seed} {generate(seed).platform}: {each}\n" for each in found)
             sys.stdout.flush()
+    sys.stdout.write(messages.listing(lines))
     sys.stdout.writelines(f"{count:6} {outcome}\n" for outcome, count in histories.most_common())
     return bool(histories["failed"])
 
@@ -47,6 +50,7 @@ if __name__ == "__main__":
     parser.add_argument("end", type=int, nargs="?")
     parser.add_argument("--processes", type=int, default=1)
     parser.add_argument("--rule", help="shrink to a failure of this rule")
+    parser.add_argument("--messages", action="store_true", help="list each wording in the messages of a range")
     for flag, generator, subject in (
         ("--releases", generate_releases, "several releases of one service"),
         ("--application", generate_application, "services that share an image"),
@@ -58,4 +62,4 @@ if __name__ == "__main__":
     generator = given.generator or generate
     if given.end is None:
         sys.exit(_show(generator(given.first), given.rule))
-    sys.exit(_survey(generator, range(given.first, given.end), given.processes))
+    sys.exit(_survey(generator, range(given.first, given.end), given.processes, listed=given.messages))

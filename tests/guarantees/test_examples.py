@@ -485,7 +485,7 @@ def test_a_migrated_release_that_serves_again_after_one_crash_is_kept(platform):
 def test_a_release_with_data_that_crashes_again_is_rolled_back_unasked(platform):
     result = outcome(single(platform, APP, (3, "release", 0, "late")))
     assert (result.serving, result.actions) == (["good"], ["deploy", "rollback"])
-    assert any("its data is not restored" in each["text"] for each in result.messages)
+    assert any("Its data is not restored" in each["text"] for each in result.messages)
 
 
 def test_a_reversible_release_is_rolled_back_after_one_crash():

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.guarantees import messages
 from tests.guarantees.simulated.world import play
 from tests.guarantees.story import (
     COMMON,
@@ -39,6 +40,12 @@ OF_APPLICATIONS = (
 OF_OUTAGES = (8, 11, 34, 36, 188, 336)
 
 
+def check(story, arguments):
+    findings, trace = play(story)
+    assert not findings, f"{trace}\nshrink it: python -m tests.guarantees {arguments}"
+    assert messages.flaws(trace) == []
+
+
 @pytest.mark.parametrize(
     "seeds",
     [
@@ -51,8 +58,7 @@ OF_OUTAGES = (8, 11, 34, 36, 188, 336)
 )
 def test_the_guarantees_hold(seeds):
     for seed in seeds:
-        findings, trace = play(generate(seed, kinds=COMMON if seeds in REGRESSIONS else KINDS))
-        assert not findings, f"{trace}\nshrink it: python -m tests.guarantees {seed}"
+        check(generate(seed, kinds=COMMON if seeds in REGRESSIONS else KINDS), seed)
 
 
 @pytest.mark.parametrize(
@@ -65,8 +71,7 @@ def test_the_guarantees_hold(seeds):
 )
 def test_the_guarantees_hold_through_several_releases(seeds):
     for seed in seeds:
-        findings, trace = play(generate_releases(seed))
-        assert not findings, f"{trace}\nshrink it: python -m tests.guarantees --releases {seed}"
+        check(generate_releases(seed), f"--releases {seed}")
 
 
 @pytest.mark.parametrize(
@@ -80,8 +85,7 @@ def test_the_guarantees_hold_through_several_releases(seeds):
 )
 def test_the_guarantees_hold_for_services_that_share_an_image(seeds):
     for seed in seeds:
-        findings, trace = play(generate_application(seed))
-        assert not findings, f"{trace}\nshrink it: python -m tests.guarantees --application {seed}"
+        check(generate_application(seed), f"--application {seed}")
 
 
 @pytest.mark.parametrize(
@@ -94,8 +98,7 @@ def test_the_guarantees_hold_for_services_that_share_an_image(seeds):
 )
 def test_the_guarantees_hold_through_outages_of_a_database(seeds):
     for seed in seeds:
-        findings, trace = play(generate_outages(seed))
-        assert not findings, f"{trace}\nshrink it: python -m tests.guarantees --outages {seed}"
+        check(generate_outages(seed), f"--outages {seed}")
 
 
 @pytest.mark.parametrize(
@@ -108,8 +111,7 @@ def test_the_guarantees_hold_through_outages_of_a_database(seeds):
 )
 def test_the_guarantees_hold_under_the_built_in_interval(seeds):
     for seed in seeds:
-        findings, trace = play(generate_rare_passes(seed))
-        assert not findings, f"{trace}\nshrink it: python -m tests.guarantees --rare-passes {seed}"
+        check(generate_rare_passes(seed), f"--rare-passes {seed}")
 
 
 def test_the_fixed_seeds_have_every_kind_of_event():

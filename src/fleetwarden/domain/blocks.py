@@ -195,6 +195,11 @@ class Block(Record, gc=False):
         return CAUSES[self.cause]
 
     @property
+    def text(self) -> str:
+        """Its reason, for a sentence that already says that the action is blocked."""
+        return self.reason.removeprefix("denied, ")
+
+    @property
     def final(self) -> bool:
         """Whether it ends the request, with its approval and intent."""
         return self.info.disposition in (Disposition.REJECT, Disposition.SUPERSEDE)

@@ -20,6 +20,7 @@ __all__ = [
     "redact",
     "redact_output",
     "redacted_tail",
+    "split_output",
     "withheld",
     "without_output",
 ]
@@ -142,6 +143,12 @@ def withheld(remedy: str = "") -> str:
     return (
         f"output withheld, since its secrets cannot be read; {remedy and f'{remedy}, or '}label it {OUTPUT_LABEL}=true"
     )
+
+
+def split_output(text: str) -> tuple[str, str]:
+    """The text before it quotes a program's last output, and that output."""
+    before, found, output = text.partition(LAST_OUTPUT)
+    return (re.sub(r"[.;] (?:[Ii]ts )?$", "", before), output) if found else (text, "")
 
 
 def without_output(text: str) -> str:

@@ -147,7 +147,8 @@ class Rollout(Record):
     needs_person: bool = False  # the wait has no end of its own
     protected: bool = False  # its new copy is within its start allowance
     blind: bool = False  # no health check reaches its new copy
-    notes: tuple[str, ...] = ()
+    log: tuple[str, ...] = ()  # routine steps, which only its outcome lists
+    notes: tuple[str, ...] = ()  # for a person to read
     evidence: Mapping[str, JsonValue] = {}
 
     @property

@@ -85,4 +85,5 @@ class Stepper(Protocol):
         """Execute `rollout.step` on `rollout.replica`, with outcomes as for `actuate`.
 
         It completes whatever an interrupted step of the same kind has left undone, and repeats nothing of it.
+        Each line of the detail of a success is a note, which the rollout's message repeats.
         """

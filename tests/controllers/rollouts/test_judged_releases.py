@@ -142,7 +142,7 @@ def test_a_stable_revision_that_fails_after_its_rollback_is_not_quarantined(site
     release(site, rollout=None, replicas=1)
     site.reaches("watching")
     site.substrate.healthy = False
-    site.until(lambda: any("that revision worked before" in notice for notice in site.notices()), step=10)
+    site.until(lambda: any("It worked before" in notice for notice in site.notices()), step=10)
     assert site.quarantined() == ["2"]
     site.substrate.healthy = True
     site.until(lambda: site.substrate.serving("web") == ["1"], step=20)

@@ -11,6 +11,7 @@ from fleetwarden.domain.lifecycles import Phase
 from fleetwarden.domain.rollout_state import JobProgress, Rollout, Stage, Task
 from fleetwarden.domain.rollouts.backup import EXECS
 from fleetwarden.domain.rollouts.releases import Origin, Release
+from fleetwarden.domain.rollouts.report import failure_report
 from fleetwarden.ports.stores import Tx
 
 __all__ = ["Milestone", "TimelineEntry", "timeline"]
@@ -55,7 +56,7 @@ def timeline(tx: Tx, service: str) -> list[TimelineEntry]:
 def _entry(tx: Tx, release: Release) -> TimelineEntry:
     record = record_of(tx, release)
     rollout, outcome = (None, None) if record is None else (record.rollout, record.outcome)
-    cancelled = outcome.detail if outcome is not None and release.phase is Phase.CANCELLED else ""
+    cancelled = failure_report(rollout, outcome) if outcome is not None and release.phase is Phase.CANCELLED else ""
     return TimelineEntry(
         version=release.revision.version,
         definition=release.revision.definition,

@@ -21,6 +21,7 @@ from fleetwarden.domain.lifecycles import OPEN_RECORDS, ApprovalState, OutboxSta
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts import revisions, versions
 from fleetwarden.domain.rollouts.releases import History, Origin, Release, Rollback
+from fleetwarden.domain.rollouts.report import failure_report
 from fleetwarden.domain.rollouts.rollback import as_observed
 from fleetwarden.domain.rollouts.steps import is_rolling
 from fleetwarden.domain.rollouts.summary import activity, is_paused
@@ -159,7 +160,7 @@ def _of_action(tx: Tx, record: OutboxRecord, observed: ObservedService | None) -
     """A rolling restart, or a rollout that has not got as far as a watch."""
     if record.state in OPEN_RECORDS:
         return _running(record)
-    detail = record.note if record.outcome is None else record.outcome.detail
+    detail = record.note if record.outcome is None else failure_report(record.rollout, record.outcome)
     watch = tx.watches.of_action(record.seq)
     if record.state is not OutboxState.SUCCEEDED:
         return _Found(state=RolloutState.FAILED, message=detail, record=record, watch=watch)
@@ -189,7 +190,10 @@ def _of_release(tx: Tx, release: Release, record: OutboxRecord | None, observed:
         return found(state=RolloutState.SUCCEEDED, message="it had failed, and is kept since it has passed a watch")
     if release.failure is not None:
         proposing = release.rollback is not None and not release.rollback.decided
-        message = "; ".join(filter(None, (release.failure.text, _follow_up(tx, release.rollback, watch))))
+        text = release.failure.text
+        if record is not None and record.outcome is not None and not (record.outcome.ok or release.ready_at):
+            text = failure_report(record.rollout, record.outcome) if record.rollout else text
+        message = "; ".join(filter(None, (text, _follow_up(tx, release.rollback, watch))))
         proposing = proposing and tx.now() < release.failure.at + PROPOSAL_WAIT
         return found(state=RolloutState.FAILED, message=message, proposing=proposing)
     if watch is not None and watch.status is WatchStatus.RUNNING:

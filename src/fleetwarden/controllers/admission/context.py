@@ -40,6 +40,7 @@ from fleetwarden.domain.blocks import Block, Cause
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import SECOND, rfc3339
+from fleetwarden.domain.incidents.wording import prose
 from fleetwarden.domain.lifecycles import ApprovalState
 from fleetwarden.domain.policy import engine as policies
 from fleetwarden.domain.policy import freezes
@@ -265,14 +266,21 @@ class PolicyContext:
         if application is None or application.names[0] != request.target:
             return ruling
         uses = [Use(decision_seq=NOT_NUMBERED, target=name, at=self.tx.now()) for name in application.names]
+        alike: list[str] = []  # the members that require approval for the same reason
         for count, member in enumerate(application.members):
             if count and member.name in services:
                 other = request_of_member(request, member, services[member.name])
                 its = self._own_kind(Change(request=other), granted, None, 0, WithUses(self.budgets, uses[:count]))
                 if its.block is not None and its.code == "blast" and count >= its.numbers["blast"]["max"]:
                     its = msgspec.structs.replace(its, block=msgspec.structs.replace(its.block, until=None))
-                ruling = strictest(ruling, its, Effect(request=other, description=f"it updates {member.name} too"))
-        return ruling
+                both = strictest(ruling, its, Effect(request=other, description=f"it updates {member.name} too"))
+                if both.reason != ruling.reason == its.reason:
+                    alike.append(member.name)
+                    both = msgspec.structs.replace(both, reason=ruling.reason)
+                ruling = both
+        return msgspec.structs.replace(
+            ruling, reason=prose(f"it updates {', '.join(alike)} too" * bool(alike), ruling.reason)
+        )
 
     def _own_kind(
         self,

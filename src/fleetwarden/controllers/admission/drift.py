@@ -19,6 +19,7 @@ from fleetwarden.domain.actions import Kind, LeaseFence, OutboxRecord, Outcome
 from fleetwarden.domain.autoscaling.parser import NATIVE
 from fleetwarden.domain.fleet import Mode, ObservedService, Presence, Service, ServiceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros, rfc3339
+from fleetwarden.domain.incidents.wording import prose
 from fleetwarden.domain.lifecycles import OutboxState
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.policy.external import executed_externally
@@ -346,13 +347,13 @@ def _notify(tx: Tx, change: ForeignChange, *, autoscaled: bool = False) -> None:
         consequence = ("it is left in place for review") + (
             "" if change.hold_until is None else f" until {rfc3339(change.hold_until)}"
         )
-    release = "" if agreed else f"; keep it: fleetwarden adopt {name}; revert it: fleetwarden reassert {name}"
+    release = "" if agreed else f"to keep it: fleetwarden adopt {name}; to revert it: fleetwarden reassert {name}"
     tx.journal.write(
         topic="notice",
         actor=ACTOR,
         subject=name,
         severity=severity,
-        summary=f"{summary}: {consequence}{release} ({change.id})",
+        summary=prose(f"{summary}: {consequence} ({change.id})", release),
         detail={
             **detail,
             **(NoticeKind.DRIFT.opens(change.id) if severity == "critical" else NoticeKind.DRIFT.detail()),

@@ -40,6 +40,7 @@ from fleetwarden.domain.blocks import Block, Cause
 from fleetwarden.domain.errors import OutboxConflict
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import SECOND, Micros, canonical_json, digest
+from fleetwarden.domain.incidents.wording import prose
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
 from fleetwarden.domain.notifications.kinds import NoticeKind, pending_approval
 from fleetwarden.domain.notifications.wording import headline
@@ -379,8 +380,8 @@ def request_approval(
         )
     )
     tx.decisions.link(decision.seq, approval_seq=approval.seq)
-    why = reason if decision.request.reason in reason else f"{decision.request.reason}; {reason}"
-    why = "; ".join(filter(None, (why, describe_needed(approval.needed))))
+    purpose = "" if decision.request.reason in reason else decision.request.reason
+    why = prose(purpose, reason.removesuffix(": approve or reject it"), describe_needed(approval.needed))
     tx.journal.write(
         topic="notice",
         actor=decision.request.asked_by,

@@ -27,6 +27,7 @@ from fleetwarden.domain.actions import Kind, LeaseFence, OutboxRecord, Outcome
 from fleetwarden.domain.errors import Fenced, FleetError, NotCalled, Retryable, StoreUnavailable
 from fleetwarden.domain.fleet import DesiredState, Service
 from fleetwarden.domain.identifiers import SECOND, Micros
+from fleetwarden.domain.incidents.wording import prose
 from fleetwarden.domain.lifecycles import OutboxState
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.reconciliation.planner import identity
@@ -347,20 +348,21 @@ def _notify_stalled(tx: Tx, record: OutboxRecord, rollout: Rollout) -> None:
     go_on = (
         ""
         if rollout.is_at_work
-        else f"{'approve' if rollout.unapproved else 'go on'}: fleetwarden rollout promote {name}; "
+        else f"to {'approve' if rollout.unapproved else 'go on'}: fleetwarden rollout promote {name}; "
     )
-    way_out = f"{go_on}go back: fleetwarden rollout abort {name}"
+    way_out = f"{go_on}to go back: fleetwarden rollout abort {name}"
     held_after_job = rollout.jobs and not (rollout.is_at_work or rollout.unapproved or rollout.replaced)
     if held_after_job:
-        way_out = f"end what holds it: fleetwarden explain {name}"
+        way_out = f"to see what holds it: fleetwarden explain {name}"
     elif rollout.restoring:
-        way_out = f"remove the cause, or restore the data by hand and then run: fleetwarden rollout accept {name}"
+        way_out = f"to go on, remove the cause, or restore the data by hand and run: fleetwarden rollout accept {name}"
     tx.journal.write(
         topic="notice",
         actor=record.request.asked_by,
         subject=name,
         severity="critical" if held_after_job else "error" if rollout.unconfirmed else "warning",
-        summary=f"{name}: the rollout waits with {rollout.updated} of {rollout.total} updated, because "
-        f"{rollout.waiting}; {way_out}",
+        summary=prose(
+            f"{name}: the rollout waits with {rollout.updated} of {rollout.total} updated", rollout.waiting, way_out
+        ),
         detail={**NoticeKind.ROLLOUT.detail(), "action": record.id},
     )

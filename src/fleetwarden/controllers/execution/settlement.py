@@ -27,9 +27,10 @@ from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
 from fleetwarden.domain.notifications.kinds import UNCOVERED, NoticeKind
 from fleetwarden.domain.notifications.wording import headline
 from fleetwarden.domain.rollout_state import Rollout
+from fleetwarden.domain.rollouts.report import failure_cause, failure_report, success_report
 from fleetwarden.domain.rollouts.revisions import releases_edit
 from fleetwarden.domain.rollouts.snapshots import left_removed
-from fleetwarden.domain.rollouts.steps import outcome_of, result_of
+from fleetwarden.domain.rollouts.steps import noted, outcome_of
 from fleetwarden.domain.rollouts.versions import (
     ABORTED,
     BACKUP_LATER,
@@ -144,7 +145,7 @@ def end_rollout(
     tx: Tx, record: OutboxRecord, rollout: Rollout, service: Service | None, watch_window_s: float, caveat: str = ""
 ) -> None:
     """End an idle rollout in this final state."""
-    outcome = outcome_of(record.request, rollout, caveat)
+    outcome, rollout = outcome_of(record.request, rollout, caveat), noted(rollout, caveat)
     record = tx.outbox.roll(replace(record, rollout=replace(rollout, waiting="", until=None, needs_person=False)))
     sole_writer = service is not None and service.capabilities.sole_writer
     end_record(tx, record, outbox_end(outcome), outcome, watch_window_s=watch_window_s, sole_writer=sole_writer)
@@ -195,16 +196,17 @@ def _notify(tx: Tx, record: OutboxRecord, to: OutboxState, outcome: Outcome, set
         severity, label = "info", "was cancelled"
     elif outcome.code == BACKUP_LATER:
         severity, label = "info", "was postponed"
-    rest = outcome.detail
+    summary = f"{headline(request)} {label}"
     if record.rollout is not None and to is OutboxState.SUCCEEDED:
-        rest = rest.removeprefix(result_of(request)).lstrip(",; ")  # the headline says that
-    summary = f"{headline(request)} {label}" + (f": {rest}" if rest else "")
+        summary = success_report(summary, record.rollout)
+    elif report := failure_report(record.rollout, outcome):
+        summary += f": {report}"
     unknown, kind = to is OutboxState.RECOVERY_PENDING, NoticeKind.ACTION.detail()
     if left := record.rollout and to is OutboxState.FAILED and left_removed(record.rollout):
-        severity, summary = "critical", f"{request.target} is down: {left}. Cause: {outcome.detail}"
-        kind = {**kind, UNCOVERED: True}
+        summary = f"{request.target} is down: {left}. Cause: {failure_cause(record.rollout, outcome)}"
+        severity, kind = "critical", {**kind, UNCOVERED: True}
     if unknown:
-        summary += "; it is not retried. Unless an observation settles it, check the service and record the outcome"
+        summary += ". It is not retried. Unless an observation settles it, check the service and record the outcome"
         command = f"fleetwarden recover settle {record.id} --as succeeded|failed --reason TEXT"
         kind = {**NoticeKind.UNKNOWN_OUTCOME.opens(record.id), "command": command}
     detail = {"action": record.id, "code": outcome.code, "state": to.value}

@@ -18,6 +18,7 @@ from fleetwarden.domain.incidents import lifecycle
 from fleetwarden.domain.incidents.grouping import Group, grouped
 from fleetwarden.domain.incidents.model import Incident, Remedy
 from fleetwarden.domain.incidents.wording import listed, sentence
+from fleetwarden.domain.redaction import split_output
 from fleetwarden.ports.stores import Store, Tx
 
 __all__ = ["CADENCE", "KEPT_FOR", "KEPT_MAX", "IncidentController"]
@@ -110,7 +111,7 @@ def _notify(tx: Tx, incident: Incident, severity: str, summary: str) -> None:
     if incident.notified_at is None:
         return
     step = incident.steps[0] if incident.steps else None
-    closed = incident.resolved_at is not None
+    closed, (cause, quoted) = incident.resolved_at is not None, split_output(incident.cause)
     tx.journal.write(
         topic="notice",
         actor="incident",
@@ -126,8 +127,8 @@ def _notify(tx: Tx, incident: Incident, severity: str, summary: str) -> None:
             "type": incident.kind.value,
             "services": [each.name for each in incident.services[:NAMED_MAX]],
             "groups": list(incident.groups),
-            "cause": "" if closed else incident.cause,
-            "output": "" if closed else _last_line(incident),
+            "cause": "" if closed else cause,
+            "output": "" if closed else quoted or _last_line(incident),
             "blocked_by": "" if step is not None and step.action is Remedy.APPROVE else incident.blocked_by,
             "command": "" if step is None else step.command,
             "approval": step.ref if step is not None and step.action is Remedy.APPROVE else "",

@@ -12,6 +12,7 @@ from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.incidents.model import Entry, Incident
 from fleetwarden.domain.incidents.wording import action_phrase, clipped
 from fleetwarden.domain.lifecycles import OPEN_RECORDS, ApprovalState
+from fleetwarden.domain.rollouts.report import failure_report
 from fleetwarden.domain.rollouts.watch import WatchStatus
 from fleetwarden.ports.pages import Page
 from fleetwarden.ports.stores import Tx
@@ -65,7 +66,7 @@ def _tried(tx: Tx, record: OutboxRecord) -> Entry:
     elif outcome is None:
         result = f"did not start: {record.note}"
     elif not outcome.ok:
-        result = f"failed: {outcome.detail or outcome.code}"
+        result = f"failed: {failure_report(record.rollout, outcome) or outcome.code}"
     elif (watch := tx.watches.of_action(record.seq)) is not None and watch.status is WatchStatus.FAILED:
         result = f"was done, then failed: {watch.reason}"
     else:

@@ -114,7 +114,7 @@ def _rejections(configuration: Configuration) -> set[tuple[str, str, str]]:
     elif fleet.outdated:
         found.add(("error", "registry", f"using the last good registry: {fleet.problems[0]}"))
     elif fleet.problems:
-        effect = f"; not repaired or scaled until corrected: {', '.join(fleet.rejected[:20])}" if fleet.rejected else ""
+        effect = f". Not repaired or scaled until corrected: {', '.join(fleet.rejected[:20])}" if fleet.rejected else ""
         found.add(("error", "registry", f"entries of the registry are rejected, first: {fleet.problems[0]}{effect}"))
     if invalid := sorted(name for name, service in fleet.services.items() if service.scaling_error is not None):
         found.add(("error", "registry", f"invalid scaling block, so no autoscaling (see status): {', '.join(invalid)}"))

@@ -34,9 +34,11 @@ from fleetwarden.domain.contract.lifecycle import IntentOperation, SignalSummary
 from fleetwarden.domain.contract.records import RollbackPolicy
 from fleetwarden.domain.fleet import InstanceStatus, Mode, ObservedInstance, ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, digest, rfc3339, seconds
+from fleetwarden.domain.incidents.wording import listed, prose
 from fleetwarden.domain.lifecycles import OPEN_APPROVALS
 from fleetwarden.domain.reconciliation.impact import with_impact
 from fleetwarden.domain.reconciliation.planner import PlannedAction
+from fleetwarden.domain.redaction import split_output
 from fleetwarden.domain.rollouts.applications import Application, Member, application_of, with_application
 from fleetwarden.domain.rollouts.database_errors import DATABASE_UNAVAILABLE, shows_database_outage
 from fleetwarden.domain.rollouts.progression import ATTEMPTS_MAX
@@ -54,8 +56,8 @@ AGAIN_S = 5.0  # retry delay when a proposal is not yet possible
 BUSY_S = 1.0  # shorter for a busy target, which may be under continual repair
 PATIENCE_S = 3_600.0  # time from the verdict until the follow-up is left to operators
 RESTART_S = 60.0  # the least time for a release to serve again after one crash
-HELD_S = 10.0  # retry delay during a freeze or storm
-HELD_MAX: Micros = 86_400 * SECOND  # time limit from the verdict while a freeze or storm blocks it
+HELD_S = 10.0  # retry delay during a freeze
+HELD_MAX: Micros = 86_400 * SECOND  # time limit from the verdict while a freeze blocks it
 
 
 Refusal = Callable[[ActionRequest, Service], str | None]
@@ -131,12 +133,13 @@ class WatchFollowUp:
             return self._later(watch, AGAIN_S, f"a replica of {watch.service} is within its start allowance", held=True)
         has_data = may_hold_data(service, seen, needs_volume=self._observations.allowances.needs_volume(service))
         how = "was halted" if release.halted else f"failed watch {watch.id}"
-        reason = f"version {watch.version or 'unversioned'} {how} ({watch.reason[:300]}); {target.reason}"
+        cause = split_output(watch.reason)[0][:300]
+        reason = f"version {watch.version or 'unversioned'} {how} ({cause}), and {target.reason}"
         if release.cause is not FailureCause.TOGETHER and (others := [*filter(service.name.__ne__, release.members)]):
-            reason += f"; it takes back {', '.join(others)} too"
+            reason = prose(reason, f"it takes back {listed(others)} too")
         has_data = has_data and not release.stopped_at  # that it leaves as it is
         params = {**target.params, **({SNAPSHOT: release.snapshot} if release.snapshot else {})}
-        need = PlannedAction(kind=Kind.ROLLBACK, params=params, reason=reason + f"; {DATA_STAYS}" * has_data)
+        need = PlannedAction(kind=Kind.ROLLBACK, params=params, reason=prose(reason, DATA_STAYS * has_data))
         request = request_for(
             need,
             service,
@@ -207,9 +210,9 @@ class WatchFollowUp:
     def _without_rollback(self, watch: DeployWatch, why: NoRollback) -> Step:
         if why.outlook is Outlook.WAIT:
             return self._later(watch, BUSY_S, why.reason)
-        if why.outlook is Outlook.SUPERSEDED:
+        if why.outlook in (Outlook.SUPERSEDED, Outlook.DONE):
             return Step.done(f"no rollback is needed: {why.reason}")
-        return self._escalated(watch, why.reason, severity="warning" if why.outlook is Outlook.DONE else "critical")
+        return self._escalated(watch, why.reason)
 
     def _is_queued(self, request: ActionRequest) -> bool:
         """Whether policy requires approval in any case."""
@@ -222,7 +225,7 @@ class WatchFollowUp:
         return self._store.read(lambda tx: postponed(inputs.open(tx, [request.target]), request))
 
     def _answered(self, watch: DeployWatch, target: Target, answer: Admission, *, has_data: bool) -> Step:
-        caveats = "".join(f"; {each}" for each in (target.caveat, DATA_STAYS * has_data) if each)
+        caveats = target.caveat, DATA_STAYS * has_data
         description = f"the rollback to {target.name}"
         if answer.answer in (AdmissionResult.BUSY, AdmissionResult.STALE, AdmissionResult.DEFERRED):
             wait_s = BUSY_S if answer.answer is AdmissionResult.BUSY else AGAIN_S
@@ -231,13 +234,16 @@ class WatchFollowUp:
             return self._escalated(watch, f"{description} was not allowed: {answer.reason}")
         if answer.approval is not None:
             result = self._result_with_notice(
-                watch, "warning", f"{description} waits for approval {answer.approval.id}{caveats}"
+                watch, "warning", prose(f"{description} waits for approval {answer.approval.id}", *caveats)
             )
             return replace(result, approval=answer.approval.seq)
         if answer.record is None:
             return self._result_with_notice(watch, "warning", f"{description} goes ahead (simulated)")
         return self._result_with_notice(
-            watch, "warning", f"{description} goes ahead ({answer.record.id}){caveats}", action=answer.record.seq
+            watch,
+            "warning",
+            prose(f"{description} goes ahead as {answer.record.id}", *caveats),
+            action=answer.record.seq,
         )
 
     def _scale_back(self, watch: DeployWatch, service: Service, seen: ObservedService, fence: LeaseFence) -> Step:
@@ -327,12 +333,12 @@ class WatchFollowUp:
         """Its notice may be read alone, so it names the failure again."""
         release = self._store.read(lambda tx: tx.releases.of(watch.service)).of_watch(watch.seq)
         note = f"no action is taken: {why}"
-        told = f"{describe_failure(watch, release)}, and {note}"
-        return FollowUpResult(after_s=None, note=note, severity=severity, told=told, refusal=why)
+        notice = f"{describe_failure(watch, release)}, and {note}"
+        return FollowUpResult(after_s=None, note=note, severity=severity, notice=notice, refusal=why)
 
     def _result_with_notice(self, watch: DeployWatch, severity: str, what: str, *, action: int = 0) -> FollowUpResult:
         return FollowUpResult(
-            after_s=None, note=what, severity=severity, told=f"{watch.service}: {what}", action=action
+            after_s=None, note=what, severity=severity, notice=f"{watch.service}: {what}", action=action
         )
 
 

@@ -227,8 +227,8 @@ class DeployWatches:
                 tx.watches.followed(watch.seq, step.note)
                 if isinstance(step, FollowUpResult) and step.key:
                     releases.rollback_decided(tx, watch.service, step.rollback)
-                if isinstance(step, FollowUpResult) and step.told:
-                    notify_watch(tx, watch, step.severity, step.told)
+                if isinstance(step, FollowUpResult) and step.notice:
+                    notify_watch(tx, watch, step.severity, step.notice)
                 tx.work.complete(item.seq, item.token, {"status": watch.status.value, "note": step.note})
             else:
                 due = tx.now() + int(step.after_s * SECOND)

@@ -11,6 +11,7 @@ from fleetwarden.domain.actions import OutboxRecord, Outcome, Source
 from fleetwarden.domain.identifiers import rfc3339
 from fleetwarden.domain.incidents.faults import REPEATED_FAILURE
 from fleetwarden.domain.reconciliation.backoff import ESCALATE_AT, SPAN, escalation, streak_of
+from fleetwarden.domain.rollouts.report import failure_cause
 from fleetwarden.domain.rollouts.versions import (
     BACKUP_FAILED,
     BACKUP_LATER,
@@ -36,7 +37,7 @@ def escalate(tx: Tx, record: OutboxRecord, outcome: Outcome) -> bool:
     row = streak_of(request, tx.executions.failing([request.target], tx.now() - SPAN))
     if row is None or row.count != ESCALATE_AT:
         return False
-    summary = escalation(row, outcome.detail or outcome.code)
+    summary = escalation(row, failure_cause(record.rollout, outcome) or outcome.code)
     escalate_service(tx, request.target, REPEATED_FAILURE, summary)
     tx.journal.write(
         topic="notice",

@@ -17,9 +17,10 @@ from fleetwarden.controllers.state.quarantine import quarantine
 from fleetwarden.domain.actions import Kind, Outcome, Revision
 from fleetwarden.domain.identifiers import show_id
 from fleetwarden.domain.incidents.faults import RELAPSE
-from fleetwarden.domain.incidents.wording import action_phrase
+from fleetwarden.domain.incidents.wording import action_phrase, prose
 from fleetwarden.domain.lifecycles import Phase
 from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.redaction import split_output
 from fleetwarden.domain.rollouts.releases import EXTERNAL, FailureCause, Origin, Release, Rollback
 from fleetwarden.domain.rollouts.versions import ROLLOUTS
 from fleetwarden.domain.rollouts.watch import RECOVERY, DeployWatch, OnFail, Sight, WatchStatus, WatchVerdict, proves
@@ -38,12 +39,12 @@ _ENDINGS: Mapping[FailureCause | None, str] = {
 class FollowUpResult(Step, frozen=True, kw_only=True):
     """The result of a failed watch's follow-up.
 
-    `told` is its notice, written once with the step's completion. `action` is the resulting outbox record, or 0.
+    `notice` is written once with the step's completion. `action` is the resulting outbox record, or 0.
     A release's rollback has the `key` of its attempt, and either an action, an `approval` or a `refusal`.
     """
 
     severity: str = ""
-    told: str = ""
+    notice: str = ""
     action: int = 0
     key: str = ""
     approval: int | None = None
@@ -84,10 +85,12 @@ def end_watch(tx: Tx, watch: DeployWatch, verdict: WatchVerdict) -> DeployWatch:
         return ended
     if failed:
         quarantined = quarantine(tx, ended, verdict.reason) if release is not None and release.quarantines else None
-        aside = "" if quarantined is None else f". That version is in quarantine ({quarantined.id})"
+        aside = "" if quarantined is None else f", and is in quarantine ({quarantined.id})"
+        summary = f"{describe_failure(ended, release)}{aside}: {split_output(verdict.reason)[0]}"
         if release is not None and release.origin is Origin.ROLLBACK:
-            aside = "; that revision worked before, so look at what was not restored, such as its data or a dependency"
-        summary = f"{describe_failure(ended, release)}: {verdict.reason}{aside}"
+            summary = prose(
+                summary, "it worked before, so check what was not restored, such as its data or a dependency"
+            )
         crashed = not (follows or ended.changes_version) and ended.last is Sight.DOWN
         if crashed:  # its repair goes on, so this alone wakes nobody
             escalate_service(tx, ended.service, RELAPSE, verdict.reason)

@@ -18,6 +18,7 @@ from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, describe_r
 from fleetwarden.domain.lifecycles import OutboxState
 from fleetwarden.domain.rollout_state import CheckState, Rollout
 from fleetwarden.domain.rollouts.releases import EXTERNAL, FailureCause, Origin, Release
+from fleetwarden.domain.rollouts.report import failure_cause
 from fleetwarden.domain.rollouts.revisions import DEFINITION, releases_edit, to_watch
 from fleetwarden.domain.rollouts.versions import (
     ABORTED,
@@ -112,7 +113,8 @@ def fail_rollout(
     before = tx.watches.running(record.request.target)
     watch = open_watch(tx, _of_release(_draft(tx.now(), record, outcome, before, window_s), release), before)
     cause = next((cause for code, cause in _CAUSES.items() if failed_by(outcome, code)), None)
-    return end_watch(tx, watch, WatchVerdict(status=WatchStatus.FAILED, reason=outcome.detail[:300], cause=cause))
+    reason = failure_cause(record.rollout, outcome)[:400]
+    return end_watch(tx, watch, WatchVerdict(status=WatchStatus.FAILED, reason=reason, cause=cause))
 
 
 def _of_release(draft: WatchDraft, release: Release | None) -> WatchDraft:
@@ -266,14 +268,14 @@ def _shown_down(tx: Tx, watch: DeployWatch, request: ActionRequest) -> Probe | N
     found = found or (_crashed(watch, request) and watch.findings.crashes + 1 >= CRASHES_MAX)
     if not found and not _fell_again(tx, watch, request, down):
         return None
-    detail = describe_replicas((str(each.get("id")), str(each["detail"])) for each in down if each.get("detail"))
+    detail = describe_replicas((str(each.get("id")), str(each.get("detail") or "is down")) for each in down)
     return Probe(
         at=seen,
         sight=Sight.DOWN,
         ready=int(facts.get("ready", 0)),
         total=int(facts.get("total", 0)),
         version=str(facts.get("version", "")),
-        detail=(detail or str(facts.get("detail", "")) or "it needed a repair")[:300],
+        detail=(detail or str(facts.get("detail", "")) or "it is down")[:300],
     )
 
 

@@ -26,7 +26,8 @@ def notify_of_update(tx: Tx, update: Update, before: Update | None) -> None:
     """Once for each image, when it is first found or has become old enough."""
     known = "" if before is None else as_announced(before, before).announced
     if update.state in _FOR_A_PERSON and update.available not in ("", known):
-        summary = f"{update.service}: {abbreviated(update.available)} is available; {update.reason}"
+        held = ", but held" * (update.state is UpdateState.HELD)
+        summary = f"{update.service}: {abbreviated(update.available)} is available{held}: {update.reason}"
         _write(tx, update.service, "info", summary)
 
 

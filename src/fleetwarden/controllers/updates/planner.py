@@ -33,6 +33,7 @@ from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.images import digest_in
 from fleetwarden.domain.incidents.model import Fault
 from fleetwarden.domain.lifecycles import OPEN_RECORDS, ApprovalState, Phase
+from fleetwarden.domain.redaction import split_output
 from fleetwarden.domain.rollouts.applications import Application, Member, application_of, with_application
 from fleetwarden.domain.rollouts.releases import Origin
 from fleetwarden.domain.rollouts.watch import Quarantine
@@ -135,13 +136,15 @@ class UpdatePlanner:
 
     def _failed(self, member: Candidate, row: Quarantine) -> None:
         command = f"fleetwarden quarantine clear {row.service} --reason …"
-        member.set(UpdateState.FAILED, f"it failed on {row.service}: {row.reason[:200]}", command=command)
+        member.set(
+            UpdateState.FAILED, f"it failed on {row.service}: {split_output(row.reason)[0][:200]}", command=command
+        )
 
     def _after_update(self, member: Candidate) -> None:
         """A service that runs the newest image may still be watched, or wait for its rollback."""
         follower = member.follower
         if (row := self._quarantined(follower)) is not None:
-            reason = f"it runs an image that has failed on {row.service}: {row.reason[:200]}"
+            reason = f"it runs an image that has failed on {row.service}: {split_output(row.reason)[0][:200]}"
             member.set(UpdateState.FAILED, reason, command=f"fleetwarden explain {member.name}")
         elif not follower.reference.digest:
             if (release := release_of_tag(self._tx.releases.of(member.name), follower)) and release.verified:
@@ -331,7 +334,7 @@ class UpdatePlanner:
         elif reason := self._earlier_change(member, fix=fix):
             member.set(UpdateState.WAITING, f"an earlier change is not finished: {reason}")
         elif observed.status is not ServiceStatus.UP and not (fix or self._is_down_for_good(member)):
-            reason = "it is not healthy, so a new image could not be judged"
+            reason = f"{member.name} is not healthy, so a new image could not be judged"
             member.set(UpdateState.HELD, reason, command=member.by_hand)
         elif other := [each for each in self._tx.approvals.open_of(member.name, Kind.DEPLOY) if not _outdated(each)]:
             member.set(UpdateState.WAITING, f"another deploy is requested ({other[0].id})")
@@ -389,10 +392,10 @@ class UpdatePlanner:
     def _blocked(self, member: Candidate, block: Block) -> None:
         if block.cause in _PASSING:
             reasons = {Cause.WINDOW: "it is outside the maintenance window", Cause.LIMIT: "the blast radius is used up"}
-            reason = reasons.get(block.cause, block.reason.removeprefix("denied, "))
+            reason = reasons.get(block.cause, block.text)
             member.set(UpdateState.WAITING, reason, until=block.until)
         else:
-            member.set(UpdateState.HELD, block.reason, command=block.command)
+            member.set(UpdateState.HELD, block.text, command=block.command)
 
     def _choose(self, members: Sequence[Candidate]) -> None:
         names, index = [each.name for each in members], self._fleet.index

@@ -528,7 +528,7 @@ def _plan(situation: Situation, observed: ObservedService, release: Release | No
     failed = failed_replicas(observed)
     current = observed.version if release is None else release.revision.version
     steps: list[NextStep] = [remedies.approve(each, current) for each in _approvals(situation)[:1]]
-    progress, blocked_by = "", "" if block is None else block.reason
+    progress, blocked_by = "", "" if block is None else _obstacle(block)
     if running is not None:
         progress = f"The {action_phrase(running.kind, running.params)} is in progress"
     elif block is not None and block.cause is Cause.BACKOFF:
@@ -572,6 +572,13 @@ def _plan(situation: Situation, observed: ObservedService, release: Release | No
         "blocked_by": clipped(blocked_by, TEXT_MAX),
         "waits_for": block.ref if block is not None and block.cause is Cause.DEPENDENCY else "",
     }
+
+
+def _obstacle(block: Block) -> str:
+    """Without what the incident's title, cause and step say already."""
+    if block.cause is Cause.INCURABLE:
+        return "a restart cannot help, or might do harm"
+    return block.text.partition(": fleetwarden ")[0] if block.cause is Cause.ON_REQUEST else block.text
 
 
 def _against_rollback(

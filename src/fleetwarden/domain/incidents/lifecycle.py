@@ -155,7 +155,12 @@ def _title(incident: Incident, group: Group, failing: Sequence[Fault], leading: 
         return f"{len(failing)} services{shared} are failing: {names}"
     if incident.affected == 1:
         return group.faults[0].title
-    return _recovered(incident)
+    if incident.kind is not IncidentKind.FAILED_RELEASE:
+        return _recovered(incident)
+    # The end of a failed release says which version runs now.
+    own = (fault.title for fault in group.faults if fault.service == incident.subject)
+    settled = bool(group.incidents) and not group.incidents[0].failing
+    return next(own, incident.title if settled else _recovered(incident))
 
 
 def _recovered(incident: Incident) -> str:
@@ -269,7 +274,7 @@ def notified(incident: Incident, severity: str, now: Micros) -> Incident:
     after = replace(incident, notified_at=now, notified_of=_asks(incident.steps), paged_at=paged_at)
     before = set(incident.announced or ())
     after = replace(after, announced=tuple(each.name for each in after.services if each.failing or each.name in before))
-    return _logged(after, now, f"Notification written ({severity})")
+    return _logged(after, now, f"Notified as {severity}")
 
 
 def resolved(incident: Incident, now: Micros) -> Incident:

@@ -92,8 +92,8 @@ def held_reason(streak: Streak, interval_s: float, rationed: Micros = 0) -> str:
 
 def escalation(streak: Streak, detail: str) -> str:
     """Return the notice text for a streak that reached the threshold."""
-    suffix = f" (last: {detail})" if detail else ""
+    suffix = f". The last failure: {detail}" if detail else ""
     return (
-        f"{streak.target}: its {streak.kind.removesuffix('_service')} failed {streak.count} times in a row{suffix}:"
-        f" retrying with exponential backoff, at most {PAUSE_MAX_S / 60:.0f} minutes apart if its rate limit allows"
+        f"{streak.target}: its {streak.kind.removesuffix('_service')} failed {streak.count} times in a row, and is"
+        f" retried with backoff, at most {PAUSE_MAX_S / 60:.0f} minutes apart if its rate limit allows{suffix}"
     )

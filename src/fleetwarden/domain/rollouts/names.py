@@ -16,7 +16,7 @@ __all__ = ["Names", "is_image", "named", "names_of", "short"]
 Names = Mapping[str, str]  # by version, also with an abbreviated digest
 LABEL_MAX = 32
 _DOTTED = re.compile(r"v?\d+\.\d")
-_WORDS = re.compile(r"\b(?:fleetwarden|docker|kubectl|helm) [a-z-][^;`\n]*|[\w\[][\w.:/@\[\]-]*\w")
+_WORDS = re.compile(r"(?<!outside )\b(?:fleetwarden|docker|kubectl|helm) [a-z-][^;`\n]*|[\w\[][\w.:/@\[\]-]*\w")
 
 
 def is_image(version: str) -> bool:

@@ -206,13 +206,9 @@ def _begun(rollout: Rollout, task: Task, run: Run, now: Micros) -> Rollout:
 
 def _done(rollout: Rollout, task: Task, data: Data) -> Rollout:
     made = snapshot_id(data.key, task)
-    notes = {
-        Task.CHECK: (),
-        Task.COPY: (f"copied its data to the snapshot {made}",),
-        Task.RESTORE: (
-            f"restored its data, and set the newer files aside as the snapshot {made}, with any writes since the copy",
-        ),
-    }
-    evidence = {**rollout.evidence, SNAPSHOT: made} if task is Task.COPY else rollout.evidence
     rollout = replace(rollout, tasks=(*rollout.tasks, task), restoring=False, retries=0)
-    return replace(rollout, notes=(*rollout.notes, *notes[task]), evidence=evidence)
+    if task is Task.COPY:
+        log = (*rollout.log, f"copied its data to the snapshot {made}")
+        return replace(rollout, log=log, evidence={**rollout.evidence, SNAPSHOT: made})
+    note = f"it restored its data, and set the newer files aside as the snapshot {made}, with any writes since the copy"
+    return replace(rollout, notes=(*rollout.notes, note)) if task is Task.RESTORE else rollout

@@ -43,8 +43,8 @@ __all__ = [
     "is_rolling",
     "leaves_gap",
     "next_step",
+    "noted",
     "outcome_of",
-    "result_of",
     "settled",
     "suspects",
 ]
@@ -56,7 +56,7 @@ OTHER_TOOL_S = 10.0  # `compose up` may remove the copy that it has stopped, so 
 RETRIES_MAX = 2  # the release itself may be what causes the outage
 RETRY_AFTER: Micros = 300 * SECOND
 UNANSWERED_MAX = 3
-NOTES_MAX = 6
+NOTES_MAX, NAMED_MAX = 10, 6
 TARGET_CHANGED = "target_changed"
 RECOVERING = "recovering"  # in `done_at`: when the wait for an old replica began
 RETRYING = "retrying"  # likewise, for the stable replicas
@@ -150,6 +150,12 @@ def begun(request: ActionRequest, *, returns: bool = False) -> Rollout:
 def halted(rollout: Rollout, code: str, reason: str) -> Rollout:
     """The first cause stays."""
     return rollout if rollout.halt is not None else replace(rollout, halt=Halt(code=code, reason=reason[:1000]))
+
+
+def noted(rollout: Rollout, text: str) -> Rollout:
+    """Add each new line of the text as a note."""
+    lines = (line[:600] for line in text.split("\n") if line and not (rollout.halt and rollout.halt.reason == text))
+    return replace(rollout, notes=tuple(dict.fromkeys((*rollout.notes, *lines)))[-NOTES_MAX:])
 
 
 def leaves_gap(rollout: Rollout) -> bool:
@@ -471,7 +477,7 @@ class _Replacement:
         if old is not None and ((halts and not stays) or (held and not (halts and stays)) or self._rollout.reverting):
             changed = self._rollout.jobs or (started and self._allowance_s and self._rollout.release)
             if halts and changed and not self._rollout.stopped:
-                self._rollout = replace(self._rollout, notes=tuple(dict.fromkeys((*self._rollout.notes, DATA_STAYS))))
+                self._rollout = noted(self._rollout, DATA_STAYS)
             ending = (old, False) if leaving and not old.returned else None
             return self._first(None if new is None else (new, True), ending, then=Verb.RESTORE)
         if new is None and self._replica.creates:
@@ -615,8 +621,7 @@ def settled(rollout: Rollout, outcome: Outcome | None, now: Micros) -> Rollout:
         return _settled_aside(rollout, step, outcome)
     if not outcome.ok and rollout.halt is None and step.verb not in (Verb.COMMIT, Verb.RESTORE):
         return halted(rollout, outcome.code, outcome.detail)
-    if outcome.detail and outcome.detail not in (*rollout.notes, rollout.halt and rollout.halt.reason):
-        rollout = replace(rollout, notes=(*rollout.notes[1 - NOTES_MAX :], outcome.detail[:600]))
+    rollout = noted(rollout, outcome.detail)
     if not outcome.ok:  # it cannot be tidied up either, so it is left to a repair
         return _released(halted(rollout, outcome.code, f"{show_replica(rollout.replica)} could not be completed"))
     if step.verb is Verb.COMMIT:
@@ -629,8 +634,8 @@ def settled(rollout: Rollout, outcome: Outcome | None, now: Micros) -> Rollout:
 def _settled_aside(rollout: Rollout, step: Step, outcome: Outcome) -> Rollout:
     """A step of a job or snapshot. What a failed cleanup leaves harms nobody, and a repair follows a failed start."""
     if step.verb is Verb.START_ALL:
-        note = outcome.detail[:600] or "its old replicas run again" * bool(set(rollout.stopped) - set(rollout.replaced))
-        return replace(rollout, stopped=(), notes=(*rollout.notes, *filter(None, [note])))
+        note = outcome.detail or "its old replicas run again" * bool(set(rollout.stopped) - set(rollout.replaced))
+        return noted(replace(rollout, stopped=()), note)
     if outcome.ok:
         return rollout
     if step.verb in (Verb.END_JOB, Verb.TIDY):
@@ -666,18 +671,18 @@ def outcome_of(request: ActionRequest, rollout: Rollout, caveat: str = "") -> Ou
     unready = [name for name in names if rollout.halt is not None and not rollout.replaced[name]]
     groups = {"replaced": [name for name in names if name not in unready], "ended the old copy of": unready}
     notes = [f"{verb} {_listed(group)}" for verb, group in groups.items() if group]
-    notes += filter(None, (*rollout.notes, caveat))
+    notes += filter(None, (*rollout.log, *rollout.notes, caveat))
     if (halt := rollout.halt) is not None:
         evidence = {**rollout.evidence, "failures": [halt.code]}
         detail = "; ".join([halt.reason, *notes])
         return Outcome(ok=False, code="partial" if names else halt.code, detail=detail, evidence=evidence)
-    done = result_of(request)
+    done = _result_of(request)
     if (already := rollout.total - len(names)) > 0 and request.kind in ROLLOUTS:
         done += f", {already} of {rollout.total} ran it already"
     return Outcome(ok=True, detail="; ".join([done, *notes]), evidence=rollout.evidence)
 
 
-def result_of(request: ActionRequest) -> str:
+def _result_of(request: ActionRequest) -> str:
     """The beginning of the detail of its success."""
     version = f"version {request.params.get('version', 'unversioned')} of {request.target}"
     verbs: Mapping[str, str] = {Kind.DEPLOY: f"deployed {version}", Kind.ROLLBACK: f"rolled back to {version}"}
@@ -685,5 +690,5 @@ def result_of(request: ActionRequest) -> str:
 
 
 def _listed(replicas: list[str]) -> str:
-    more = f" and {len(replicas) - NOTES_MAX} more" if len(replicas) > NOTES_MAX else ""
-    return ", ".join(map(show_replica, replicas[:NOTES_MAX])) + more
+    more = f" and {len(replicas) - NAMED_MAX} more" if len(replicas) > NAMED_MAX else ""
+    return ", ".join(map(show_replica, replicas[:NAMED_MAX])) + more

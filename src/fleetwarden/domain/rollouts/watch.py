@@ -15,7 +15,8 @@ from msgspec.structs import replace
 from fleetwarden.domain.actions import Kind, Revision
 from fleetwarden.domain.availability.judgement import Availability, is_healthy, judge
 from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService
-from fleetwarden.domain.identifiers import SECOND, Micros, describe_replicas, show_id
+from fleetwarden.domain.identifiers import SECOND, Micros, describe_replicas, show_id, show_replica
+from fleetwarden.domain.incidents.wording import listed
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollout_state import CheckState
 from fleetwarden.domain.rollouts.checks import Poll, polled, violation
@@ -356,8 +357,8 @@ def with_crashes(watch: DeployWatch, probe: Probe, observed: ObservedService | N
     risen = {each.id: 1 for each in new if each.restarts and each.id in before.restarts} | risen
     crashes = before.crashes + (sum(risen.values()) if probe.at >= watch.grace_until else 0)
     if crashes > before.crashes and crashes >= limit:
-        detail = f"{', '.join(risen)} crashed and was restarted" + (
-            f", {crashes} crashes in all" if crashes > 1 else ""
+        detail = f"{listed([*map(show_replica, risen)])} crashed " + (
+            f"{crashes} times" if crashes > 1 else "and was restarted"
         )
         probe = replace(probe, sight=Sight.DOWN, detail=detail[:DETAIL_MAX])
     excused = before.excused or (bool(risen) and probe.at < watch.grace_until)
@@ -376,7 +377,7 @@ def _because(instances: Sequence[ObservedInstance]) -> str:
 
 def down_verdict(probe: Probe) -> WatchVerdict:
     """The verdict of a probe that found the service down."""
-    return WatchVerdict(status=WatchStatus.FAILED, reason=probe.detail or "down")
+    return WatchVerdict(status=WatchStatus.FAILED, reason=probe.detail or "it is down")
 
 
 def checked(

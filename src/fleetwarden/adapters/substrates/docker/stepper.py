@@ -81,7 +81,7 @@ class DockerStepper:
             if not isinstance(error, Refused) or isinstance(error, NotCalled):
                 return Outcome(ok=False, unknown_outcome=True, code="no_response", detail=str(error))
             return Outcome(ok=False, code=error.code, detail=str(error))
-        return Outcome(ok=True, detail="; ".join(operation.completed), evidence=operation.evidence)
+        return Outcome(ok=True, detail="\n".join(operation.completed), evidence=operation.evidence)
 
     def _steps(self, call: ActuationCall, rollout: Rollout) -> _Steps:
         return _Steps(self._observer.endpoint(spec_of(call.service)), self._background, call, rollout)
@@ -492,7 +492,6 @@ class _Steps:
             recreate.revert(self.operation, old.id, new.id, restart=restart and not self._rollout.stopped)
             if self._rollout.stopped:  # it starts with the others, once the data is restored
                 self._endpoint.state.update(old.id, own_cause=ExitCause.INTERRUPTED)
-            self.operation.note(f"{LAST_OUTPUT}{' | '.join(lines)}" if lines else "")
-            self.operation.note(
-                "" if halt is None else f"the old container of {replica.name} was {'kept' if old.alive else 'restored'}"
-            )
+            self.operation.note((LAST_OUTPUT + " | ".join(lines).replace("\n", " ")) * bool(lines))
+            if halt is not None and not self._rollout.stopped:
+                self.operation.note(f"the old container of {replica.name} was {'kept' if old.alive else 'restored'}")

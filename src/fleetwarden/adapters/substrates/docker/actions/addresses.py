@@ -61,7 +61,7 @@ def to_keep(inspection: Json, *, rollback: bool) -> dict[str, str]:
 
 def cached_by(dependants: Collection[str]) -> str:
     names = ", ".join(sorted(dependants)[:5]) + f" and {len(dependants) - 5} more" * (len(dependants) > 5)
-    return f"{names} may have cached the old one, and then needs a restart"
+    return f"{names} may have cached the old one, and then need{'s' * (len(dependants) == 1)} a restart"
 
 
 def dependants(container: Container, listed: Sequence[Listed]) -> list[str]:

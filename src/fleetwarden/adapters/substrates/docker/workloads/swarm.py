@@ -225,7 +225,7 @@ class SwarmService:
             detail = f"exited with code 0, and may be a job; if so, label it {labels.JOB}=true"
         elif ended and not (state == "pending" and task["Status"].get("Err")):  # no restart can give it a node
             cause = self.body["UpdateStatus"].get("Message") if halted else "exited with code 0"
-            status, detail = InstanceStatus.DOWN, ended[0]["Status"].get("Err") or cause or "failed"
+            status, detail = InstanceStatus.DOWN, _error(ended[0]) or cause or "failed"
         elif state == "complete":
             status, detail, inactive = InstanceStatus.UNKNOWN, "exited with code 0", Inactive.UNEXPLAINED_EXIT
         elif state in _ENDED:
@@ -329,6 +329,11 @@ class SwarmService:
 
 def _run(ended: Json) -> EndedRun:
     return EndedRun(length=micros(ended["Status"]["Timestamp"]) - micros(ended["CreatedAt"]))
+
+
+def _error(task: Json) -> str:
+    """An exit is worded like that of a container."""
+    return re.sub(r"^task: non-zero exit \((\d+)\)", r"exited with code \1", task["Status"].get("Err", ""))
 
 
 def _has_crashed(task: Json) -> bool:

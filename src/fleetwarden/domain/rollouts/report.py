@@ -1,0 +1,50 @@
+"""How an action has ended, in the sentences that messages, incidents, the CLI and the console share. Pure.
+
+The detail of its outcome lists every step. These have only the cause, and what a person has to know.
+"""
+
+from __future__ import annotations
+
+from fleetwarden.domain.actions import Outcome
+from fleetwarden.domain.incidents.wording import listed, prose
+from fleetwarden.domain.redaction import LAST_OUTPUT, split_output
+from fleetwarden.domain.rollout_state import JobProgress, Rollout
+from fleetwarden.domain.rollouts.backup import EXECS
+from fleetwarden.domain.rollouts.versions import DATA_STAYS, SNAPSHOT
+
+__all__ = ["failure_cause", "failure_report", "success_report"]
+
+
+def failure_cause(rollout: Rollout | None, outcome: Outcome) -> str:
+    """The text that its release, watch and quarantine keep."""
+    if rollout is None or rollout.halt is None:
+        return outcome.detail
+    return _quoting(rollout, rollout.halt.reason, DATA_STAYS * (DATA_STAYS in rollout.notes))
+
+
+def failure_report(rollout: Rollout | None, outcome: Outcome) -> str:
+    """The cause, and the state that it has left."""
+    if rollout is None or rollout.halt is None:
+        return outcome.detail
+    jobs, count = _jobs(rollout), len(rollout.replaced)
+    replaced = f"it had replaced {count} of {max(count, rollout.total)} replicas" * bool(count)
+    return _quoting(rollout, rollout.halt.reason, f"{listed(jobs)} had run" * bool(jobs), replaced, *rollout.notes)
+
+
+def success_report(headline: str, rollout: Rollout) -> str:
+    """`headline` says that it is done."""
+    snapshot = rollout.evidence.get(SNAPSHOT)
+    steps = ["its backup"] * bool(rollout.evidence.get(EXECS)) + [f"the snapshot {snapshot}"] * bool(snapshot)
+    steps += _jobs(rollout)
+    unchanged = "no replica had to be replaced" * (not rollout.replaced)
+    return prose(headline + f", after {listed(steps)}" * bool(steps), unchanged, *rollout.notes)
+
+
+def _jobs(rollout: Rollout) -> list[str]:
+    return [f"the job {name}" for name, progress in rollout.jobs.items() if progress is JobProgress.DONE]
+
+
+def _quoting(rollout: Rollout, reason: str, *clauses: str) -> str:
+    """A program's output comes last, since a target that may not have it gets nothing after it either."""
+    output = next(filter(None, (split_output(each)[1] for each in (reason, *rollout.notes))), "")
+    return prose(*(split_output(each)[0] for each in (reason, *clauses)), output and f"its {LAST_OUTPUT}{output}")

@@ -1,0 +1,31 @@
+"""The messages of many histories as one list, for review, and the rules that each of their lines has to meet."""
+
+import ast
+import re
+from collections import Counter
+
+_VARIABLE = re.compile(r"[\w./:@-]*\d[\w./@-]*|\b(?:web|queue|db|worker|pooler|migrate|bystander)\b")
+_FLAWS = {
+    "a whole digest": r"[0-9a-f]{64}",
+    "a chain of reasons": r"(; (?!\S*\d ).*){3}",  # other than the states of replicas
+    "a repeated clause": r"[.;] ([^.;]{30,})[.;].* \1",
+    "two lists of ids": r"[A-Z]-\d+\) \((watch )?[A-Z]-\d",
+}
+
+
+def lines_of(trace):
+    texts = re.findall(r"^ *\d+ \[\w+\] (.*)$", trace, re.MULTILINE)
+    return [line for text in texts for line in ast.literal_eval(text).splitlines()]
+
+
+def listing(lines):
+    """One example of each wording, with its count."""
+    patterns = [re.sub(r"\*(, \*)+", "*", _VARIABLE.sub("*", line)) for line in lines]
+    examples = dict(zip(patterns, lines, strict=True))
+    return "".join(f"{count:6} {examples[pattern]}\n" for pattern, count in sorted(Counter(patterns).items()))
+
+
+def flaws(trace):
+    return [
+        f"{flaw}: {line}" for line in lines_of(trace) for flaw, pattern in _FLAWS.items() if re.search(pattern, line)
+    ]
