@@ -18,7 +18,7 @@ services:
     volumes:
       - /srv:/srv:ro               # the folder of your Compose projects, at the same path
       # - ~/.docker/config.json:/logins/config.json:ro     # the logins of private registries
-      - ${DOCKER_SOCKET:-/var/run/docker.sock}:/var/run/docker.sock     # this is root on the host
+      - ${DOCKER_SOCKET:-/var/run/docker.sock}:/run/docker.sock     # this is root on the host
       - state:/var/lib/fleetwarden
     network_mode: host             # it reaches every container, and the registries that the engine reaches
     user: "0:0"

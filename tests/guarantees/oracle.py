@@ -159,6 +159,9 @@ class Oracle:
             if not states or states[-1][1] != runs:
                 states.append((self.world.now(), runs))
             self._follow_outage(shape, runs)
+            alone = shape.volume and shape.replicas == 1 and not (shape.autoscaled or "order" in dict(shape.rollout))
+            doubled = alone and self.story.platform == COMPOSE and len(runs) > 1
+            self._require(not doubled, "damaged_data", shape.name, "runs twice on its volume")
 
     def _follow_outage(self, shape, runs):
         now, kinds = self.world.now(), self._kinds(shape.name)
@@ -287,6 +290,7 @@ class Oracle:
         incidents = self._open_incidents()
         self._check_interruptions(actions)
         self._check_stops(actions)
+        self._check_snapshots(actions, incidents)
         self._check_messages()
         self._check_watches(actions)
         for shape in self._services:
@@ -362,6 +366,7 @@ class Oracle:
         if kinds == {"release", "plane_outage"} and not self.story.shape(shape.image_of).pause_s:
             first = [{run.build: at for at, runs in reversed(self._states[name]) for run in runs} for name in names]
             slow = [each for each in first[0].keys() & first[1].keys() if abs(first[0][each] - first[1][each]) > 200]
+            slow = [each for each in slow if each.behaviour != "mute"]  # the second awaits the readiness of the first
             outages = any(each.kind == "plane_outage" for each in self.story.events)
             self._require(not slow or outages, "split_application", shape.name, f"takes {slow} apart from {names[0]}")
 
@@ -423,6 +428,26 @@ class Oracle:
             blind = self._kinds_needed(shape.name, stop.at - self._lag_s, stop.at) & UNOBSERVABLE
             repaired = repaired and not (blind and not all(self._ready_between(shape.needs, stop.at - PAGE_S, stop.at)))
             self._require(not repaired, "killed_serving", shape.name, f"was restarted at {stop.at - self._began:.0f} s")
+
+    def _check_snapshots(self, actions, incidents):
+        """A run may take writes although it is not ready, and the data of the last good build stays within reach."""
+        for shape in (each for each in self._services if "snapshot" in dict(each.rollout)):
+            own = [each for each in actions if (each["kind"], each["target"]) == ("deploy_service", shape.name)]
+            for deploy in (each for each in own if "restored its data" in each["detail"]):
+                first, last = _time(deploy["started_at"]), _time(deploy["finished_at"])
+                states = (each for name in self.story.application(shape.name) for each in pairwise(self._states[name]))
+                runs = ((run, until) for (_, each), (until, _) in states for run in each if until <= last)
+                old = {run.build for each in self._runs_between(shape.name, 0, first) for run in each}
+                ran_s = max((until - run.started_at for run, until in runs if run.build not in old), default=0)
+                text = f"was restored unasked after a run of {ran_s:.0f} s"
+                self._require(ran_s < shape.start_period_s + 3 * PAGE_S, "damaged_data", shape.name, text)
+            releases = [each for each in self.story.events if (each.kind, each.service) == ("release", shape.name)]
+            undisturbed = self._kinds(shape.name, 0) <= {"release", "plane_outage"} and releases[1:]
+            fails = any(shape.name in _failing(each) for each in incidents)
+            if undisturbed and fails and all(each.value in ("late", "crash") for each in releases):
+                copies = self.world.get(f"/services/{shape.name}/snapshots")["items"]
+                kept = any("@" not in each["version"] for each in copies)  # only the first build runs by its tag
+                self._require(kept or not copies, "damaged_data", shape.name, "has lost the copy of its good build")
 
     def _check_stops(self, actions):
         for each in (each for each in actions if each["kind"] == "start_service" and each["started_at"]):

@@ -284,6 +284,20 @@ def generate_application(seed):
     return replace(story, events=tuple(sorted(present, key=lambda event: event.at)))
 
 
+def generate_fixes(seed):
+    """An application with a snapshot, whose bad release is followed by fixes that may fail too."""
+    random, story = Random(f"fixes {seed}"), None
+    while story is None or "snapshot" not in dict(story.shape("web").rollout):
+        story = generate_application(random.randrange(10**9))
+    bad = ("late", "late", "crash", *["mute"] * bool(story.shape("web").probed_by))
+    builds = [random.choice(bad), *random.choices(("late", "crash", "crash", "good"), k=random.randint(1, 3))]
+    events = [Event(3 + 500 * number, "release", "web", 0, build) for number, build in enumerate(builds)]
+    kind, value = random.choice((("vote", "grant"), ("rollout", "abort"), ("rollback", ""), ("", ""), ("", "")))
+    events += [Event(400 + 500 * random.randrange(len(builds)), kind, "web", 0, value)] * bool(kind)
+    shapes = tuple(each for each in story.shapes if each.name != "worker")
+    return Story(COMPOSE, shapes, tuple(sorted(events, key=lambda event: event.at)))
+
+
 def generate_outages(seed):
     """A release of a service that exits without its database, which has outages before the verdict."""
     random = Random(f"outages {seed}")

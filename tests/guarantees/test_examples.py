@@ -800,3 +800,28 @@ def test_a_crash_loop_without_a_health_check_is_not_resolved_by_a_restart_of_the
     events = (3, "failing_starts", FOREVER, "late"), (restart_at, "engine_outage", 20, "restart")
     result = outcome(single(COMPOSE, Shape("worker", probed_by=""), *events))
     assert len(result.pages) == 1
+
+
+def test_a_restart_by_hand_during_a_migration_starts_no_second_database():
+    result = outcome(single(COMPOSE, DB, (3, "release", 0, "migrates"), (41, "stop", 1)))
+    assert result.serving == ["migrates"]
+
+
+@pytest.mark.parametrize("by_hand", [False, True])
+def test_the_snapshot_of_the_stable_revision_is_restored_after_a_failed_fix(by_hand):
+    events = (3, "release", "web", 0, "late"), (400, "release", "web", 0, "late" if by_hand else "crash")
+    events += ((800, "vote", "web", 0, "reject"), (820, "rollback", "web")) * by_hand
+    events += (900, "vote", "web", 0, "grant"), (901, "vote", "queue", 0, "grant")
+    with SimulatedWorld(story := application(*events, snapshot=True)) as world:
+        history = History(story, world.start())
+        assert history.play() == [], history.oracle.trace()
+        builds = [run.build.number for name in ("web", "queue") for run in world.runs(name)]
+        assert builds == [1, 1], history.oracle.trace()
+        [rollback] = world.get("/actions?kind=rollback_service&target=web")["items"]
+        assert rollback["params"]["snapshot"] == world.get("/services/web/snapshots")["items"][-1]["id"]
+
+
+def test_the_fix_of_a_release_that_ran_without_being_ready_keeps_its_writes():
+    result = outcome(application((3, "release", "web", 0, "mute"), (400, "release", "web", 0, "good"), snapshot=True))
+    assert result.builds == [3]
+    assert not any("restored its data" in each["text"] for each in result.messages)

@@ -12,6 +12,7 @@ from tests.guarantees.story import (
     KINDS,
     generate,
     generate_application,
+    generate_fixes,
     generate_outages,
     generate_rare_passes,
     generate_releases,
@@ -112,6 +113,16 @@ def test_the_guarantees_hold_through_outages_of_a_database(seeds):
 def test_the_guarantees_hold_under_the_built_in_interval(seeds):
     for seed in seeds:
         check(generate_rare_passes(seed), f"--rare-passes {seed}")
+
+
+@pytest.mark.parametrize(
+    "seeds",
+    [pytest.param((5, 16), marks=pytest.mark.slow), pytest.param(range(30), marks=pytest.mark.deep)],
+    ids=str,
+)
+def test_the_guarantees_hold_through_failing_fixes(seeds):
+    for seed in seeds:
+        check(generate_fixes(seed), f"--fixes {seed}")
 
 
 def test_the_fixed_seeds_have_every_kind_of_event():

@@ -552,6 +552,7 @@ class ObservedService(Record, gc=False):
     warning: str = ""  # a problem that its status does not show
     image: RunningImage | None = None  # always reported for a service that follows a registry
     application: str = ""  # identifies its Compose project or Swarm stack
+    siblings: tuple[str, ...] = ()  # the selectors of the other workloads there that run its image
     job: bool = False  # it is meant to end
     released_with_other: bool = False  # the deploy of a service that awaits this job has brought its revision
     has_volume: bool = False  # its replicas can write to a volume or bind mount

@@ -2,6 +2,7 @@
 
 import json
 import signal
+from contextlib import suppress
 
 import pytest
 
@@ -273,3 +274,78 @@ def test_a_set_waits_until_each_of_its_images_has_the_version(world, rig, regist
     check(world)
     eventually(lambda: finished(world, "deploy_service") == ["succeeded"] * 2)
     assert [rig.version(f"shop-{name}-1") for name in services] == ["1.1.0"] * 2
+
+
+@pytest.mark.deep
+def test_no_job_runs_unasked_beside_a_worker_that_follows_nothing(world, shop):
+    shop.up(edit=lambda services: services["worker"].pop("labels"))
+    manage(world, hooks=True)
+    assert "leaves worker on the old image" in " ".join(world.run("doctor").out.split())
+    shop.push("2")
+    assert ("leaves worker on the old image" in str(shop.approval()), shop.log()) == (True, [])
+
+
+@pytest.mark.deep
+def test_volumes_from_is_no_change_of_the_files(world, shop):
+    shop.up(job=False, volumes=[], volumes_from=["db"])
+    manage(world, hooks=True)
+    shop.push("2")
+    assert (shop.ended(2), world.ask("/approvals")["items"]) == (["succeeded"] * 2, [])
+
+
+@pytest.mark.deep
+def test_a_database_outside_every_volume_holds_the_update(world, rig, shop):
+    shop.up(job=False)
+    rig.docker("exec", "shop-web-1", "touch", "/notes.db")
+    manage(world, hooks=True)
+    shop.push("2")
+    wait_for(lambda: "/notes.db is in no volume" in str(world.ask("/updates")), lambda: world.run("updates").out)
+    assert (shop.log(), world.run("rollout", "promote", "shop-web").code) == ([], 0)
+    assert shop.ended(2) == ["succeeded"] * 2
+
+
+def slow_update(world, shop, **web):
+    health = {"test": "test $$VERSION = 1 || test -e /data/go", "interval": "500ms", "start_period": "10m"}
+    shop.up(job=False, healthcheck=health, restart="always", **web)
+    manage(world, hooks=True)
+    shop.push("2")
+    wait_for(lambda: "web 2" in shop.log(), lambda: world.run("updates").out)
+
+
+@pytest.mark.parametrize("network", ["bridge", pytest.param("none", marks=pytest.mark.deep)])
+def test_compose_restart_during_an_update_does_not_start_the_old_container(world, rig, shop, network):
+    slow_update(world, shop, network_mode=network)
+    with pytest.raises(AssertionError, match="locked-by-fleetwarden"):
+        shop.compose("restart", "web")
+    shop.in_db("touch /data/go")
+    shop.ended(2)
+    eventually(lambda: rig.inspect(".State.Health.Status", "shop-web-1") == ["healthy"])
+    assert (rig.version("shop-web-1"), "web 1" in shop.log()) == ("2", False)
+
+
+@pytest.mark.deep
+def test_a_service_serves_again_after_compose_up_during_its_update(world, rig, shop):
+    slow_update(world, shop)
+    with suppress(AssertionError):  # the old container may still be locked
+        shop.compose("up", "-d", "web")
+    shop.in_db("touch /data/go")
+    shop.ended(2)
+    eventually(lambda: rig.docker("ps", "--quiet", "--filter=name=shop-web", "--filter=health=healthy"))
+
+
+@pytest.mark.deep
+def test_an_update_to_another_tag_names_its_file_and_pages_when_that_undoes_it(world, shop):
+    def notices(severity):
+        return str([each for each in world.ask("/journal?kind=notice")["items"] if each["severity"] == severity])
+
+    shop.images.push("shop", "1.0.0", "1")
+    name = shop.images.shop.removesuffix(":latest")
+    shop.up(job=False, image=f"{name}:1.0.0", labels={"fleetwarden.follow": "minor"})
+    manage(world, hooks=True)
+    shop.images.push("shop", "1.1.0", "2")
+    check(world)
+    assert shop.ended(1) == ["succeeded"]
+    assert f"put {name}:1.1.0 into {shop.file}" in notices("info")
+    await_states(world, "current")
+    shop.compose("up", "-d")
+    wait_for(lambda: "may fail on migrated data" in notices("critical"), lambda: notices("warning"))

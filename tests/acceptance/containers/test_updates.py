@@ -134,7 +134,8 @@ def test_old_updates_are_removed_except_the_rollback_target(world, rig, registry
 
     eventually(lambda: f"remove the image {registry.shop}:1.1.0" in str(recorded()))
     assert f"move the tag {registry.shop}:1.3.0" in str(recorded())
-    assert {world.ask(f"/decisions/{each['detail']['decision']}")["kind"] for each in recorded()} == {"deploy_service"}
+    decisions = {each["detail"]["decision"] for each in recorded()} - {"no rollback needs it"}  # a kept tag's expiry
+    assert {world.ask(f"/decisions/{each}")["kind"] for each in decisions} == {"deploy_service"}
     assert world.run("rollback", "shop-web", "--reason", "test").code == 0
     await_states(world, "held")
     assert rig.version("shop-web-1") == "1.2.0"

@@ -20,6 +20,7 @@ class Container:
         self.service = self.config["Labels"][f"{LABEL}service"]
         self.state, self.process, self.health = "created", None, None
         self.error, self.stopped = "", False  # of its last start; by a request, which suspends its restart policy
+        self.missing_networks = {}
         self.lacked_dependency = False  # in its last run that ended, whose output is still in its log
         self.created_at, self.finished_at, self.restarts, self.delay_s = engine.now(), 0, 0, 0
 
@@ -37,6 +38,7 @@ class Container:
 
     def start(self, *, by_policy=False, by_hand=False):
         self.stopped, self.error = False, "driver failed: port is already allocated" * ("failed_start" in self.faults)
+        self.error = next((f"network {name} not found" for name in self.missing_networks), self.error)
         if self.error:
             self.state = "created" if self.process is None else "exited"
             return
@@ -121,7 +123,8 @@ class Container:
     @property
     def networks(self):
         address = self.address if self.state in ("running", "paused") and "lost_address" not in self.faults else ""
-        return {"Networks": {"shop_default": {"IPAddress": address, "NetworkID": "1", "Aliases": None}}}
+        own = {"shop_default": {"IPAddress": address, "NetworkID": "1", "Aliases": None}}
+        return {"Networks": own | self.missing_networks}
 
     def listed(self):
         return {
@@ -308,6 +311,18 @@ class Compose(Engine):
         return {"Name": name}
 
     get_volumes = get_networks
+
+    def post_networks_connect(self, name, body, _query):
+        if (container := self._named(body["Container"])).state != "exited":
+            raise refusal(404, f"network {name} not found")
+        container.missing_networks[name] = {"IPAddress": ""}
+
+    def post_networks_disconnect(self, name, body, _query):
+        if self._named(body["Container"]).missing_networks.pop(name, None) is None:
+            raise refusal(500, f"it is not connected to the network {name}")
+
+    def get_containers_changes(self, *_):
+        return []
 
     def get_containers_json(self, name, *_):
         return self._named(name).inspected() if name else [each.listed() for each in self.containers]

@@ -20,10 +20,12 @@ from fleetwarden.controllers.admission.context import PolicyInputs
 from fleetwarden.controllers.admission.gate import Admission, AdmissionResult, Gate
 from fleetwarden.controllers.observation.collector import ObservationCollector
 from fleetwarden.controllers.reconciler.controller import request_for
+from fleetwarden.controllers.state.applications import application_to_roll_back
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.overrides import describe_pin
 from fleetwarden.controllers.state.versions import restorable
 from fleetwarden.domain.actions import ACTUATED_KINDS, ActionDecision, ActionRequest, Kind, OutboxRecord, Source
+from fleetwarden.domain.availability.judgement import is_healthy
 from fleetwarden.domain.errors import Conflict, Misconfigured, NotFound, Refused, Retryable
 from fleetwarden.domain.fleet import DesiredState, Mode, ObservedService, Service
 from fleetwarden.domain.identifiers import JsonValue
@@ -33,9 +35,12 @@ from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.reconciliation.impact import summary_of
 from fleetwarden.domain.reconciliation.planner import PlannedAction, facts, start_count
 from fleetwarden.domain.rollouts import revisions
-from fleetwarden.domain.rollouts.releases import History, Origin, running_revisions
+from fleetwarden.domain.rollouts.applications import with_application
+from fleetwarden.domain.rollouts.releases import APPROVAL, History, Origin, Release, running_revisions
 from fleetwarden.domain.rollouts.revisions import AS_BEFORE
 from fleetwarden.domain.rollouts.rollback import NoRollback, Outlook, Restorable, as_observed, checked, stable
+from fleetwarden.domain.rollouts.snapshots import writes_at_stake
+from fleetwarden.domain.rollouts.versions import SNAPSHOT
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.ports.system import IdSource
@@ -43,7 +48,8 @@ from fleetwarden.ports.updates import ImageRegistry
 
 __all__ = ["ProposalOperations"]
 
-COMPLETED = {Kind.START.value: ("replicas",), Kind.ROLLBACK.value: ("version", "definition")}  # computed defaults
+# The defaults that are computed.
+COMPLETED = {Kind.START.value: ("replicas",), Kind.ROLLBACK.value: ("version", "definition", SNAPSHOT)}
 
 # Where the rules of the implied kind are stricter, the caller is pointed to that kind.
 _OTHER_KIND: Mapping[tuple[str, str], str] = {
@@ -203,7 +209,8 @@ class ProposalOperations:
                 code="no_verified_version",
                 hint=f"name the version; fleetwarden versions {service.name} lists them",
             )
-        return target.params
+        copied = _copy_to_restore(history, seen)
+        return target.params if copied is None else {**target.params, SNAPSHOT: copied.snapshot}
 
     def _seen(self, service: Service) -> ObservedService:
         seen = self._observations.look_at(service)
@@ -258,6 +265,8 @@ class ProposalOperations:
         request = request_for(
             need, service, seen, key=key, source=Source.OPERATOR, by=caller.person, acting=self._acting
         )
+        if kind == Kind.ROLLBACK and SNAPSHOT in params:
+            request = self._store.read(lambda tx: _as_restore(tx, request, service, seen))
         request = caller.attribute(msgspec.structs.replace(request, holds=True, break_glass=break_glass))
         if (refusal := self._refusal(request, service)) is not None:
             raise Refused(f"nothing was proposed: {refusal}", code="not_served")
@@ -312,6 +321,26 @@ def _check(kind: str) -> None:
             f"{kind!r} is not a service action kind",
             hint=f"one of {', '.join(sorted(ACTUATED_KINDS))}",
         )
+
+
+def _copy_to_restore(history: History, seen: ObservedService) -> Release | None:
+    """The release with the snapshot of the stable revision, if the running release is failing."""
+    current = history.current
+    if current is None or current.verified or (current.failure is None and is_healthy(seen)):
+        return None
+    return copied if (copied := history.copied_before(current)).snapshot else None
+
+
+def _as_restore(tx: Tx, request: ActionRequest, service: Service, seen: ObservedService) -> ActionRequest:
+    """A failing release goes back as in its automatic rollback: with its application, and under one approval."""
+    history = as_observed(tx.releases.of(service.name), service, seen)
+    current, copied = history.current, _copy_to_restore(history, seen)
+    if current is None or copied is None or copied.snapshot != request.params[SNAPSHOT]:
+        return request
+    if current.application:
+        request = with_application(request, application_to_roll_back(tx, current))
+    facts = {**request.evidence.facts, APPROVAL: writes_at_stake(copied.stopped_at, seen.observed_at)}
+    return msgspec.structs.replace(request, evidence=msgspec.structs.replace(request.evidence, facts=facts))
 
 
 def _left_out(kind: str, params: Mapping[str, JsonValue], before: ActionRequest) -> Mapping[str, JsonValue]:

@@ -18,10 +18,12 @@ from fleetwarden.controllers.state.escalations import escalate_service
 from fleetwarden.controllers.state.watch_finish import end_watch
 from fleetwarden.controllers.state.watch_start import GRACE_S, follow_up_again, open_watch
 from fleetwarden.domain.actions import Kind, LeaseFence, Source
+from fleetwarden.domain.availability.allowance import may_hold_data
 from fleetwarden.domain.availability.judgement import has_failed, is_healthy
 from fleetwarden.domain.availability.outages import outage_among
 from fleetwarden.domain.fleet import Fleet, ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, Micros
+from fleetwarden.domain.images import same_tag, unpinned
 from fleetwarden.domain.lifecycles import ApprovalState, Phase
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.rollouts.progression import Running
@@ -44,7 +46,7 @@ class _Need(Enum):
     RECOVERY = auto()
     ONE_REVISION = auto()  # nothing will complete its rollout
     INCIDENT = auto()  # its failure has left a mixture, and a stop has ended the incident of that
-    ROLLBACK = auto()  # it has failed again, so that needs no approval any more
+    ROLLBACK = auto()  # it has failed again, so that needs no approval any more; or its fix has failed
 
 
 class ReleaseDetector:
@@ -98,9 +100,11 @@ class ReleaseDetector:
                 elif need is _Need.INCIDENT and release.failure is not None:
                     escalate_service(tx, service.name, "failed_watch", release.failure.text)
                 else:
-                    self._watch(tx, history, release, need, seen[service.name])
+                    watch = self._watch(tx, history, release, need, seen[service.name])
+                    if need is not _Need.ONE_REVISION and release.origin is Origin.EXTERNAL and not release.watch_seq:
+                        _announce(tx, history, release, watch, service, seen[service.name])
 
-    def _watch(self, tx: Tx, history: History, release: Release, need: _Need, observed: ObservedService) -> None:
+    def _watch(self, tx: Tx, history: History, release: Release, need: _Need, observed: ObservedService) -> DeployWatch:
         earlier = tx.watches.these([release.watch_seq]).get(release.watch_seq) if release.watch_seq else None
         replaced = (each for each in history.before(release) if each.phase is not Phase.ROLLED_BACK)
         previous = next((each.revision.version for each in replaced), "")
@@ -130,8 +134,7 @@ class ReleaseDetector:
         if need is _Need.ONE_REVISION:
             reason = "its rollout ended halfway, and left the replicas on different revisions"
             end_watch(tx, watch, WatchVerdict(status=WatchStatus.FAILED, reason=reason, cause=FailureCause.HALTED))
-        elif release.origin is Origin.EXTERNAL and release.watch_seq is None:
-            _announce(tx, history, release, watch, observed)
+        return watch
 
 
 def _need(
@@ -146,6 +149,8 @@ def _need(
         again = any(each.restarts > 1 for each in observed.instances) or tx.watches.running(service.name) is None
         if (release.relapsed or (again and has_failed(observed))) and not outage:
             return release, _Need.ROLLBACK
+    if _has_lost_rollback(tx, service.name, release):
+        return release, _Need.ROLLBACK
     if release.failure is not None and release.phase is Phase.FAILED and mixed and running.healthy:
         unreported = tx.now() > release.failure.at + REPORTED_WITHIN and not tx.faults.assigned([service.name])
         return (release, _Need.INCIDENT) if unreported else None
@@ -166,6 +171,11 @@ def _need(
     fails_alone = has_failed(observed) and (observed.ready or not mixed)
     visible = (is_healthy(observed) or fails_alone) and not outage
     return (release, _Need.VERDICT) if new or visible else None
+
+
+def _has_lost_rollback(tx: Tx, name: str, release: Release) -> bool:
+    due = release.rollback_due and release.phase is Phase.FAILED and not (release.accepted or release.undecided)
+    return due and not tx.approvals.open_of(name, Kind.ROLLBACK)
 
 
 def _propose_again(tx: Tx, release: Release) -> None:
@@ -191,18 +201,28 @@ def _is_abandoned(tx: Tx, release: Release, service: Service) -> bool:
     return bool(not deploys or rejected or service.quarantined or service.rolled_back)
 
 
-def _announce(tx: Tx, history: History, release: Release, watch: DeployWatch, observed: ObservedService) -> None:
+def _announce(
+    tx: Tx, history: History, release: Release, watch: DeployWatch, service: Service, observed: ObservedService
+) -> None:
     name, earlier = history.service, history.before(release)
     old, new = watch.from_version, watch.version
     change = "a changed image or configuration" if old == new else f"{new} in place of {old}"
     own = earlier and earlier[0].action_seq is not None
     undoes = own and any(each.revision == release.revision and (each.ready_at or each.failure) for each in earlier)
-    consequence = "; that undoes the plane's last change, so update the file that it came from" if undoes else ""
+    consequence = ". That undoes the plane's last change, so update the file that it came from" if undoes else ""
+    severity = "warning" if undoes else "info"
+    update = undoes and earlier[0].origin is Origin.FOLLOW and earlier[0].failure is None and not same_tag(old, new)
+    if update and may_hold_data(service, observed, needs_volume=earlier[0].migrated or bool(service.depends_on)):
+        severity = "critical"
+        consequence = (
+            ". That undoes its update, so it may fail on migrated data although it looks healthy."
+            f" Unless that was meant, put {unpinned(old)} into its file, and apply that again"
+        )
     tx.journal.write(
         topic="notice",
         actor=observed.version_writer or "another tool",
         subject=name,
-        severity="warning" if undoes else "info",
+        severity=severity,
         summary=f"{name} was released outside fleetwarden with {change}, and is watched{consequence} ({watch.id})",
         detail={**NoticeKind.ROLLOUT.detail(), "watch": watch.id},
     )

@@ -28,7 +28,7 @@ from fleetwarden.controllers.execution.batching import ROW_WAIT_S
 from fleetwarden.controllers.execution.settlement import end_rollout
 from fleetwarden.controllers.observation.capture import keep
 from fleetwarden.controllers.state import releases
-from fleetwarden.controllers.state.applications import call_others_back
+from fleetwarden.controllers.state.applications import call_others_back, needed_snapshots
 from fleetwarden.controllers.state.capacity import competes
 from fleetwarden.controllers.state.intent_chain import report_inconsistency
 from fleetwarden.controllers.state.intents import end_blocked
@@ -38,6 +38,7 @@ from fleetwarden.controllers.state.watch_start import retry_follow_up
 from fleetwarden.domain.actions import (
     ActionApproval,
     ActionRequest,
+    Kind,
     LeaseFence,
     OutboxRecord,
     Verdict,
@@ -202,7 +203,9 @@ def _fence(
     releases.action_began(tx, started)
     call_others_back(tx, request)
     if plan.stepped:
-        rollout = steps.begun(request, returns=_returns(tx, request, candidate.service))
+        copies = request.kind == Kind.DEPLOY and candidate.service is not None and candidate.service.rollout.snapshot
+        spared = needed_snapshots(tx, request) if copies else ()
+        rollout = steps.begun(request, returns=_returns(tx, request, candidate.service), spared=spared)
         started = tx.outbox.roll(msgspec.structs.replace(started, rollout=rollout, idle=True))
     for implied, basis in ruling.implied:
         charge(tx, implied, basis, f"{record.id} ({request.kind}) has that effect", action=record.seq)

@@ -11,7 +11,7 @@ from fleetwarden.domain.images import abbreviated, digest_in
 from fleetwarden.domain.policy.approvers import needed_for
 from fleetwarden.domain.policy.difference import restated
 from fleetwarden.domain.policy.engine import Ruling
-from fleetwarden.domain.rollout_state import Halt, Rollout
+from fleetwarden.domain.rollout_state import Halt, Rollout, Verb
 from fleetwarden.domain.rollouts import steps, versions
 from fleetwarden.domain.rollouts.members import Others
 from fleetwarden.domain.rollouts.versions import FORBIDDEN, INCOMPLETE, MEMBER_FAILED, SUPERSEDED
@@ -72,7 +72,9 @@ def forbids_rollback(context: PolicyContext, record: OutboxRecord) -> bool:
 def _with_others(tx: Tx, record: OutboxRecord, rollout: Rollout, others: Others) -> Halt | None:
     """Why its application does not go on, if it does not."""
     if (rollout.stopped or others.stopped) and (rollout.replaced or others.served):  # only a rollback undoes that
-        return None
+        joined = others.stranded and rollout.release and Verb.START in rollout.done_at
+        reason = f"the update of {others.stranded}, which it moves with, has ended before it was ready"
+        return Halt(code=MEMBER_FAILED, reason=reason) if joined else None
     if others.failed:
         reason = f"the update of {others.failed}, which it moves with, has failed"
         return Halt(code=MEMBER_FAILED if rollout.replacing else SUPERSEDED, reason=reason)

@@ -240,7 +240,8 @@ class RolloutController:
         )
         if self._closing and not rollout.replica:
             situation = replace(situation, held=held or "the plane is stopping")
-        if rollout.halt != judged.halt and turn.service.desired is DesiredState.RUNNING:
+        stays = rollout.stopped and others.served  # its new copy, whatever halts it
+        if rollout.halt != judged.halt and turn.service.desired is DesiredState.RUNNING and not stays:
             waiting, step = steps.next_step(record.request.kind, judged, turn.view, situation)
             if waiting.protected and step is None:  # the halt would stop its new copy, so it follows that start
                 return waiting

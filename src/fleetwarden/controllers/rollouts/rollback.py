@@ -6,7 +6,6 @@ nothing to roll back to, or policy denies it, only a notification is sent.
 
 from __future__ import annotations
 
-import math
 from collections.abc import Callable
 
 from msgspec.structs import replace
@@ -22,7 +21,7 @@ from fleetwarden.controllers.observation.capture import CaptureCollector
 from fleetwarden.controllers.observation.collector import ObservationCollector
 from fleetwarden.controllers.reconciler.controller import request_for
 from fleetwarden.controllers.runtime.worker import Step
-from fleetwarden.controllers.state.applications import parts_of, record_of
+from fleetwarden.controllers.state.applications import application_to_roll_back, parts_of
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.versions import remedy_of
 from fleetwarden.controllers.state.watch_finish import FollowUpResult, describe_failure
@@ -33,17 +32,18 @@ from fleetwarden.domain.blocks import Block
 from fleetwarden.domain.contract.lifecycle import IntentOperation, SignalSummaryRef
 from fleetwarden.domain.contract.records import RollbackPolicy
 from fleetwarden.domain.fleet import InstanceStatus, Mode, ObservedInstance, ObservedService, Service
-from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, digest, rfc3339, seconds
+from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, digest, seconds
 from fleetwarden.domain.incidents.wording import listed, prose
 from fleetwarden.domain.lifecycles import OPEN_APPROVALS
 from fleetwarden.domain.reconciliation.impact import with_impact
 from fleetwarden.domain.reconciliation.planner import PlannedAction
 from fleetwarden.domain.redaction import split_output
-from fleetwarden.domain.rollouts.applications import Application, Member, application_of, with_application
+from fleetwarden.domain.rollouts.applications import with_application
 from fleetwarden.domain.rollouts.database_errors import DATABASE_UNAVAILABLE, shows_database_outage
 from fleetwarden.domain.rollouts.progression import ATTEMPTS_MAX
 from fleetwarden.domain.rollouts.releases import APPROVAL, FailureCause, History, Origin, Release
 from fleetwarden.domain.rollouts.rollback import NoRollback, Outlook, Target, crashed_once
+from fleetwarden.domain.rollouts.snapshots import writes_at_stake
 from fleetwarden.domain.rollouts.versions import DATA_STAYS, SNAPSHOT
 from fleetwarden.domain.rollouts.watch import DeployWatch, OnFail
 from fleetwarden.ports.configuration import ConfigurationSource
@@ -137,8 +137,9 @@ class WatchFollowUp:
         reason = f"version {watch.version or 'unversioned'} {how} ({cause}), and {target.reason}"
         if release.cause is not FailureCause.TOGETHER and (others := [*filter(service.name.__ne__, release.members)]):
             reason = prose(reason, f"it takes back {listed(others)} too")
-        has_data = has_data and not release.stopped_at  # that it leaves as it is
-        params = {**target.params, **({SNAPSHOT: release.snapshot} if release.snapshot else {})}
+        copied = history.copied_before(release)
+        has_data = has_data and not copied.stopped_at  # that it leaves as it is
+        params = {**target.params, **({SNAPSHOT: copied.snapshot} if copied.snapshot else {})}
         need = PlannedAction(kind=Kind.ROLLBACK, params=params, reason=prose(reason, DATA_STAYS * has_data))
         request = request_for(
             need,
@@ -151,7 +152,7 @@ class WatchFollowUp:
         )
         why, provisional = _needs_approval(history, release, service, seen, has_data=has_data), False
         if release.application:
-            request = with_application(request, self._store.read(lambda tx: _application(tx, release)))
+            request = with_application(request, self._store.read(lambda tx: application_to_roll_back(tx, release)))
             request = with_impact(request, service, seen)
             why = why or self._store.read(lambda tx: _went_first(tx, release, seen, has_data=has_data))
         if has_data and not why and shows_database_outage(self._captures.lines_of(service, _running(release, seen))):
@@ -346,10 +347,8 @@ def _needs_approval(
     history: History, release: Release, service: Service, seen: ObservedService, *, has_data: bool
 ) -> str:
     """Why its rollback requires approval whatever its tier, or ""."""
-    if release.stopped_at:
-        minutes = math.ceil(seconds(seen.observed_at - release.stopped_at) / 60)
-        since = f"{rfc3339(release.stopped_at)}, {minutes} min before this request"
-        return f"it restores the snapshot of {since}, and sets aside every write since"
+    if stopped_at := history.copied_before(release).stopped_at:
+        return writes_at_stake(stopped_at, seen.observed_at)
     if _protected(release, seen):
         return "a new replica has never been ready, and may still be migrating its data"
     if release.cause is FailureCause.DEPENDANT:
@@ -364,14 +363,6 @@ def _needs_approval(
         return "another tool has applied this failed revision again"
     owned = "another tool made the release, and may own it (see rollout.roll_back_external)"
     return "" if service.rollout.roll_back_external else owned
-
-
-def _application(tx: Tx, release: Release) -> Application:
-    """That of its deploy, without the versions."""
-    record = record_of(tx, release)
-    if record is None or (deployed := application_of(record.request)) is None:
-        return Application(id=release.application, members=tuple(Member(name=name) for name in release.members))
-    return replace(deployed, members=tuple(replace(each, version="", unconfirmed="") for each in deployed.members))
 
 
 def _went_first(tx: Tx, release: Release, seen: ObservedService, *, has_data: bool) -> str:

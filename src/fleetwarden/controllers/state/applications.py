@@ -4,20 +4,32 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
 
+from msgspec.structs import replace
+
 from fleetwarden.controllers.state import releases
 from fleetwarden.controllers.state.watch_finish import end_watch
 from fleetwarden.controllers.state.watch_start import open_watch, step_of
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, OutboxRecord, Source
 from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.lifecycles import Phase
-from fleetwarden.domain.rollouts.applications import application_of
+from fleetwarden.domain.rollouts.applications import Application, Member, application_of
 from fleetwarden.domain.rollouts.members import Others, Progress, others_of, split_from
 from fleetwarden.domain.rollouts.releases import FailureCause, History, Release
 from fleetwarden.domain.rollouts.watch import OnFail, WatchStatus, WatchVerdict
 from fleetwarden.ports.stores import Tx
 from fleetwarden.ports.watches import WatchDraft
 
-__all__ = ["call_others_back", "covering_approval", "others", "parts_of", "record_of", "split_of", "take_back_others"]
+__all__ = [
+    "application_to_roll_back",
+    "call_others_back",
+    "covering_approval",
+    "needed_snapshots",
+    "others",
+    "parts_of",
+    "record_of",
+    "split_of",
+    "take_back_others",
+]
 
 
 def parts_of(tx: Tx, application: str, names: Sequence[str], *, rollback: bool = False) -> dict[str, Release]:
@@ -36,6 +48,24 @@ def record_of(tx: Tx, release: Release | None) -> OutboxRecord | None:
         return None if release is None or release.action_seq is None else tx.outbox.get(release.action_seq)
     except NotFound:
         return None
+
+
+def application_to_roll_back(tx: Tx, release: Release) -> Application:
+    """That of its deploy, without the versions."""
+    record = record_of(tx, release)
+    if record is None or (deployed := application_of(record.request)) is None:
+        return Application(id=release.application, members=tuple(Member(name=name) for name in release.members))
+    return replace(deployed, members=tuple(replace(each, version="", unconfirmed="") for each in deployed.members))
+
+
+def needed_snapshots(tx: Tx, request: ActionRequest) -> tuple[str, ...]:
+    """Those of its service that take a member back to its last good release. Its own release has just begun."""
+    application = application_of(request)
+    histories = tx.releases.these([request.target] if application is None else list(application.names))
+    left = (each.copied_before(last) for each in histories.values() if (last := each.rolling or each.current))
+    marks = {each.application or each.snapshot for each in left if not each.is_good}
+    own = histories[request.target].releases if request.target in histories else ()
+    return tuple(each.snapshot for each in own if each.snapshot and (each.application or each.snapshot) in marks)
 
 
 def others(tx: Tx, request: ActionRequest) -> Others:

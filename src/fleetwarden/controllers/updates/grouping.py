@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 
 from msgspec.structs import replace
 
@@ -12,15 +12,16 @@ from fleetwarden.controllers.updates.candidate import Candidate
 from fleetwarden.domain.actions import ActionRequest
 from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.identifiers import SECOND, Micros
+from fleetwarden.domain.incidents.wording import prose
 from fleetwarden.domain.reconciliation.planner import identity
 from fleetwarden.domain.rollouts.applications import Application, Member, application_of, in_order
 from fleetwarden.domain.rollouts.releases import APPROVAL
 from fleetwarden.domain.rollouts.versions import JOB_IMAGES
 from fleetwarden.domain.updates.model import UpdateState
-from fleetwarden.domain.updates.sets import lagging, target_of
+from fleetwarden.domain.updates.sets import lagging, left_behind, target_of
 from fleetwarden.ports.stores import Tx
 
-__all__ = ["application_for", "grouped", "waits_for_set", "with_jobs"]
+__all__ = ["application_for", "grouped", "waits_for_set", "with_jobs", "with_unfollowed"]
 
 SET_PATIENCE: Micros = 86_400 * SECOND  # then people are notified
 
@@ -60,6 +61,18 @@ def with_jobs(request: ActionRequest, member: Candidate) -> ActionRequest:
         runs = f"it runs its job {member.jobs[0].name} (to do that unasked, set rollout.jobs: run)"
         facts[APPROVAL] = "; and ".join(filter(None, (runs, facts.get("unconfirmed"))))
     return replace(request, evidence=replace(request.evidence, facts=facts))
+
+
+def with_unfollowed(request: ActionRequest, member: Candidate, followed: Collection[str]) -> ActionRequest:
+    """Name the workloads that share an image of its application and stay behind. No job runs unasked beside them."""
+    group = [each.follower for each in member.group or (member,)]
+    if not (behind := sorted({name for each in group for name in each.observed.siblings}.difference(followed))):
+        return request
+    if not any(each.service.rollout.runs_jobs for each in group):
+        return replace(request, reason=prose(request.reason, left_behind(behind)))
+    known = request.evidence.facts
+    why = "; and ".join(filter(None, (left_behind(behind), known.get(APPROVAL) or known.get("unconfirmed"))))
+    return replace(request, evidence=replace(request.evidence, facts={**known, APPROVAL: why}))
 
 
 def application_for(members: Sequence[Candidate], fleet: Fleet, key: str) -> Application | None:

@@ -12,7 +12,7 @@ from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.images import digest_in, same_tag
 from fleetwarden.domain.lifecycles import ApprovalState, Phase
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.rollouts.releases import FailureCause, History, Release, running_revisions
+from fleetwarden.domain.rollouts.releases import APPROVAL, FailureCause, History, Release, running_revisions
 from fleetwarden.domain.rollouts.versions import (
     BACKUP_FAILED,
     BACKUP_LATER,
@@ -81,7 +81,8 @@ def attempt_of(tx: Tx, follower: Follower, digests: Collection[str], requested_a
     for approval in tx.approvals.open_of(name, Kind.DEPLOY):
         if _names(approval, digests):
             if approval.status is ApprovalState.PENDING:
-                why = approval.request.evidence.facts.get("unconfirmed")
+                facts = approval.request.evidence.facts
+                why = facts.get(APPROVAL) or facts.get("unconfirmed")
                 reason = f"it requires approval: {why}" if why else "it requires approval"
                 return Attempt(stage=Stage.APPROVAL, reason=reason, approval=approval.id)
             return Attempt(stage=Stage.IN_PROGRESS, reason="it is approved", approval=approval.id)

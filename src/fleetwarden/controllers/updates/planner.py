@@ -20,7 +20,7 @@ from fleetwarden.controllers.reconciler.backoff import ProposalFilter
 from fleetwarden.controllers.state import applications
 from fleetwarden.controllers.state.image_verdicts import quarantined_digests
 from fleetwarden.controllers.updates.candidate import RETRIED, Candidate
-from fleetwarden.controllers.updates.grouping import application_for, grouped, waits_for_set, with_jobs
+from fleetwarden.controllers.updates.grouping import application_for, grouped, waits_for_set, with_jobs, with_unfollowed
 from fleetwarden.controllers.updates.history import Attempt, Stage, attempt_of, change_in_progress, release_of_tag
 from fleetwarden.domain import rollout_state
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, Source, Verdict
@@ -33,6 +33,7 @@ from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.images import digest_in
 from fleetwarden.domain.incidents.model import Fault
 from fleetwarden.domain.lifecycles import OPEN_RECORDS, ApprovalState, Phase
+from fleetwarden.domain.reconciliation.planner import identity
 from fleetwarden.domain.redaction import split_output
 from fleetwarden.domain.rollouts.applications import Application, Member, application_of, with_application
 from fleetwarden.domain.rollouts.releases import Origin
@@ -229,6 +230,7 @@ class UpdatePlanner:
 
     def _request(self, member: Candidate, application: Application | None) -> ActionRequest:
         request = with_jobs(self._request_of(member.follower, member.update), member)
+        request = with_unfollowed(request, member, self._followed)
         return request if application is None else with_application(request, application)
 
     def _waits_for_others(self, members: Sequence[Candidate]) -> bool:
@@ -292,6 +294,12 @@ class UpdatePlanner:
         if fault is None or fault.waits_for or observed.ready or starts or not has_failed(observed):
             return False
         return observed.observed_at > fault.since + REPAIRS_FIRST
+
+    @cached_property
+    def _followed(self) -> set[str]:
+        """The selectors of the workloads that take updates."""
+        services = (self._fleet.services[name] for name in self._fleet.index.followers)
+        return {str(identity(each).get("selector")) for each in services if each.follow and not each.follow.notify_only}
 
     @cached_property
     def _faults(self) -> Mapping[str, Fault]:

@@ -653,6 +653,8 @@ def _way_out(situation: Situation, current: str) -> list[NextStep]:
         return [remedies.inspect(name, f"It cannot be rolled back: {clipped(remedy.reason, TEXT_MAX)}")]
     stopped = situation.observed is not None and situation.observed.presence is Presence.STOPPED_BY_OTHER
     stuck = not stopped and (remedy is None or remedy.outlook is Outlook.ESCALATE)
+    if stuck and situation.service.rollout.snapshot is not None:
+        return [remedies.restore_snapshot(name)]
     return [remedies.inspect(name, "There is no good version to roll back to: deploy a fix")] * stuck
 
 

@@ -185,7 +185,7 @@ def _steps(group: Group, leading: Sequence[Fault]) -> tuple[NextStep, ...]:
     if not leading:
         return tuple(steps or next((fault.steps for fault in group.faults if fault.steps), ()))
     firsts = [fault.steps[0] for fault in leading if fault.steps]
-    approvals = [step for step in firsts if step.action is Remedy.APPROVE]
+    approvals = list({step.ref for step in firsts if step.action is Remedy.APPROVE})
     if approvals[1:]:
         steps.append(remedies.approve_all(len(approvals)))
         firsts = [step for step in firsts if step.action is not Remedy.APPROVE]

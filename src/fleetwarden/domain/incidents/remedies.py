@@ -25,6 +25,7 @@ __all__ = [
     "restart",
     "restore_by_hand",
     "restore_rest",
+    "restore_snapshot",
     "reunite",
     "roll_back",
     "unblock",
@@ -130,6 +131,11 @@ def unblock(service: str) -> NextStep:
 
 def restore_by_hand(service: str) -> NextStep:
     return replace(restore_rest(service), label="Or restore the data by hand, and let it start")
+
+
+def restore_snapshot(service: str) -> NextStep:
+    step = inspect(service, "Deploy a fix, or restore the snapshot of a version that worked")
+    return replace(step, command=f"fleetwarden snapshots list {service}")
 
 
 def promote(service: str) -> NextStep:

@@ -54,6 +54,10 @@ class Progress(Record):
         return self.is_complete or (self.rollout is not None and any(self.rollout.replaced.values()))
 
     @property
+    def is_stranded(self) -> bool:
+        return self.rollout is not None and bool(self.rollout.halt and self.rollout.replaced) and not self.has_passed
+
+    @property
     def has_failed(self) -> bool:
         return self.release is not None and self.release.failure is not None and self.release.phase is not Phase.KEPT
 
@@ -69,6 +73,7 @@ class Others(Record):
     unproven: str = ""  # after a job, one whose health check has yet to pass for this one, which has none
     failed: str = ""  # the name of one
     cancelled: str = ""
+    stranded: str = ""  # one whose rollout has halted on new replicas, of which none has been ready
     absent: str = ""  # one that should have begun
 
 
@@ -115,6 +120,7 @@ def others_of(application: Application, name: str, progress: Mapping[str, Progre
         unproven=next((each.name for each, its in others.items() if each.name in beside and not its.has_passed), ""),
         failed=next((each.name for each, its in others.items() if its.has_failed), ""),
         cancelled=next(ended, "") or next(halting, ""),
+        stranded=next((each.name for each, its in others.items() if its.is_stranded), ""),
         stopped=stopped,
         served=served,
         absent=next((each.name for each, its in others.items() if each.stepped and its.release is None), ""),

@@ -113,6 +113,8 @@ def action_ended(
         return history
     reverted = record.rollout is not None and record.rollout.replacing and not (outcome and outcome.ok)
     history = replace(history, at=now, unrecovered=history.unrecovered or reverted or release.is_rollback)
+    if release.is_deploy and (reverted or watched) and record.rollout is not None and not record.rollout.replaced:
+        history = _each(history, _displaced)
     if outcome is None or not (watched or outcome.code == "partial"):
         if outcome is not None and reverted and release.in_outage:  # repeating it would only disturb its application
             failure = Failure(cause=FailureCause.ALREADY_DOWN, at=now, text=outcome.detail[:TEXT_MAX])
@@ -126,6 +128,7 @@ def action_ended(
     if (rollout := record.rollout) is not None:
         snapshot = str(rollout.evidence.get(versions.SNAPSHOT, ""))
         release = replace(release, migrated=bool(rollout.jobs), stopped_at=rollout.stopped_at, snapshot=snapshot)
+        release = replace(release, undone=not (outcome.ok or rollout.has_served))
         if release.migrated and not (outcome.ok or rollout.replaced) and (rollout.resumed or not rollout.stopped_at):
             release = replace(release, unrestored=versions.DATA_STAYS)
     if not watched:
@@ -138,6 +141,13 @@ def action_ended(
         history = _each(history, lambda other: replace(other, runs=False, due=False))
     history = _with(history, release)
     return replace(_closed(history), unconfirmed=release.number)
+
+
+def _displaced(release: Release) -> Release:
+    rollback = release.rollback if release.phase is Phase.FAILED and release.runs else None
+    return (
+        replace(release, rollback_due=True) if rollback and not (rollback.action_seq or rollback.refusal) else release
+    )
 
 
 def _withheld(history: History, rollback: Release) -> tuple[str, ...]:
@@ -312,7 +322,8 @@ def rollback_lost(history: History, watch: DeployWatch) -> History:
     if (release := history.of_watch(watch.seq)) is None or release.rollback is None:
         return history
     attempt = release.rollback.attempt + 1
-    return _with(history, replace(release, rollback=Rollback(key=_key(watch, attempt), attempt=attempt)))
+    rollback = Rollback(key=_key(watch, attempt), attempt=attempt)
+    return _with(history, replace(release, rollback=rollback, rollback_due=False))
 
 
 def rollback_accepted(history: History) -> History:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 from enum import StrEnum, auto
+from itertools import takewhile
 
 from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.fleet import ObservedService
@@ -108,6 +109,8 @@ class Release(Record, omit_defaults=True):
     migrated: bool = False  # a job has run before it
     stopped_at: Micros = 0  # for a snapshot of its application
     snapshot: str = ""  # the id of that, if it has the data
+    undone: bool = False  # its own rollout has taken back all that it had changed
+    rollback_due: bool = False  # a deploy has displaced its pending rollback, and was then undone
     in_outage: bool = False  # it is an update of a service that was down for another cause than a release
     verified: bool = False  # it has passed a whole watch with its checks
     left_alone: bool = False  # it had failed by itself when another member of its application went back
@@ -129,6 +132,10 @@ class Release(Record, omit_defaults=True):
         if failure is None or self.halted or self.phase is Phase.KEPT:
             return False
         return self.origin is not Origin.ROLLBACK or (self.ready_at or 0) <= failure.at  # it worked before
+
+    @property
+    def is_good(self) -> bool:
+        return not self.has_failed and (self.ready_at is not None or self.origin is Origin.FOUND)
 
     @property
     def is_open(self) -> bool:
@@ -232,6 +239,15 @@ class History(Record, omit_defaults=True):
         later = (each for each in self.releases if each.number > release.number and each.runs)
         judged = (each for each in later if each.watch_seq or each.origin is Origin.EXTERNAL)
         return next((each for each in judged if not (each.origin is Origin.ROLLBACK and each.partial)), None)
+
+    def copied_before(self, release: Release) -> Release:
+        """The release whose snapshot a rollback of this one restores, or else itself.
+
+        That is the first since the last good one, since a fix copies data that may already be migrated.
+        """
+        lasting = (each for each in self.before(release) if not each.undone)
+        bad = takewhile(lambda each: not each.is_good, lasting)
+        return [release, *(each for each in bad if each.stopped_at and each.is_deploy)][-1]
 
     def candidates(self) -> Iterator[Release]:
         """For each revision, the latest release that failed or was fully ready."""

@@ -5,14 +5,27 @@ The detail of its outcome lists every step. These have only the cause, and what 
 
 from __future__ import annotations
 
+import re
+from collections.abc import Sequence
+
 from fleetwarden.domain.actions import Outcome
-from fleetwarden.domain.incidents.wording import listed, prose
+from fleetwarden.domain.incidents.wording import clipped, listed, prose
 from fleetwarden.domain.redaction import LAST_OUTPUT, split_output
 from fleetwarden.domain.rollout_state import JobProgress, Rollout
 from fleetwarden.domain.rollouts.backup import EXECS
 from fleetwarden.domain.rollouts.versions import DATA_STAYS, SNAPSHOT
 
-__all__ = ["failure_cause", "failure_report", "success_report"]
+__all__ = ["BYTES_READ", "LINES_READ", "excerpt", "failure_cause", "failure_report", "success_report"]
+
+LINES_READ, BYTES_READ = 100, 20_000  # of a program's output, for its excerpt
+_ERROR = re.compile(r"(Error|Exception)\b|\b(ERROR|FATAL)\b|^(error|fatal|panic):")
+
+
+def excerpt(output: Sequence[str]) -> str:
+    """Three distinct lines: the last that names an error if there is one, and the last ones after it."""
+    lines = [*dict.fromkeys(clipped(each, 250) for each in reversed(output) if each.strip())][::-1]
+    error = max((at for at, line in enumerate(lines) if _ERROR.search(line)), default=None)
+    return " | ".join(lines[-3:] if error is None else [lines[error], *lines[error + 1 :][-2:]])
 
 
 def failure_cause(rollout: Rollout | None, outcome: Outcome) -> str:

@@ -1,7 +1,7 @@
 """The steps that copy a service's data before a release, and restore it. Pure.
 
     deploy:    check, stop every replica, copy, [jobs, replicas]
-    its halt:  stop every replica, restore, start the old ones      (until a new one has been ready)
+    its halt:  stop every replica, restore, start the old ones      (until a new one may have served)
     rollback:  check, stop every replica, restore, [replicas]
 
 Every task can be run again. A restore first copies the data that it replaces, and once begun it is completed whatever
@@ -10,11 +10,12 @@ else happens, so the plane starts nothing on half of it. If somebody else does, 
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping
 
 from msgspec.structs import replace
 
-from fleetwarden.domain.identifiers import SECOND, Micros, digest
+from fleetwarden.domain.identifiers import SECOND, Micros, digest, rfc3339, seconds
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollout_state import Halt, Rollout, Stage, Step, Task, Verb
 from fleetwarden.domain.rollouts.jobs import JobState
@@ -32,6 +33,7 @@ __all__ = [
     "restore_accepted",
     "snapshot_id",
     "with_writes",
+    "writes_at_stake",
 ]
 
 RETRY_AFTER: Micros = 15 * SECOND
@@ -90,6 +92,12 @@ def with_writes(rollout: Rollout, data: Data) -> Rollout:
         return rollout
     note = f"{data.started} was started after the copy, so its data is not restored unasked"
     return replace(rollout, resumed=True, notes=(*rollout.notes, note))
+
+
+def writes_at_stake(stopped_at: Micros, now: Micros) -> str:
+    """Why the restore of a snapshot requires approval."""
+    since = f"{rfc3339(stopped_at)}, {math.ceil(seconds(now - stopped_at) / 60)} min before this request"
+    return f"it restores the snapshot of {since}, and sets aside every write since"
 
 
 def restore_accepted(rollout: Rollout, why: str) -> Rollout:

@@ -88,6 +88,7 @@ class Copy(Record):
     unreachable: bool = False  # by its health check, as while it is paused
     returned: bool = False  # the platform has started it again since this rollout stopped it, as in a reboot
     crashes: int = 0  # after which the platform has restarted the awaited copy
+    ran_s: float = 0.0  # the longest known run of the awaited copy
 
 
 class Replica(Record):
@@ -143,8 +144,8 @@ def is_rolling(request: ActionRequest) -> bool:
     return request.kind in ROLLOUTS or (request.kind == Kind.RESTART and "replica" not in request.params)
 
 
-def begun(request: ActionRequest, *, returns: bool = False) -> Rollout:
-    return Rollout(release=request.kind == Kind.DEPLOY or releases_edit(request), returns=returns)
+def begun(request: ActionRequest, *, returns: bool = False, spared: tuple[str, ...] = ()) -> Rollout:
+    return Rollout(release=request.kind == Kind.DEPLOY or releases_edit(request), returns=returns, spared=spared)
 
 
 def halted(rollout: Rollout, code: str, reason: str) -> Rollout:
@@ -177,7 +178,7 @@ def next_step(kind: str, rollout: Rollout, view: View, situation: Situation) -> 
         situation = replace(situation, held="", unapproved="", outage="")
     pending = [each for each in view.replicas if _is_pending(rollout, each)]
     rollout = replace(rollout, total=len(view.replicas), updated=len(view.replicas) - len(pending))
-    rollout = rollout if view.data is None else with_writes(rollout, view.data)
+    rollout = rollout if view.data is None else _with_long_run(with_writes(rollout, view.data), view)
     if view.failure is not None:
         rollout = halted(rollout, view.failure.code, view.failure.reason)
     if kind != Kind.ROLLBACK and rollout.halt is None:  # there is nothing better to return to
@@ -197,6 +198,13 @@ def next_step(kind: str, rollout: Rollout, view: View, situation: Situation) -> 
     if not view.prepared:
         return rollout, Step(verb=Verb.PREPARE)
     return _next_replica(kind, rollout, pending, view, situation)
+
+
+def _with_long_run(rollout: Rollout, view: View) -> Rollout:
+    """A new copy that outlives the time for its start may take writes, as when only its health check is broken."""
+    limit_s = max(view.ready_within_s, OUTAGE_MIN / SECOND)
+    outlived = any(each.new is not None and each.new.ran_s > limit_s for each in view.replicas)
+    return replace(rollout, resumed=True) if outlived and rollout.stopped and not rollout.reverting else rollout
 
 
 def _continued(

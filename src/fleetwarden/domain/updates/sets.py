@@ -7,12 +7,13 @@ from collections.abc import Sequence
 from itertools import zip_longest
 
 from fleetwarden.domain.images import parse_reference
+from fleetwarden.domain.incidents.wording import listed
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.specs.follow import Track
 from fleetwarden.domain.updates.candidates import Follower
 from fleetwarden.domain.updates.model import Repository, Update
 
-__all__ = ["Target", "lagging", "target_of"]
+__all__ = ["Target", "lagging", "left_behind", "target_of"]
 
 _NUMBERS = re.compile(r"\d+(\.\d+)+|^v?\d+$")
 
@@ -45,3 +46,9 @@ def lagging(targets: Sequence[Target]) -> str:
         behind = (each for each in targets if any(a != b for a, b in zip_longest(each.version, newest, fillvalue=0)))
         return next((f"{each.service} has no version {version} yet" for each in behind), "")
     return next((f"{each.service} has no new image yet" for each in targets if not each.new), "")
+
+
+def left_behind(selectors: Sequence[str]) -> str:
+    """The risk of workloads that share a follower's image, and follow no registry themselves."""
+    names = listed([each.rpartition("/")[2] for each in selectors])
+    return f"an update leaves {names} on the old image, which may fail on migrated data (set follow there too)"

@@ -63,6 +63,8 @@ def action_of(fields: Mapping[str, str]) -> Action:
         params["version"] = fields["version"]
     if fields.get("definition") and kind in (Kind.RESTART, Kind.ROLLBACK):  # a version may have several revisions
         params["definition"] = fields["definition"]
+    if fields.get("snapshot") and kind == Kind.ROLLBACK:
+        params["snapshot"] = fields["snapshot"]
     if fields.get("replica") and kind == Kind.RESTART:
         params["replica"] = replica_param(fields["replica"])
     return {"kind": kind, "target": fields.get("target", "").strip(), "params": params}

@@ -9,11 +9,12 @@ from fleetwarden.adapters.substrates.docker import labels
 from fleetwarden.adapters.substrates.docker.actions import guards
 from fleetwarden.adapters.substrates.docker.actions.images import record_defaults
 from fleetwarden.adapters.substrates.docker.client.connection import DEFAULT_CONTEXT
+from fleetwarden.adapters.substrates.docker.data.awaited_jobs import siblings
 from fleetwarden.adapters.substrates.docker.observation.checks import missing_route
 from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.observation.secrets import container_variables, task_variables
 from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver
-from fleetwarden.adapters.substrates.docker.side_effects import unconfirmed
+from fleetwarden.adapters.substrates.docker.side_effects import outdated_file, unconfirmed
 from fleetwarden.adapters.substrates.docker.spec import spec_of
 from fleetwarden.adapters.substrates.docker.workloads.container import WITHHELD
 from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
@@ -21,6 +22,7 @@ from fleetwarden.adapters.substrates.docker.workloads.swarm import read_services
 from fleetwarden.domain.errors import FleetError, Refused
 from fleetwarden.domain.fleet import Mode, Service
 from fleetwarden.domain.redaction import withheld
+from fleetwarden.domain.updates.sets import left_behind
 from fleetwarden.ports.substrates import Advice
 
 __all__ = ["diagnose"]
@@ -77,8 +79,21 @@ def _swarm(endpoint: Endpoint, services: Sequence[Service]) -> Iterator[str]:
             yield Advice(f"{service.name}: it is restarted only on request: {found[spec.swarm].on_request_only}")
 
 
+def _deploy_risks(
+    endpoint: Endpoint, service: Service, replicas: Sequence[Replica], followed: set[str]
+) -> Iterator[str]:
+    record_defaults(endpoint, replicas, retry=True)
+    declared = endpoint.compose.declared(first := replicas[0].container)
+    if risk := unconfirmed(service, replicas, declared, endpoint):
+        yield f"a deploy requires approval: {risk}"
+    if service.follow and (behind := [each for each in siblings(first, endpoint) if each not in followed]):
+        yield left_behind(behind)
+    yield outdated_file(service, first, declared)
+
+
 def _containers(endpoint: Endpoint, services: Sequence[Service]) -> Iterator[str]:
     found = endpoint.replicas([spec_of(service).selector for service in services])
+    followed = {spec_of(service).selector for service in services if service.follow}
     for service in services:
         spec = spec_of(service)
         replicas = found[spec.selector]
@@ -89,10 +104,9 @@ def _containers(endpoint: Endpoint, services: Sequence[Service]) -> Iterator[str
                 guards.check_scalable(spec, replicas[0].container)
             routes = (missing_route(spec.health, each.container, each.container.address) for each in replicas[:1])
             yield from (f"{service.name}: {problem}" for problem in routes if problem)
-            for first in (each.container for each in replicas[:1] if service.version or service.follow):
-                record_defaults(endpoint, replicas, retry=True)
-                if risk := unconfirmed(service, replicas, endpoint.compose.declared(first), endpoint):
-                    yield Advice(f"{service.name}: a deploy requires approval: {risk}")
+            if replicas and (service.version or service.follow):
+                risks = filter(None, _deploy_risks(endpoint, service, replicas, followed))
+                yield from (Advice(f"{service.name}: {each}") for each in risks)
             if service.mode is Mode.LIVE:
                 guards.check_other_healer(endpoint, replicas)
         except Refused as error:

@@ -22,6 +22,7 @@ from fleetwarden.adapters.substrates.docker.actions.order import starts_first
 from fleetwarden.adapters.substrates.docker.actions.restore_points import HEALTHY_AGE_S, UNHEALTHY_AGE_S, RestorePoints
 from fleetwarden.adapters.substrates.docker.client.engine import Engine, EngineError
 from fleetwarden.adapters.substrates.docker.compose.compose_files import Declared
+from fleetwarden.adapters.substrates.docker.data.awaited_jobs import siblings
 from fleetwarden.adapters.substrates.docker.labels import COMPOSE, STACK
 from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.observation.evidence import Capture
@@ -200,6 +201,7 @@ class DockerFleetObserver:
                 project = replicas[0].container.labels.get(f"{COMPOSE}project", "")
                 observed = replace(observed, image=image_of_containers(endpoint, replicas))
                 observed = replace(observed, application=_application(spec, project))
+                observed = replace(observed, siblings=siblings(replicas[0].container, endpoint))
             containers, age_s = [each.container for each in replicas], _age_s(observed, services)
             points = self._restore_points[endpoint].of_containers(spec, containers, age_s)
             observed = replace(observed, restore_points=points)

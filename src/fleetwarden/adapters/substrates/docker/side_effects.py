@@ -16,10 +16,11 @@ from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.fleet import Service
+from fleetwarden.domain.images import same_tag, unpinned
 from fleetwarden.domain.rollouts.versions import BACKS_UP, DATA_STAYS
 from fleetwarden.domain.specs.follow import Track
 
-__all__ = ["side_effects", "unconfirmed"]
+__all__ = ["outdated_file", "side_effects", "unconfirmed"]
 
 _LOST = "files outside volumes are lost"
 _FOLLOWS = "a command, entrypoint, user or working directory that equals the old image's follows the new image"
@@ -81,6 +82,18 @@ def unconfirmed(service: Service, replicas: Sequence[Replica], declared: Declare
     )
     skipped = (unasked, other_job, skipped_backup(service, first))
     return "; and ".join(filter(None, (*skipped, _lost_in_clone(service, replicas, declared), kept)))
+
+
+def outdated_file(service: Service, container: Container, declared: Declared) -> str:
+    """The warning that `docker compose up` would undo an update to another tag, or ""."""
+    if (
+        not (service.follow and declared.image)
+        or spec_of(service).override_file
+        or same_tag(declared.image, container.version)
+    ):
+        return ""
+    files = ", ".join(files_of(container))
+    return f"to keep its update, put {unpinned(container.version)} into {files}, or docker compose up undoes it"
 
 
 def _jobs(container: Container, declared: Declared | None, endpoint: Endpoint) -> tuple[str, str]:

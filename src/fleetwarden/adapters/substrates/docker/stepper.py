@@ -9,6 +9,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from functools import lru_cache
 
 from msgspec.structs import replace
 
@@ -18,14 +19,15 @@ from fleetwarden.adapters.substrates.docker.actions.background import Background
 from fleetwarden.adapters.substrates.docker.actions.operation import NoResponse, Operation
 from fleetwarden.adapters.substrates.docker.actions.override_file import record_images
 from fleetwarden.adapters.substrates.docker.actions.self_target import check_not_self
-from fleetwarden.adapters.substrates.docker.client.engine import EngineError
+from fleetwarden.adapters.substrates.docker.client.engine import Engine, EngineError
 from fleetwarden.adapters.substrates.docker.data.backup import Backups
-from fleetwarden.adapters.substrates.docker.data.data_paths import moved_data
+from fleetwarden.adapters.substrates.docker.data.data_paths import data_in_layer, moved_data
 from fleetwarden.adapters.substrates.docker.data.jobs import Jobs
 from fleetwarden.adapters.substrates.docker.data.snapshots import Snapshots
 from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.observation.evidence import Capture
 from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver
+from fleetwarden.adapters.substrates.docker.side_effects import outdated_file
 from fleetwarden.adapters.substrates.docker.spec import spec_of
 from fleetwarden.adapters.substrates.docker.workloads.configuration import differences
 from fleetwarden.adapters.substrates.docker.workloads.container import Container, ExitCause
@@ -35,9 +37,11 @@ from fleetwarden.domain.actions import Kind, Outcome
 from fleetwarden.domain.availability.allowance import CRASHES_TOLERATED
 from fleetwarden.domain.availability.crash_loops import outlasts
 from fleetwarden.domain.errors import NotCalled, Refused, Retryable
+from fleetwarden.domain.identifiers import seconds
 from fleetwarden.domain.redaction import LAST_OUTPUT
 from fleetwarden.domain.rollout_state import SNAPSHOT_VERBS, Halt, Rollout, Step, Verb
 from fleetwarden.domain.rollouts.applications import application_of
+from fleetwarden.domain.rollouts.report import BYTES_READ, LINES_READ, excerpt
 from fleetwarden.domain.rollouts.revisions import DEFINITION
 from fleetwarden.domain.rollouts.steps import Copy, Life, Replica, View
 from fleetwarden.domain.rollouts.versions import NOT_UP, ROLLOUTS, SNAPSHOT, SUPERSEDED, UNRESTORED
@@ -85,6 +89,15 @@ class DockerStepper:
 
     def _steps(self, call: ActuationCall, rollout: Rollout) -> _Steps:
         return _Steps(self._observer.endpoint(spec_of(call.service)), self._background, call, rollout)
+
+
+@lru_cache(maxsize=256)
+def _data_in_layer(engine: Engine, container_id: str, _action: str) -> str:
+    """Read once for an action, since the engine compares every file. A proxy may deny it."""
+    with suppress(EngineError):
+        mounts = [each["Destination"] for each in engine.get(f"/containers/{container_id}/json")["Mounts"] or ()]
+        return data_in_layer(engine.get(f"/containers/{container_id}/changes") or (), mounts)
+    return ""
 
 
 class _Steps:
@@ -150,11 +163,14 @@ class _Steps:
 
     def _moved_data(self, old: Container, image_id: str) -> str:
         endpoint = self._endpoint
-        if not old.has_volume or old.image_id == image_id:
+        if old.image_id == image_id:
             return ""
+        lost = "" if self._call.service.rollout.reversible else _data_in_layer(endpoint.engine, old.id, self._key)
+        if not old.has_volume:
+            return lost
         config = config_of(endpoint.engine.find(f"/images/{image_id}/json"))
         defaults, declared = images.defaults(endpoint, old.image_id), endpoint.compose.declared(old)
-        return moved_data(old, defaults, declared, config)
+        return "; and ".join(filter(None, (moved_data(old, defaults, declared, config), lost)))
 
     def _with_latest_probes(self, found: Sequence[Found]) -> list[Found]:
         """They tell a failure of the release from an outage that is reaching all replicas."""
@@ -316,10 +332,14 @@ class _Steps:
     def _awaited(self, container: Container) -> Copy:
         if container.health != "healthy" and self._endpoint.probe([[container]], self._endpoint.clock.now()):
             container = self._endpoint.checks.applied_to(container)
-        copy = self._copy(container)
+        age, earlier_s = (
+            self._endpoint.clock.now() - container.started_at,
+            self._endpoint.replica(container).crashed_after_s,
+        )
+        ran = age if container.state in ("running", "paused") else container.run_length * bool(container.started_at)
+        copy = replace(self._copy(container), ran_s=max(seconds(ran), earlier_s or 0))
         if container.restart_count and container.alive:
-            age = self._endpoint.clock.now() - container.started_at
-            further = container.state == "running" and outlasts(age, self._endpoint.replica(container).crashed_after_s)
+            further = container.state == "running" and outlasts(age, earlier_s)
             copy = replace(copy, crashes=CRASHES_TOLERATED if further else container.restart_count)
         hooked = self._endpoint.state.history(container.id).hooked_key == self._key
         if container.state == "running" and not hooked and self._endpoint.compose.declared(container).post_start:
@@ -440,6 +460,8 @@ class _Steps:
             return
         if old is not None and not self._rollout.start_first:
             self._suspend_restarts(old)
+            if old.has_volume or self._endpoint.needs_volume(old):
+                self.operation.lock(old)
             recreate.rename(self.operation, old, labels.OLD)
             recreate.rename(self.operation, new, "")
         try:
@@ -467,6 +489,8 @@ class _Steps:
             self.operation.note(
                 f"{new.version} names another image, which a recreate would run; to prevent that: {command}"
             )
+        if self._kind == Kind.DEPLOY and self._rollout.halt is None:
+            self.operation.note(outdated_file(self._call.service, new, self._endpoint.compose.declared(new)))
         if self._spec.override_file and self._kind in ROLLOUTS:
             pinned = (
                 new.version if images.local_id(self._endpoint.engine, new.version) == new.image_id else new.image_id
@@ -485,13 +509,15 @@ class _Steps:
             recreate.resolve(self.operation, replica, replaced_next=next_one and replica.container.has_volume)
         elif old is not None and new is None:
             recreate.reinstate(self.operation, old)
+            if old.start_refused and not (old.alive or self._rollout.stopped):  # `compose up` has gone back to it
+                recreate.start(self.operation, old.id)
         elif old is not None and new is not None:
-            capture = Capture(self._endpoint, None, 3, 300)
-            lines = capture.tail(new)[0] if halt and halt.code == NOT_UP else ()
+            capture = Capture(self._endpoint, None, LINES_READ, BYTES_READ)
+            output = excerpt(capture.tail(new).lines) if halt and halt.code == NOT_UP else ""
             restart = (halt is None or halt.code != "target_changed") and not self._endpoint.replica(old, new).job
             recreate.revert(self.operation, old.id, new.id, restart=restart and not self._rollout.stopped)
             if self._rollout.stopped:  # it starts with the others, once the data is restored
                 self._endpoint.state.update(old.id, own_cause=ExitCause.INTERRUPTED)
-            self.operation.note((LAST_OUTPUT + " | ".join(lines).replace("\n", " ")) * bool(lines))
+            self.operation.note(output and LAST_OUTPUT + output)
             if halt is not None and not self._rollout.stopped:
                 self.operation.note(f"the old container of {replica.name} was {'kept' if old.alive else 'restored'}")

@@ -8,6 +8,7 @@ from collections.abc import Callable, Sequence
 
 from fleetwarden.adapters.substrates.docker.actions import images, order
 from fleetwarden.adapters.substrates.docker.client.engine import Engine, EngineError
+from fleetwarden.adapters.substrates.docker.compose.compose_files import Declared, may_declare_extras
 from fleetwarden.adapters.substrates.docker.labels import NUMBER, replica_name
 from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec, spec_of
@@ -56,9 +57,7 @@ def check_containers(request: ActionRequest, service: Service, endpoint: Endpoin
         container = replica.container
         if int(request.params.get("replicas", 0)) > len(replicas) and replica.leftover is None:
             check_scalable(spec, container)
-            if (declared := endpoint.compose.known(container)) is not None and declared.skips_start_hook:
-                reason = f"a new replica would miss its start hook, because {declared.problem}"
-                raise Refused(f"cannot scale {spec.selector}: {reason}; use docker compose up", code="not_scalable")
+            _check_start_hook(spec, container, endpoint.compose.known(container))
         if container.auto_remove and kind not in (Kind.RESTART, Kind.START):
             raise Refused(f"{replica.name} was run with --rm, so stopping it would delete it", code="unsupported")
     clones = kind in ROLLOUTS or int(request.params.get("replicas", 0)) > len(replicas)
@@ -82,6 +81,14 @@ def check_containers(request: ActionRequest, service: Service, endpoint: Endpoin
             raise _on_request_only(request, f"{targets[0].name} ({targets[0].detail})", targets[0].on_request_only)
         unhealthy = (replica for replica in replicas if replica.container.health == "unhealthy")
         check_other_healer(endpoint, [replica for replica in unhealthy if not replica.container.probed_by_plane])
+
+
+def _check_start_hook(spec: DockerSpec, template: Container, declared: Declared | None) -> None:
+    if declared is not None and declared.pending and may_declare_extras(template):
+        raise Refused("docker compose config has not answered yet", code="not_ready")
+    if declared is not None and declared.skips_start_hook:
+        reason = f"a new replica would miss its start hook, because {declared.problem}"
+        raise Refused(f"cannot scale {spec.selector}: {reason}; use docker compose up", code="not_scalable")
 
 
 def _is_repair(kind: str, replica: Replica) -> bool:

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from contextlib import suppress
 
 from fleetwarden.adapters.substrates.docker.client.engine import EngineError, Json
 from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.spec import spec_of
+from fleetwarden.adapters.substrates.docker.workloads import start_lock
 from fleetwarden.adapters.substrates.docker.workloads.container import Container, ExitCause
 from fleetwarden.domain.actions import Kind, Revision
 from fleetwarden.domain.errors import NotCalled, Refused
@@ -84,6 +86,7 @@ class Operation:
     def end_run(self, container: Container, cause: ExitCause, verb: str = "stop") -> None:
         """Stop or restart.  The cause is stored first, so that the exit is never taken for a manual stop."""
         self.check_deadline()
+        self.unlock(container)
         state, now = self.endpoint.state, self.endpoint.clock.now()
         state.update(container.id, own_run=container.started_at, own_cause=cause, own_key=self.call.key, own_at=now)
         try:
@@ -92,6 +95,30 @@ class Operation:
             if error.code == "denied":
                 state.update(container.id, own_run=-1)
             raise
+
+    def lock(self, container: Container) -> None:
+        """Keep a stopped container from starting, unless a proxy would deny its unlocking. See `start_lock`."""
+        if container.locked or self.engine.is_podman:
+            return
+        try:
+            self._set_lock(container, "disconnect")
+        except NotCalled:
+            raise
+        except Refused as error:  # the engine says that it is not connected
+            if error.code == "denied":
+                return
+        with suppress(Refused):
+            self._set_lock(container, "connect")
+
+    def unlock(self, container: Container) -> None:
+        if container.locked:
+            self._set_lock(container, "disconnect")
+
+    def _set_lock(self, container: Container, verb: str) -> None:
+        try:
+            self.write(f"/networks/{start_lock.NETWORK}/{verb}", {"Container": container.id, "Force": True})
+        finally:
+            self.endpoint.inventory.invalidate(container.id)
 
     def note(self, text: str) -> None:
         """Add to the outcome's detail, unless it is empty."""

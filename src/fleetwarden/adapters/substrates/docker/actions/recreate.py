@@ -24,6 +24,7 @@ from fleetwarden.adapters.substrates.docker.actions.images import (
 from fleetwarden.adapters.substrates.docker.actions.operation import Operation
 from fleetwarden.adapters.substrates.docker.client.engine import EngineError, Json
 from fleetwarden.adapters.substrates.docker.compose.copied_files import read_files
+from fleetwarden.adapters.substrates.docker.workloads import start_lock
 from fleetwarden.adapters.substrates.docker.workloads.container import Container, ExitCause, platform_in
 from fleetwarden.adapters.substrates.docker.workloads.image_defaults import config_of
 from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
@@ -49,6 +50,7 @@ __all__ = [
 def start(operation: Operation, container_id: str, had: Mapping[str, str] = {}) -> None:
     """`had` are the addresses of its last run."""
     body = _inspect(operation, container_id)
+    operation.unlock(Container.from_inspection(body))
     if body["State"]["Status"] == "created":
         for name, settings in json.loads(body["Config"]["Labels"].get(labels.NETWORKS, "{}")).items():
             if name not in body["NetworkSettings"]["Networks"]:
@@ -252,6 +254,7 @@ def revert(operation: Operation, old_id: str, new_id: str, *, restart: bool) -> 
         operation.end_run(new, ExitCause.INTERRUPTED)
     rename(operation, new, labels.NEW)
     rename(operation, old, "")
+    operation.unlock(old)
     if old_body["HostConfig"]["RestartPolicy"] != (policy := new_body["HostConfig"]["RestartPolicy"]):
         operation.write(f"/containers/{old_id}/update", {"RestartPolicy": policy})
     operation.endpoint.state.update(old_id, restart_policy=None)
@@ -278,6 +281,7 @@ def set_restart_policy(operation: Operation, old: Container, name: str) -> None:
 
 def reinstate(operation: Operation, old: Container) -> None:
     """Give a container its name and restart policy back, after another tool has removed its replacement."""
+    operation.unlock(old)
     if (policy := operation.endpoint.state.history(old.id).restart_policy) is not None:
         name, retries = policy
         operation.write(f"/containers/{old.id}/update", {"RestartPolicy": {"Name": name, "MaximumRetryCount": retries}})
@@ -294,4 +298,4 @@ def _create(operation: Operation, name: str, body: Json, version: str, image_id:
 
 
 def _inspect(operation: Operation, container_id: str) -> Json:
-    return dict(operation.engine.get(f"/containers/{container_id}/json"))
+    return start_lock.without_lock(operation.engine.get(f"/containers/{container_id}/json"))

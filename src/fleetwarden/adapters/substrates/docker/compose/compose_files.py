@@ -214,6 +214,8 @@ class ComposeFiles:
         try:
             output = self._config(container, overlay, limit_s, "--format", "json", name)
             service = json.loads(output.replace("$$", "$"))["services"][name]
+            if "volumes_from" in service:  # `up` hashes the containers that it has found for them
+                service["volumes_from"] = json.loads(container.inspection)["HostConfig"]["VolumesFrom"]
             yield from (_hash_of(service, unhashed) for unhashed in _UNHASHED)
             for mount in (each for each in service.get("volumes") or () if "bind" in each):
                 mount["bind"] = _bind_of_compose_2(mount["bind"])

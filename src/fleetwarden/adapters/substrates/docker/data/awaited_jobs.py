@@ -11,7 +11,7 @@ from fleetwarden.adapters.substrates.docker.workloads.container import JOB_RUN_M
 from fleetwarden.domain.images import same_repository, same_tag
 from fleetwarden.domain.records import Record
 
-__all__ = ["AwaitedJobs", "awaited_jobs"]
+__all__ = ["AwaitedJobs", "awaited_jobs", "siblings"]
 
 _Project = Mapping[str, Sequence[Container]]  # by service
 _BY_HAND = "first run docker compose pull, and docker compose up with the job's service"
@@ -67,6 +67,15 @@ def awaited_jobs(
 
     ordered = runnable if files.jobs.keys() >= set(runnable) else sorted(runnable, key=depth)
     return AwaitedJobs(runnable=tuple(ordered), skipped=next(iter(skipped), ""))
+
+
+def siblings(own: Container, endpoint: Endpoint) -> tuple[str, ...]:
+    """The selectors of the other services that run its image, and so may need the schema that its jobs change."""
+    project = endpoint.project_of(own)
+    others = project.keys() - {own.labels.get(f"{labels.COMPOSE}service"), *_waiters(own, project, endpoint)}
+    running = (each for name in others for each in project[name] if each.alive and not _is_one_shot(each, endpoint))
+    same = (each for each in running if _has_image_of(own, each))
+    return tuple(sorted({labels.specs_of(each.name, each.labels)[-1].selector for each in same}))
 
 
 def _waiters(own: Container, project: _Project, endpoint: Endpoint) -> dict[str, list[Container]]:

@@ -26,6 +26,7 @@ from fleetwarden.domain.images import parse_reference
 from fleetwarden.domain.redaction import LAST_OUTPUT
 from fleetwarden.domain.rollout_state import JobProgress, Rollout, Verb
 from fleetwarden.domain.rollouts.jobs import Job, JobState
+from fleetwarden.domain.rollouts.report import BYTES_READ, LINES_READ, excerpt
 from fleetwarden.domain.rollouts.versions import JOB_FAILED, JOB_IMAGES, JOB_UNAVAILABLE
 
 __all__ = ["Jobs"]
@@ -33,7 +34,6 @@ __all__ = ["Jobs"]
 CREATE_S = 600.0  # it may pull the image of a hook
 SHUTDOWN: Micros = 15 * SECOND  # in which an engine stops its containers
 RESTARTS_MAX = 3  # under a restart policy without a limit
-LINES_MAX, BYTES_MAX = 3, 400
 
 
 class Jobs:
@@ -98,8 +98,8 @@ class Jobs:
             return f"could not start; {job.start_error}"
         if not job.exit_code:
             return "was stopped, so its result is unknown" * self._was_stopped(job)
-        lines = Capture(self._endpoint, None, LINES_MAX, BYTES_MAX).tail(job).lines
-        return job.exit_description + f"; {LAST_OUTPUT}{' | '.join(lines)}" * bool(lines)
+        output = excerpt(Capture(self._endpoint, None, LINES_READ, BYTES_READ).tail(job).lines)
+        return job.exit_description + f"; {LAST_OUTPUT}{output}" * bool(output)
 
     def _was_stopped(self, job: Container) -> bool:
         """A job may exit with 0 on SIGTERM. Without the engine's events, a shutdown shows in the other containers."""

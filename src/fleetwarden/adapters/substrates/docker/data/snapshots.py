@@ -264,7 +264,7 @@ class Snapshots:
             operation.write(f"/containers/{created}/start")
 
     def _tidy(self) -> None:
-        """Old copies go only after a new one is complete, and never the one that was just restored."""
+        """Old copies go only after a new one is complete, and never one that was just restored or is still needed."""
         operation = self._operation
         for helper in filter(None, map(self._helper, Task)):
             operation.write(f"/containers/{helper.id}", method="DELETE", v=1, force=1)
@@ -272,9 +272,10 @@ class Snapshots:
         for restored in (each for each in stored if each.id == self._source and Task.RESTORE in self._rollout.tasks):
             self._remove_jobs(restored.at)
         surplus = [each.volume for each in stored if each.volume == self._unfinished]
+        needed = {self._source, *self._rollout.spared}
         for task in {Task.COPY, Task.RESTORE}.intersection(self._rollout.tasks):
             same = [each for each in stored if each.replaced == (task is Task.RESTORE)]
-            surplus += [each.volume for each in same[self._block.keep :] if each.id != self._source]
+            surplus += [each.volume for each in same[self._block.keep :] if each.id not in needed]
         for volume in surplus:
             operation.write(f"/volumes/{volume}", method="DELETE")
 

@@ -14,7 +14,7 @@ from typing import Any, Self
 import msgspec
 
 from fleetwarden.adapters.substrates.docker import labels
-from fleetwarden.adapters.substrates.docker.workloads import configuration
+from fleetwarden.adapters.substrates.docker.workloads import configuration, start_lock
 from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.availability.allowance import names_database
 from fleetwarden.domain.availability.crash_loops import RUNS_JUDGED, EndedRun
@@ -102,10 +102,13 @@ class Container(Record):
     names_database: bool = False
     unpaused: bool = False  # and not judged since; no event announces that it fails
     interactive: bool = False
+    locked: bool = False  # see `start_lock`
+    start_refused: bool = False  # by that lock, since its last run
     inspection: bytes = b""  # as JSON, the parts that a clone needs
 
     @classmethod
     def from_inspection(cls, body: Mapping[str, Any]) -> Self:
+        body = start_lock.without_lock(body)
         state, config = body["State"], body["Config"]
         health, policy = state.get("Health") or {}, body["HostConfig"].get("RestartPolicy") or {}
         found = config.get("Labels") or {}
@@ -126,6 +129,8 @@ class Container(Record):
                 definition=configuration.definition(body["Image"], settings),
             ),
             image_id=body["Image"],
+            locked=start_lock.LOCKED in body,
+            start_refused=start_lock.REFUSED in body,
             settings=settings,
             number=int(number) if number.isdecimal() else 0,
             state=state["Status"],

@@ -1,0 +1,26 @@
+"""The lock that keeps a replaced container from starting beside its successor, as in `docker compose restart`.
+
+Docker connects a stopped container to a network that does not exist, and then refuses its start before any process
+runs. The name of that network is what the user reads in the error.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+__all__ = ["LOCKED", "NETWORK", "REFUSED", "without_lock"]
+
+NETWORK = "locked-by-fleetwarden-while-it-is-replaced"
+LOCKED, REFUSED = "StartLocked", "StartRefused"
+
+
+def without_lock(inspection: Mapping[str, Any]) -> dict[str, Any]:
+    """The lock is no part of its configuration, and a refused start is no failure. Each becomes a key of its own."""
+    body = dict(inspection)
+    if NETWORK in (networks := body["NetworkSettings"]["Networks"] or {}):
+        others = {name: each for name, each in networks.items() if name != NETWORK}
+        body |= {"NetworkSettings": body["NetworkSettings"] | {"Networks": others}, LOCKED: True}
+    if NETWORK in (body["State"].get("Error") or ""):
+        body |= {"State": body["State"] | {"Error": "", "ExitCode": 0}, REFUSED: True}
+    return body
