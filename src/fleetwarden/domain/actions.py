@@ -167,8 +167,9 @@ class ActionRequest(Record, gc=False):
 
     @property
     def application(self) -> JsonValue:
-        """The release of several services that it is a part of, or None. Only the plane's own requests have one."""
-        own = self.source in (Source.FOLLOW, Source.DEPLOY_WATCH)
+        """The release of several services that it is a part of, or None. Of a person's, only a restore has one."""
+        restores = self.kind == Kind.ROLLBACK and "snapshot" in self.params
+        own = self.source in (Source.FOLLOW, Source.DEPLOY_WATCH) or restores
         return self.evidence.facts.get(APPLICATION) if own else None
 
     def digest(self) -> str:

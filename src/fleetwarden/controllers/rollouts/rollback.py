@@ -21,7 +21,7 @@ from fleetwarden.controllers.observation.capture import CaptureCollector
 from fleetwarden.controllers.observation.collector import ObservationCollector
 from fleetwarden.controllers.reconciler.controller import request_for
 from fleetwarden.controllers.runtime.worker import Step
-from fleetwarden.controllers.state.applications import application_to_roll_back, parts_of
+from fleetwarden.controllers.state.applications import application_to_roll_back, covering_approval, parts_of
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.versions import remedy_of
 from fleetwarden.controllers.state.watch_finish import FollowUpResult, describe_failure
@@ -172,7 +172,7 @@ class WatchFollowUp:
         self, watch: DeployWatch, release: Release, request: ActionRequest, *, provisional: bool
     ) -> Step | None:
         """One approval decides for all members of an application."""
-        if release.rejected:
+        if release.rejected and self._store.read(lambda tx: covering_approval(tx, request)) is None:
             return Step.done("the rollback of its application was rejected")
 
         def open_approvals(tx: Tx) -> list[str]:

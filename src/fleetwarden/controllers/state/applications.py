@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from fleetwarden.controllers.state import releases
 from fleetwarden.controllers.state.watch_finish import end_watch
-from fleetwarden.controllers.state.watch_start import open_watch, step_of
+from fleetwarden.controllers.state.watch_start import follow_up_again, open_watch, step_of
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, OutboxRecord, Source
 from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.lifecycles import Phase
@@ -117,7 +117,12 @@ def call_others_back(tx: Tx, rollback: ActionRequest) -> None:
     """Part of commit 1. No member restores a snapshot before all have stopped, each in a rollback of its own."""
     if rollback.kind == Kind.ROLLBACK and (application := application_of(rollback)) and application.stops_for_s:
         for release in parts_of(tx, application.id, [rollback.target]).values():
+            names = [each for each in application.names if each != rollback.target and rollback.is_manual]
+            others = (each for each in parts_of(tx, application.id, names).values() if each.runs)
+            decided = [each.watch_seq for each in others if each.watch_seq and each.rollback and each.rollback.decided]
             _end_on_others(tx, rollback.target, release, "goes back to a snapshot")
+            for watch in tx.watches.these(decided).values() if decided else ():  # as after a rejection or an expiry
+                follow_up_again(tx, watch)
 
 
 def _end_on_others(tx: Tx, name: str, release: Release, how: str) -> None:
