@@ -10,7 +10,7 @@ from unittest.mock import patch
 
 import pytest
 
-from fleetwarden.adapters.substrates.docker import observer
+from fleetwarden.adapters.substrates.docker import observer, stepper
 from fleetwarden.adapters.substrates.docker.compose import compose_files
 from tests.guarantees import configuration
 from tests.guarantees.history import History
@@ -825,3 +825,15 @@ def test_the_fix_of_a_release_that_ran_without_being_ready_keeps_its_writes():
     result = outcome(application((3, "release", "web", 0, "mute"), (400, "release", "web", 0, "good"), snapshot=True))
     assert result.builds == [3]
     assert not any("restored its data" in each["text"] for each in result.messages)
+
+
+def test_a_slow_start_survives_an_observation_that_overtakes_the_view_of_its_rollout():
+    seen, awaited = {}, stepper._Steps._awaited
+
+    def late(steps, container):
+        earlier, seen[container.id] = seen.get(container.id, container), container
+        return awaited(steps, earlier if container.health == "healthy" and earlier.alive else container)
+
+    with patch.object(stepper._Steps, "_awaited", late):
+        result = outcome(single(COMPOSE, APP, (3, "release", 0, "migrates")))
+    assert (result.serving, result.actions) == (["migrates"], ["deploy"])

@@ -7,7 +7,7 @@ Deployments and tests can inject every part.
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
@@ -38,7 +38,7 @@ from fleetwarden.app.cluster import cluster_peers_of, require_shardable
 from fleetwarden.app.config.selection import SelectedConfiguration
 from fleetwarden.app.context import ComponentContext
 from fleetwarden.app.diagnostics.callers import examine_callers
-from fleetwarden.app.diagnostics.checks import Diagnosis
+from fleetwarden.app.diagnostics.checks import Diagnosis, Finding
 from fleetwarden.app.diagnostics.corrections import examine_corrections
 from fleetwarden.app.diagnostics.metrics import Metrics
 from fleetwarden.app.diagnostics.outgoing import examine_deliveries, examine_updates
@@ -635,9 +635,7 @@ class Plane:
                 *examine_overrides(tx, self.configuration.current()),
                 *examine_updates(tx),
                 *examine_deliveries(tx),
-                *examine_corrections(
-                    self.configuration.current(), self.autoscaling.sources.document(), self.sightings.last()
-                ),
+                *(() if self.settings.generated else self._corrections()),  # no earlier release has generated one
             ],
             store_failure=self.remedies.monitoring.store_failure,
         )
@@ -729,6 +727,10 @@ class Plane:
                     self.store.transact("take_over", lambda tx: take_over_from(tx, dead, in_process))
         except OSError as error:
             log.warning("liveness lock unavailable: recovery after a crash waits for deadlines", error=str(error))
+
+    def _corrections(self) -> Iterator[Finding]:
+        signals = self.autoscaling.sources.document()
+        return examine_corrections(self.configuration.current(), signals, self.sightings.last())
 
     def stop(self, timeout_s: float = 30.0) -> bool:
         """Shut down gracefully: drain passes and calls, release leases and close. Services keep running.

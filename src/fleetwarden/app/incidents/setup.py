@@ -44,6 +44,8 @@ class Incidents(Component):
         return [record, lead] if self._reconciling else [lead]
 
     def _record(self, _: LeaseFence | None) -> int:
+        if self._parts.reconciler.paused:  # a plane that is stopping no longer observes
+            return 0
         if changed := self._recorder.run():
             self._parts.wakes.wake(controller.CADENCE)
         return changed

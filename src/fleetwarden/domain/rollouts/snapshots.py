@@ -118,7 +118,8 @@ def left_removed(rollout: Rollout) -> str:
         kept = f" (the snapshot {copy} has the earlier data)" * bool(copy)
         step = "Start the new version: docker compose pull && docker compose up -d"
         return f"{lost}, and its data may be migrated{kept}. {step}"
-    return f"{lost}, before its data was changed. Start it: docker compose up -d"
+    step = "Start it, but not on the untried image: docker compose up -d --pull never"
+    return f"{lost}, before its data was changed. {step}"
 
 
 def before_jobs(rollout: Rollout, data: Data, others: Others, now: Micros) -> _Next | None:

@@ -332,12 +332,14 @@ class _Steps:
     def _awaited(self, container: Container) -> Copy:
         if container.health != "healthy" and self._endpoint.probe([[container]], self._endpoint.clock.now()):
             container = self._endpoint.checks.applied_to(container)
-        age, earlier_s = (
-            self._endpoint.clock.now() - container.started_at,
-            self._endpoint.replica(container).crashed_after_s,
-        )
+        copy = self._copy(container)
+        relapsed = container.state == "running" and copy.life is not Life.READY and not copy.never_ready
+        if relapsed and (fresh := self._endpoint.inventory.inspect(container.id)):  # or it has only just become ready
+            copy = self._copy(container := fresh)
+        age = self._endpoint.clock.now() - container.started_at
+        earlier_s = self._endpoint.replica(container).crashed_after_s
         ran = age if container.state in ("running", "paused") else container.run_length * bool(container.started_at)
-        copy = replace(self._copy(container), ran_s=max(seconds(ran), earlier_s or 0))
+        copy = replace(copy, ran_s=max(seconds(ran), earlier_s or 0))
         if container.restart_count and container.alive:
             further = container.state == "running" and outlasts(age, earlier_s)
             copy = replace(copy, crashes=CRASHES_TOLERATED if further else container.restart_count)
