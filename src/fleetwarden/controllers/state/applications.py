@@ -108,7 +108,7 @@ def take_back_others(tx: Tx, history: History) -> None:
     release, name = next((each for each in history.effective if each.is_deploy), None), history.service
     if release is None or not release.application or release.runs or release.cause is FailureCause.TOGETHER:
         return
-    by_hand = release.phase is Phase.WATCHING and history.current is not None and history.current.is_rollback
+    by_hand = release.recalled and history.current is not None and history.current.is_rollback
     if by_hand or release.phase is Phase.ROLLED_BACK:
         _end_on_others(tx, name, release, "has gone back")
 

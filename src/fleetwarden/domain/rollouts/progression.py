@@ -88,6 +88,8 @@ def action_began(history: History, record: OutboxRecord, now: Micros) -> History
             history = _with(history, replace(current, pinned=reference.pinned(reference.tag, facts[revisions.DIGEST])))
     if current is not None and request.kind == Kind.RESTART and not (current.ready_at or current.failure):
         history = _with(history, replace(current, ready_at=now))  # an edit that a repair tries may always be undone
+    if current is not None and request.kind == Kind.ROLLBACK and current.phase is Phase.WATCHING:
+        history = _with(history, replace(current, recalled=True))
     origins = {Kind.ROLLBACK.value: Origin.ROLLBACK, Kind.RESTART.value: Origin.EDIT}
     origin = origins.get(request.kind, Origin.FOLLOW if request.source == Source.FOLLOW else Origin.DEPLOY)
     failed = history.of_rollback(request.key) if request.kind == Kind.ROLLBACK else None

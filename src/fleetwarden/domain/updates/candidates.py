@@ -88,8 +88,7 @@ def same_image(image: Image, digests: Iterable[str], follower: Follower, reposit
 def compared(follower: Follower, repository: Repository | None, now: Micros) -> tuple[Update, Image | None]:
     """The follower's state, with the new image if there is one. It is `available` once nothing here holds it."""
     service, reference = follower.service, follower.reference
-    mixed = follower.observed.stepping and not reference.digest  # its tag and its image may be of different copies
-    images = () if repository is None or mixed else filter(None, map(repository.images.get, follower.image.digests))
+    images = () if repository is None else filter(None, map(repository.images.get, follower.image.digests))
     update = Update(
         service=service.name,
         group=service.group,

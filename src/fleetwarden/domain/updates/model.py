@@ -127,10 +127,13 @@ class Update(Record):
 
 
 def with_labels(update: Update, before: Update | None) -> Update:
-    """Add the labels of its running and its new image. A tag that has had two keeps neither."""
+    """Add the labels of its running and its new image. A tag that has had two keeps neither.
+
+    The label of a known image does not count: during a rollback, the tag is observed with the image that it replaces.
+    """
     labels = dict({} if before is None else before.labels)
     for version, label in ((update.running, update.running_label), (update.available, update.version_label)):
-        if version and label and labels.setdefault(version, label) != label:
+        if version and label and labels.setdefault(version, label) != label and label not in labels.values():
             labels[version] = ""
     recent = {*list(labels)[-LABELS_MAX:], update.running}
     return replace(update, labels={version: label for version, label in labels.items() if version in recent})
