@@ -322,6 +322,12 @@ class Oracle:
         others = (each for each in self.story.application(name) if each != name)
         return self._is_split(name) or not all(map(self.world.runs, others))
 
+    def _shares_failed_snapshot(self, name):
+        """It stays on the build of a member that has never been ready on it, until their restore is approved."""
+        runs = (run for each in self.story.application(name) if each != name for run in self.world.runs(each))
+        unready = any(run.build.behaviour == "mute" and not run.ready for run in runs)
+        return unready and self._stops_for_snapshot(self.story.shape(name))
+
     def _has_failed_dependant(self, name):
         """A dependant has failed its release, and has not served steadily since."""
         dependants = (each for each in self._services if name in self.story.dependencies(each.name))
@@ -674,7 +680,7 @@ class Oracle:
         unjudged = unjudged and not (deploys and any(name in _failing(each) for each in incidents))
         self._require(not unjudged or state in ("paused", "pending"), "unjudged", name, f"keeps crashing in {bad}")
         explained = "rollout" in self._kinds(name, 0) or self._may_be_split(name) or self._has_failed_dependant(name)
-        explained = explained or self._began_to_recycle_in_release(name)
+        explained = explained or self._began_to_recycle_in_release(name) or self._shares_failed_snapshot(name)
         events = [each for member in self.story.application(name) for each in self.story.events_of(member)]
         faultless = all(each.kind in ("recycling", "prune", "load") or each.value == "good" for each in events)
         self._require(explained or not (faultless and failed), "false_failure", name, "failed a watch without a fault")
@@ -707,6 +713,7 @@ class Oracle:
                 not stale
                 or self._may_be_split(name)
                 or self._has_failed_dependant(name)
+                or self._shares_failed_snapshot(name)
                 or self._is_behind_its_job(name)
                 or self._began_to_recycle_in_release(name)
                 or ("registry_outage" in kinds and self._is_undeclared(shape)),

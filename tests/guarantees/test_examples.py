@@ -837,3 +837,11 @@ def test_a_slow_start_survives_an_observation_that_overtakes_the_view_of_its_rol
     with patch.object(stepper._Steps, "_awaited", late):
         result = outcome(single(COMPOSE, APP, (3, "release", 0, "migrates")))
     assert (result.serving, result.actions) == (["migrates"], ["deploy"])
+
+
+@pytest.mark.parametrize("member", ["web", "queue"])
+def test_the_restore_after_an_abort_requires_approval_and_takes_every_member_back(member):
+    events = (3, "release", "web", 0, "mute"), (90, "rollout", member, 0, "abort")
+    events += (300, "vote", "web", 0, "grant"), (301, "vote", "queue", 0, "grant")
+    result = outcome(application(*events, snapshot=True))
+    assert (result.builds, result.actions.count("rollback")) == ([1], 2)

@@ -27,6 +27,7 @@ from fleetwarden.domain.policy.commands import (
 )
 from fleetwarden.domain.rollout_state import Rollout
 from fleetwarden.domain.rollouts import steps
+from fleetwarden.domain.rollouts.applications import application_of
 from fleetwarden.domain.rollouts.releases import FailureCause
 from fleetwarden.domain.rollouts.snapshots import restore_accepted
 from fleetwarden.domain.rollouts.versions import ABORTED
@@ -87,7 +88,7 @@ class RolloutControl:
                 require(caller, Role.OPERATOR, group)
                 message = _abort_watch(tx, service, command, why)
             else:
-                record = tx.outbox.get(running.seq)
+                record = tx.outbox.get((_to_abort(tx, running) if command == "abort" else running).seq)
                 if record.rollout is None or record.rollout.halt is not None or record.finished_at is not None:
                     raise Conflict(f"the rollout of {name} is already ending", code="no_rollout")
                 rollout, message = _commanded(name, record.rollout, command, why, caller.person, full=full)
@@ -151,6 +152,15 @@ def _approved(
         return replace(before, approvers=approvers, skippers=skippers), f"waits to be promoted, with {votes}"
     waives = {*before.waives, *ruling_on(context, record).queued_by}
     return replace(promoted, approvers={}, skippers=(), waives=tuple(sorted(waives)), unapproved=False), message
+
+
+def _to_abort(tx: Tx, record: OutboxRecord) -> OutboxRecord:
+    """A member that is stopped for a snapshot ends with the one that it waits for, whose data it shares."""
+    application, rollout = application_of(record.request), record.rollout
+    if application is None or rollout is None or not rollout.stopped or rollout.replacing:
+        return record
+    running = filter(None, map(tx.outbox.rollout_of, application.names))
+    return next((each for each in running if each.rollout and each.rollout.replica), record)
 
 
 def _stuck_in_restore(tx: Tx, name: str) -> OutboxRecord | None:

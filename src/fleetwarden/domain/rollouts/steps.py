@@ -27,7 +27,15 @@ from fleetwarden.domain.rollouts.jobs import Job, next_of_job, open_job
 from fleetwarden.domain.rollouts.members import Others
 from fleetwarden.domain.rollouts.revisions import releases_edit
 from fleetwarden.domain.rollouts.snapshots import Data, after_halt, before_jobs, with_writes
-from fleetwarden.domain.rollouts.versions import BACKUP_FAILED, DATA_STAYS, NOT_UP, ROLLOUTS, SHARED_OUTAGE, SUPERSEDED
+from fleetwarden.domain.rollouts.versions import (
+    ABORTED,
+    BACKUP_FAILED,
+    DATA_STAYS,
+    NOT_UP,
+    ROLLOUTS,
+    SHARED_OUTAGE,
+    SUPERSEDED,
+)
 from fleetwarden.domain.specs.rollout import RolloutBlock
 
 __all__ = [
@@ -201,8 +209,12 @@ def next_step(kind: str, rollout: Rollout, view: View, situation: Situation) -> 
 
 
 def _with_long_run(rollout: Rollout, view: View) -> Rollout:
-    """A new copy that outlives the time for its start may take writes, as when only its health check is broken."""
-    limit_s = max(view.ready_within_s, OUTAGE_MIN / SECOND)
+    """A new copy that outlives the time for its start may take writes, as when only its health check is broken.
+
+    So may one that a person aborts, who is there to approve its restore.
+    """
+    aborted = rollout.halt is not None and rollout.halt.code == ABORTED
+    limit_s = 0 if aborted else max(view.ready_within_s, OUTAGE_MIN / SECOND)
     outlived = any(each.new is not None and each.new.ran_s > limit_s for each in view.replicas)
     return replace(rollout, resumed=True) if outlived and rollout.stopped and not rollout.reverting else rollout
 
