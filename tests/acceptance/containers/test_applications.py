@@ -14,6 +14,7 @@ from tests.acceptance.containers.test_updates import (
     manage,
     registry,  # noqa: F401 (a fixture)
 )
+from tests.acceptance.storm.senders import receiver
 from tests.docker_rig import IMAGE
 from tests.registries import SERVES
 from tests.trial.waiting import wait_for
@@ -333,19 +334,26 @@ def test_a_service_serves_again_after_compose_up_during_its_update(world, rig, s
     eventually(lambda: rig.docker("ps", "--quiet", "--filter=name=shop-web", "--filter=health=healthy"))
 
 
+@pytest.fixture
+def received(world):
+    with receiver() as (port, messages):
+        targets, routes = {"hook": {"url": f"http://127.0.0.1:{port}/"}}, [{"to": ["hook"]}]
+        world.write("notify.yml", json.dumps({"version": 1, "targets": targets, "routes": routes}))
+        yield messages
+
+
 @pytest.mark.deep
-def test_an_update_to_another_tag_names_its_file_and_pages_when_that_undoes_it(world, shop):
-    def notices(severity):
-        return str([each for each in world.ask("/journal?kind=notice")["items"] if each["severity"] == severity])
+def test_an_update_to_another_tag_names_its_file_and_pages_when_that_undoes_it(world, shop, received):
+    def pages():
+        return str([each for each in received if each["severity"] == "critical"])
 
     shop.images.push("shop", "1.0.0", "1")
     name = shop.images.shop.removesuffix(":latest")
     shop.up(job=False, image=f"{name}:1.0.0", labels={"fleetwarden.follow": "minor"})
-    manage(world, hooks=True)
+    manage(world, hooks=True, watch={"window_s": 300})
     shop.images.push("shop", "1.1.0", "2")
     check(world)
     assert shop.ended(1) == ["succeeded"]
-    assert f"put {name}:1.1.0 into {shop.file}" in notices("info")
-    await_states(world, "current")
+    assert f"put {name}:1.1.0 into {shop.file}" in str(world.ask("/journal?kind=notice"))
     shop.compose("up", "-d")
-    wait_for(lambda: "may fail on migrated data" in notices("critical"), lambda: notices("warning"))
+    wait_for(lambda: "may fail on migrated data" in pages(), lambda: str(received))

@@ -25,7 +25,7 @@ from fleetwarden.domain.fleet import Fleet, ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.images import same_tag, unpinned
 from fleetwarden.domain.lifecycles import ApprovalState, Phase
-from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.notifications.kinds import UNCOVERED, NoticeKind
 from fleetwarden.domain.rollouts.progression import Running
 from fleetwarden.domain.rollouts.releases import EXTERNAL, FailureCause, History, Origin, Release
 from fleetwarden.domain.rollouts.rollback import as_observed
@@ -224,5 +224,9 @@ def _announce(
         subject=name,
         severity=severity,
         summary=f"{name} was released outside fleetwarden with {change}, and is watched{consequence} ({watch.id})",
-        detail={**NoticeKind.ROLLOUT.detail(), "watch": watch.id},
+        detail={
+            **NoticeKind.ROLLOUT.detail(),
+            "watch": watch.id,
+            **({UNCOVERED: True} if severity == "critical" else {}),
+        },
     )

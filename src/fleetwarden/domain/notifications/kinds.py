@@ -14,7 +14,7 @@ from fleetwarden.domain.identifiers import JsonValue
 __all__ = ["ABOUT_HEALTH", "UNCOVERED", "NoticeKind", "kind_of", "pending_approval"]
 
 
-UNCOVERED = "uncovered"  # in a notice's detail: no incident will page for it, since its service is gone
+UNCOVERED = "uncovered"  # in a notice's detail: no incident pages for it, since its service is gone or looks healthy
 
 
 class NoticeKind(StrEnum):

@@ -114,6 +114,9 @@ def left_removed(rollout: Rollout) -> str:
     lost, copy = "it was removed or undeclared while it was stopped for a snapshot", rollout.evidence.get(SNAPSHOT)
     if rollout.restoring:
         return f"{lost}, and its data may be half restored. Restore it from its snapshot before you start it"
+    if not rollout.release:
+        state = "was restored" if Task.RESTORE in rollout.tasks or rollout.replacing else "may not be restored yet"
+        return f"{lost}, and its data {state}. Its tag may still name the failed image, so check it before a start"
     if rollout.jobs or rollout.replacing or not rollout.paths:  # then another member has the data
         kept = f" (the snapshot {copy} has the earlier data)" * bool(copy)
         step = "Start the new version: docker compose pull && docker compose up -d"
