@@ -211,6 +211,18 @@ def test_a_release_that_has_served_goes_back_with_its_data_after_one_approval(wo
     assert (notes.on_data(FILES), set(notes.running().values())) == (before, {"1"})
 
 
+def test_an_abort_keeps_the_writes_of_a_release_that_was_never_ready_until_its_restore_is_approved(world, notes):
+    before = notes.up(worker=True)
+    notes.push(f"{CONVERTS}; sleep 600")
+    wait_for(lambda: "converted" in notes.on_data("ls /data"), lambda: world.run("updates").out)
+    assert world.run("rollout", "abort", "shop-web").code == 0
+    assert (notes.ended("deploy", 2), notes.on_data("cat /data/db/rows")) == (["failed"] * 2, "new")
+    [approval] = wait_for(lambda: world.ask("/approvals")["items"], lambda: world.run("status").out)
+    assert world.run("approvals", "grant", approval["id"]).code == 0
+    assert notes.ended("rollback", 2) == ["succeeded"] * 2
+    assert (notes.on_data(FILES), set(notes.running().values())) == (before, {"1"})
+
+
 def test_a_person_restores_a_snapshot_and_then_the_data_that_it_replaced(world, notes):
     before = notes.up(["/data/db"])
     notes.push(f"chmod 700 /data/db; {SERVES}")

@@ -1,10 +1,10 @@
 """The sentences about an action that has ended."""
 
 from fleetwarden.domain.actions import Outcome
-from fleetwarden.domain.incidents.wording import prose
 from fleetwarden.domain.redaction import without_output
 from fleetwarden.domain.rollout_state import Halt, JobProgress, Rollout
 from fleetwarden.domain.rollouts.report import excerpt, failure_report
+from fleetwarden.domain.sentences import prose
 
 
 def test_a_failure_has_its_cause_then_its_state_and_its_output_last():

@@ -30,7 +30,6 @@ from fleetwarden.domain.rollouts import steps
 from fleetwarden.domain.rollouts.applications import application_of
 from fleetwarden.domain.rollouts.releases import FailureCause
 from fleetwarden.domain.rollouts.snapshots import restore_accepted
-from fleetwarden.domain.rollouts.versions import ABORTED
 from fleetwarden.domain.rollouts.watch import OnFail, WatchStatus, WatchVerdict
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
@@ -114,7 +113,7 @@ def _commanded(name: str, rollout: Rollout, command: str, why: str, person: str,
         return paused, "is paused" + " after the current replica" * bool(rollout.replica)
     if command == "abort":
         follows = "; its rollback is proposed" if rollout.release and (rollout.replaced or rollout.stopped_old) else ""
-        return steps.halted(rollout, ABORTED, f"aborted by {why}"), f"is aborted{follows}"
+        return steps.aborted(rollout, f"aborted by {why}"), f"is aborted{follows}"
     if command == "resume":
         if not rollout.paused_by:
             raise Conflict("no operator has paused this rollout", code="not_paused", hint="promote ends a step's pause")

@@ -40,7 +40,6 @@ from fleetwarden.domain.blocks import Block, Cause
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import SECOND, rfc3339
-from fleetwarden.domain.incidents.wording import prose
 from fleetwarden.domain.lifecycles import ApprovalState
 from fleetwarden.domain.policy import engine as policies
 from fleetwarden.domain.policy import freezes
@@ -61,6 +60,7 @@ from fleetwarden.domain.rollouts.applications import application_of, request_of_
 from fleetwarden.domain.rollouts.releases import APPROVAL
 from fleetwarden.domain.rollouts.revisions import AS_BEFORE
 from fleetwarden.domain.rollouts.versions import ROLLOUTS
+from fleetwarden.domain.sentences import prose
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
 from fleetwarden.ports.stores import Freeze, Tx
 

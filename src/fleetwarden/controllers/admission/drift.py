@@ -19,7 +19,6 @@ from fleetwarden.domain.actions import Kind, LeaseFence, OutboxRecord, Outcome
 from fleetwarden.domain.autoscaling.parser import NATIVE
 from fleetwarden.domain.fleet import Mode, ObservedService, Presence, Service, ServiceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros, rfc3339
-from fleetwarden.domain.incidents.wording import prose
 from fleetwarden.domain.lifecycles import OutboxState
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.policy.external import executed_externally
@@ -37,6 +36,7 @@ from fleetwarden.domain.reconciliation.overrides import (
 from fleetwarden.domain.reconciliation.ownership import not_ours
 from fleetwarden.domain.reconciliation.recovery import may_still_land
 from fleetwarden.domain.records import Record
+from fleetwarden.domain.sentences import prose
 from fleetwarden.domain.sharding import covered_by
 from fleetwarden.domain.specs.scaling import ScalingBlock
 from fleetwarden.ports.configuration import Configuration

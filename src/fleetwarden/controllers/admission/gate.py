@@ -40,7 +40,6 @@ from fleetwarden.domain.blocks import Block, Cause
 from fleetwarden.domain.errors import OutboxConflict
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import SECOND, Micros, canonical_json, digest
-from fleetwarden.domain.incidents.wording import prose
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
 from fleetwarden.domain.notifications.kinds import NoticeKind, pending_approval
 from fleetwarden.domain.notifications.wording import headline
@@ -50,6 +49,7 @@ from fleetwarden.domain.policy.budgets import ACCOUNT, CHARGED
 from fleetwarden.domain.policy.external import executed_externally
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts.revisions import DEFINITION, applies_edits
+from fleetwarden.domain.sentences import prose
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
 from fleetwarden.ports.stores import ApprovalDraft, DecisionDraft, OutboxDraft, Store, Tx
 

@@ -27,7 +27,6 @@ from fleetwarden.domain.actions import Kind, LeaseFence, OutboxRecord, Outcome
 from fleetwarden.domain.errors import Fenced, FleetError, NotCalled, Retryable, StoreUnavailable
 from fleetwarden.domain.fleet import DesiredState, Service
 from fleetwarden.domain.identifiers import SECOND, Micros
-from fleetwarden.domain.incidents.wording import prose
 from fleetwarden.domain.lifecycles import OutboxState
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.reconciliation.planner import identity
@@ -36,6 +35,7 @@ from fleetwarden.domain.reconciliation.recovery import after_horizon, may_still_
 from fleetwarden.domain.rollout_state import Rollout
 from fleetwarden.domain.rollouts import steps
 from fleetwarden.domain.rollouts.versions import SUPERSEDED
+from fleetwarden.domain.sentences import prose
 from fleetwarden.ports.actuation import STEP_S, ActuationCall, Stepper
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx

@@ -17,8 +17,8 @@ from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.incidents import lifecycle
 from fleetwarden.domain.incidents.grouping import Group, grouped
 from fleetwarden.domain.incidents.model import Incident, Remedy
-from fleetwarden.domain.incidents.wording import listed, sentence
 from fleetwarden.domain.redaction import split_output
+from fleetwarden.domain.sentences import listed, sentence
 from fleetwarden.ports.stores import Store, Tx
 
 __all__ = ["CADENCE", "KEPT_FOR", "KEPT_MAX", "IncidentController"]

@@ -10,10 +10,11 @@ from msgspec.structs import replace
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, OutboxRecord
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.incidents.model import Entry, Incident
-from fleetwarden.domain.incidents.wording import action_phrase, clipped
+from fleetwarden.domain.incidents.wording import action_phrase
 from fleetwarden.domain.lifecycles import OPEN_RECORDS, ApprovalState
 from fleetwarden.domain.rollouts.report import failure_report
 from fleetwarden.domain.rollouts.watch import WatchStatus
+from fleetwarden.domain.sentences import clipped
 from fleetwarden.ports.pages import Page
 from fleetwarden.ports.stores import Tx
 

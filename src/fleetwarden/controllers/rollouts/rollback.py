@@ -33,7 +33,6 @@ from fleetwarden.domain.contract.lifecycle import IntentOperation, SignalSummary
 from fleetwarden.domain.contract.records import RollbackPolicy
 from fleetwarden.domain.fleet import InstanceStatus, Mode, ObservedInstance, ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, digest, seconds
-from fleetwarden.domain.incidents.wording import listed, prose
 from fleetwarden.domain.lifecycles import OPEN_APPROVALS
 from fleetwarden.domain.reconciliation.impact import with_impact
 from fleetwarden.domain.reconciliation.planner import PlannedAction
@@ -46,6 +45,7 @@ from fleetwarden.domain.rollouts.rollback import NoRollback, Outlook, Target, cr
 from fleetwarden.domain.rollouts.snapshots import writes_at_stake
 from fleetwarden.domain.rollouts.versions import DATA_STAYS, SNAPSHOT
 from fleetwarden.domain.rollouts.watch import DeployWatch, OnFail
+from fleetwarden.domain.sentences import listed, prose
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
 

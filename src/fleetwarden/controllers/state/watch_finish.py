@@ -17,13 +17,14 @@ from fleetwarden.controllers.state.quarantine import quarantine
 from fleetwarden.domain.actions import Kind, Outcome, Revision
 from fleetwarden.domain.identifiers import show_id
 from fleetwarden.domain.incidents.faults import RELAPSE
-from fleetwarden.domain.incidents.wording import action_phrase, prose
+from fleetwarden.domain.incidents.wording import action_phrase
 from fleetwarden.domain.lifecycles import Phase
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.redaction import split_output
 from fleetwarden.domain.rollouts.releases import EXTERNAL, FailureCause, Origin, Release, Rollback
 from fleetwarden.domain.rollouts.versions import ROLLOUTS
 from fleetwarden.domain.rollouts.watch import RECOVERY, DeployWatch, OnFail, Sight, WatchStatus, WatchVerdict, proves
+from fleetwarden.domain.sentences import prose
 from fleetwarden.ports.stores import Tx
 
 __all__ = ["PENDING", "FollowUpResult", "describe_failure", "end_watch", "notify_watch"]

@@ -12,11 +12,11 @@ from fleetwarden.controllers.updates.candidate import Candidate
 from fleetwarden.domain.actions import ActionRequest
 from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.identifiers import SECOND, Micros
-from fleetwarden.domain.incidents.wording import prose
 from fleetwarden.domain.reconciliation.planner import identity
 from fleetwarden.domain.rollouts.applications import Application, Member, application_of, in_order
 from fleetwarden.domain.rollouts.releases import APPROVAL
 from fleetwarden.domain.rollouts.versions import JOB_IMAGES
+from fleetwarden.domain.sentences import prose
 from fleetwarden.domain.updates.model import UpdateState
 from fleetwarden.domain.updates.sets import lagging, left_behind, target_of
 from fleetwarden.ports.stores import Tx

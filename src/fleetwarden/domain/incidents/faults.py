@@ -27,7 +27,7 @@ from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.images import abbreviated, same_tag
 from fleetwarden.domain.incidents import remedies
 from fleetwarden.domain.incidents.model import Fault, IncidentKind, NextStep, Remedy
-from fleetwarden.domain.incidents.wording import action_phrase, clipped
+from fleetwarden.domain.incidents.wording import action_phrase
 from fleetwarden.domain.lifecycles import Phase
 from fleetwarden.domain.reconciliation.planner import still_needed
 from fleetwarden.domain.records import Record
@@ -35,6 +35,7 @@ from fleetwarden.domain.rollouts.database_errors import DATABASE_UNAVAILABLE
 from fleetwarden.domain.rollouts.releases import APPROVAL, FailureCause, Origin, Release, running_revisions
 from fleetwarden.domain.rollouts.rollback import NoRollback, Outlook, Target
 from fleetwarden.domain.rollouts.versions import differing
+from fleetwarden.domain.sentences import clipped
 
 __all__ = [
     "RELAPSE",

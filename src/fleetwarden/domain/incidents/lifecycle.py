@@ -14,7 +14,7 @@ from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.incidents import remedies
 from fleetwarden.domain.incidents.grouping import Group
 from fleetwarden.domain.incidents.model import Affected, Entry, Fault, Incident, IncidentKind, NextStep, Remedy
-from fleetwarden.domain.incidents.wording import listed
+from fleetwarden.domain.sentences import listed
 
 __all__ = ["CRITICAL", "REMIND_AFTER", "advanced", "merged", "notified", "resolved", "severity_due", "unannounced"]
 

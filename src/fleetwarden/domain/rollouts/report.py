@@ -9,11 +9,11 @@ import re
 from collections.abc import Sequence
 
 from fleetwarden.domain.actions import Outcome
-from fleetwarden.domain.incidents.wording import clipped, listed, prose
 from fleetwarden.domain.redaction import LAST_OUTPUT, split_output
 from fleetwarden.domain.rollout_state import JobProgress, Rollout
 from fleetwarden.domain.rollouts.backup import EXECS
 from fleetwarden.domain.rollouts.versions import DATA_STAYS, SNAPSHOT
+from fleetwarden.domain.sentences import clipped, listed, prose
 
 __all__ = ["BYTES_READ", "LINES_READ", "excerpt", "failure_cause", "failure_report", "success_report"]
 

@@ -45,6 +45,7 @@ __all__ = [
     "Replica",
     "Situation",
     "View",
+    "aborted",
     "begun",
     "fenced",
     "halted",
@@ -161,6 +162,12 @@ def halted(rollout: Rollout, code: str, reason: str) -> Rollout:
     return rollout if rollout.halt is not None else replace(rollout, halt=Halt(code=code, reason=reason[:1000]))
 
 
+def aborted(rollout: Rollout, reason: str) -> Rollout:
+    """A new copy that runs may have taken writes. The other members have to learn that together with the halt."""
+    runs = bool(rollout.stopped) and Verb.START in rollout.done_at and not rollout.reverting
+    return replace(halted(rollout, ABORTED, reason), resumed=rollout.resumed or runs)
+
+
 def noted(rollout: Rollout, text: str) -> Rollout:
     """Add each new line of the text as a note."""
     lines = (line[:600] for line in text.split("\n") if line and not (rollout.halt and rollout.halt.reason == text))
@@ -209,12 +216,8 @@ def next_step(kind: str, rollout: Rollout, view: View, situation: Situation) -> 
 
 
 def _with_long_run(rollout: Rollout, view: View) -> Rollout:
-    """A new copy that outlives the time for its start may take writes, as when only its health check is broken.
-
-    So may one that a person aborts, who is there to approve its restore.
-    """
-    aborted = rollout.halt is not None and rollout.halt.code == ABORTED
-    limit_s = 0 if aborted else max(view.ready_within_s, OUTAGE_MIN / SECOND)
+    """A new copy that outlives the time for its start may take writes, as when only its health check is broken."""
+    limit_s = max(view.ready_within_s, OUTAGE_MIN / SECOND)
     outlived = any(each.new is not None and each.new.ran_s > limit_s for each in view.replicas)
     return replace(rollout, resumed=True) if outlived and rollout.stopped and not rollout.reverting else rollout
 

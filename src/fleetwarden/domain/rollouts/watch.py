@@ -16,13 +16,13 @@ from fleetwarden.domain.actions import Kind, Revision
 from fleetwarden.domain.availability.judgement import Availability, is_healthy, judge
 from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService
 from fleetwarden.domain.identifiers import SECOND, Micros, describe_replicas, show_id, show_replica
-from fleetwarden.domain.incidents.wording import listed
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollout_state import CheckState
 from fleetwarden.domain.rollouts.checks import Poll, polled, violation
 from fleetwarden.domain.rollouts.releases import FailureCause
 from fleetwarden.domain.rollouts.surroundings import Streak
 from fleetwarden.domain.rollouts.versions import running
+from fleetwarden.domain.sentences import listed
 from fleetwarden.domain.signals.model import Reading
 from fleetwarden.domain.specs.watch import SignalCheck
 

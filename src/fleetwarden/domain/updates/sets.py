@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from itertools import zip_longest
 
 from fleetwarden.domain.images import parse_reference
-from fleetwarden.domain.incidents.wording import listed
 from fleetwarden.domain.records import Record
+from fleetwarden.domain.sentences import listed
 from fleetwarden.domain.specs.follow import Track
 from fleetwarden.domain.updates.candidates import Follower
 from fleetwarden.domain.updates.model import Repository, Update
