@@ -58,7 +58,7 @@ def test_a_deploy_warns_that_compose_up_would_undo_it_and_that_is_recorded(world
     eventually(lambda: finished(world, "deploy_service") == ["succeeded"])
     await_passes(world)
     rig.docker("compose", "-p", "web", "-f", str(file), "up", "-d")
-    eventually(lambda: "that undoes the plane's last change" in str(world.ask("/journal")))
+    eventually(lambda: "That undoes the plane's last change" in str(world.ask("/journal")))
 
 
 def test_a_release_that_its_restart_policy_keeps_reviving_is_rolled_back(world, rig, tmp_path):

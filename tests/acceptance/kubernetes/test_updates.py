@@ -145,7 +145,7 @@ def test_the_unchanged_manifest_brings_a_quarantined_image_back_with_a_warning_b
     approve(plane, "2", "echo bad image; exit 3")
     plane.until(lambda: [each for each in plane.items("/executions") if each["kind"] == "rollback_service"])
     kube.settle()
-    assert "its tag still names the failed image" in str(plane.items("/journal?kind=notice"))
+    assert "tag still names the failed image" in str(plane.items("/journal?kind=notice"))
     plane.until(lambda: not plane.items("/incidents?state=open"))
     kube.kubectl("set", "image", "deployment/web", f"*={plane.image}")
     plane.until(lambda: "which is in quarantine" in str(plane.items("/incidents?state=open")))

@@ -61,7 +61,7 @@ def test_a_request_waits_for_the_quorum_of_each_rule(site, voters):
     start(site, general, ASKS + ", approvers: {teams: [sec]}")
     approval = propose(site, BOT, "restart")["approval_id"]
     notices = [entry.summary for entry in site.plane.store.read(lambda tx: tx.journal.list(Page(limit=500)))]
-    assert any(f"it needs 2 approvers of team dba and 1 approver of team sec ({approval})" in each for each in notices)
+    assert any(f"It needs 2 approvers of team dba and 1 approver of team sec ({approval})" in each for each in notices)
 
     def vote(name, teams):
         voter = Caller(person=name, token="", roles=("approver",), teams=tuple(teams.split()))
