@@ -5,6 +5,7 @@ from __future__ import annotations
 import gc
 import os
 from collections.abc import Iterator
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
@@ -32,6 +33,7 @@ _LACKING = "needs "
 def pytest_addoption(parser):
     parser.addoption("--tier", choices=["fast", "integration"], help="run only this tier (default: both)")
     parser.addoption("--engine", choices=[*ENGINES, "none"], help="run only the tests that need this container engine")
+    parser.addoption("--failures", type=Path, help="a file of earlier failures to repeat, which gets this run's too")
 
 
 def engine_of(item):
@@ -132,7 +134,15 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
         terminalreporter.section(f"{len(nodeids)} skipped, {_LACKING}{reason}")
         for nodeid in nodeids:
             terminalreporter.write_line(nodeid)
-    failed = os.environ.get("FLEETWARDEN_FAILED_CHECKS", "").split()
-    if failed:
-        terminalreporter.section("failed before the tests began (see above)", red=True)
-        terminalreporter.write_line(", ".join(failed))
+    if (file := terminalreporter.config.getoption("--failures", None)) is None:
+        return
+    if earlier := file.read_text():
+        terminalreporter.section("failed before these tests began (see above)", red=True)
+        terminalreporter.write(earlier)
+    reports = (*terminalreporter.stats.get("failed", []), *terminalreporter.stats.get("error", []))
+    file.write_text(earlier + "".join(map(_failure_line, reports)))
+
+
+def _failure_line(report):
+    crash = getattr(report.longrepr, "reprcrash", None)
+    return f"{report.nodeid}: {' '.join(str(crash or report.longrepr).split())[:300]}\n"
