@@ -448,12 +448,21 @@ class Oracle:
                 text = f"was restored unasked after a run of {ran_s:.0f} s"
                 self._require(ran_s < shape.start_period_s + 3 * PAGE_S, "damaged_data", shape.name, text)
             releases = [each for each in self.story.events if (each.kind, each.service) == ("release", shape.name)]
+            self._check_offered_restore(shape)
             undisturbed = self._kinds(shape.name, 0) <= {"release", "plane_outage"} and releases[1:]
             fails = any(shape.name in _failing(each) for each in incidents)
             if undisturbed and fails and all(each.value in ("late", "crash") for each in releases):
                 copies = self.world.get(f"/services/{shape.name}/snapshots")["items"]
                 kept = any("@" not in each["version"] for each in copies)  # only the first build runs by its tag
                 self._require(kept or not copies, "damaged_data", shape.name, "has lost the copy of its good build")
+
+    def _check_offered_restore(self, shape):
+        pending = self.world.get("/approvals?state=pending")["items"]
+        own = (each for each in pending if each["target"] in self.story.application(shape.name))
+        if restores := [each for each in own if "restores the snapshot" in str(each)]:
+            stored = {each["id"] for each in self.world.get(f"/services/{shape.name}/snapshots")["items"]}
+            missing = not stored or any(each["params"].get("snapshot") not in {None, *stored} for each in restores)
+            self._require(not missing, "bad_step", shape.name, "offers to restore a snapshot that is gone")
 
     def _check_stops(self, actions):
         for each in (each for each in actions if each["kind"] == "start_service" and each["started_at"]):

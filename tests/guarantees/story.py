@@ -171,6 +171,7 @@ RARE = {
 OF_RELEASES = {
     "clear": Kind("a person clears its quarantine", 0),
     "rollback": Kind("a person rolls it back, and names no version", 0),
+    "volume_prune": _compose("unused volumes are removed, and with them its snapshots", 0, like="prune"),
 }
 KINDS = COMMON | RARE | OF_RELEASES
 RARE_SHARE = 0.12  # of the common events, which a rare one follows
@@ -294,6 +295,8 @@ def generate_fixes(seed):
     events = [Event(3 + 500 * number, "release", "web", 0, build) for number, build in enumerate(builds)]
     kind, value = random.choice((("vote", "grant"), ("rollout", "abort"), ("rollback", ""), ("", ""), ("", "")))
     events += [Event(400 + 500 * random.randrange(len(builds)), kind, "web", 0, value)] * bool(kind)
+    if (prune := Random(f"prune {seed}")).random() < 0.3:
+        events.append(Event(prune.choice((60, 350)) + 500 * prune.randrange(len(builds)), "volume_prune", "web"))
     shapes = tuple(each for each in story.shapes if each.name != "worker")
     return Story(COMPOSE, shapes, tuple(sorted(events, key=lambda event: event.at)))
 

@@ -126,7 +126,7 @@ def test_the_guarantees_hold_through_failing_fixes(seeds):
 
 
 def test_the_fixed_seeds_have_every_kind_of_event():
-    stories = (*map(generate, range(IN_CI)), *map(generate_releases, OF_RELEASES))
+    stories = (*map(generate, range(IN_CI)), *map(generate_releases, OF_RELEASES), *map(generate_fixes, OF_FIXES))
     assert {event.kind for story in stories for event in story.events} == set(KINDS)
 
 

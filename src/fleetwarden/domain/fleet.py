@@ -559,6 +559,7 @@ class ObservedService(Record, gc=False):
     needs_volume: bool = False  # it depends on a workload that can, or names a database
     ephemeral: bool = False  # its platform removes it when it ends, or has done so after a crash at `since`
     restore_points: tuple[RestorePoint, ...] = ()  # the latest first, where the substrate checks them
+    snapshots: tuple[str, ...] | None = None  # the ids of the stored copies of its data, if it declares any
     rollout_paused: bool = False  # its template has not reached all replicas, and will not until a person resumes it
     pull_error: str = ""  # the remedy and the cause, if its latest rollout fails only because an image cannot be pulled
 

@@ -298,6 +298,11 @@ class Compose(Engine):
     def begin_prune(self, _):
         self.images &= {each.image for each in self.containers}
 
+    def begin_volume_prune(self, _):
+        used = {each["Source"] for task in self.snapshots.tasks for each in task.body["HostConfig"]["Mounts"]}
+        for name in self.volumes.keys() - used:
+            del self.volumes[name]
+
     def _named(self, name):
         if found := next((each for each in self.containers if name in (each.id, each.name)), None):
             return found

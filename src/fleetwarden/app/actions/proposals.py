@@ -20,7 +20,7 @@ from fleetwarden.controllers.admission.context import PolicyInputs
 from fleetwarden.controllers.admission.gate import Admission, AdmissionResult, Gate
 from fleetwarden.controllers.observation.collector import ObservationCollector
 from fleetwarden.controllers.reconciler.controller import request_for
-from fleetwarden.controllers.state.applications import application_to_roll_back
+from fleetwarden.controllers.state.applications import application_to_roll_back, removed_snapshot
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.overrides import describe_pin
 from fleetwarden.controllers.state.versions import restorable
@@ -38,7 +38,7 @@ from fleetwarden.domain.rollouts import revisions
 from fleetwarden.domain.rollouts.applications import with_application
 from fleetwarden.domain.rollouts.releases import APPROVAL, History, Origin, Release, running_revisions
 from fleetwarden.domain.rollouts.revisions import AS_BEFORE
-from fleetwarden.domain.rollouts.rollback import NoRollback, Outlook, Restorable, as_observed, checked, stable
+from fleetwarden.domain.rollouts.rollback import NoRollback, Outlook, Restorable, Target, as_observed, checked, stable
 from fleetwarden.domain.rollouts.snapshots import writes_at_stake
 from fleetwarden.domain.rollouts.versions import SNAPSHOT
 from fleetwarden.ports.configuration import ConfigurationSource
@@ -201,6 +201,9 @@ class ProposalOperations:
         target = checked(stable(history, leaving, service, known), service, seen)
         if current is not None and current.origin is Origin.ROLLBACK:
             target = NoRollback(reason=f"{service.name} was rolled back, and a rollback is not rolled back")
+        elif current is not None and _is_failing(current, seen) and isinstance(target, Target):
+            removed = self._store.read(lambda tx: removed_snapshot(tx, history, current))
+            target = NoRollback(reason=removed, outlook=Outlook.UNRESTORABLE) if removed else target
         if isinstance(target, NoRollback) and target.outlook is Outlook.UNRESTORABLE:
             raise Refused(f"nothing was proposed: {target.reason}", code="not_served")
         if isinstance(target, NoRollback):
@@ -323,10 +326,14 @@ def _check(kind: str) -> None:
         )
 
 
+def _is_failing(release: Release, seen: ObservedService) -> bool:
+    return not (release.verified or (release.failure is None and is_healthy(seen)))
+
+
 def _copy_to_restore(history: History, seen: ObservedService) -> Release | None:
     """The release with the snapshot of the stable revision, if the running release is failing."""
     current = history.current
-    if current is None or current.verified or (current.failure is None and is_healthy(seen)):
+    if current is None or not _is_failing(current, seen):
         return None
     return copied if (copied := history.copied_before(current)).snapshot else None
 

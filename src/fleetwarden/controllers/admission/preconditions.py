@@ -14,6 +14,7 @@ import msgspec
 
 from fleetwarden.controllers.admission.context import PolicyContext
 from fleetwarden.controllers.admission.drift import drift_reason
+from fleetwarden.controllers.state.applications import removed_snapshot
 from fleetwarden.controllers.state.capacity import unit_refusal
 from fleetwarden.controllers.state.intent_approvals import evidence_gone
 from fleetwarden.domain.actions import (
@@ -303,7 +304,8 @@ def release_failed(context: PolicyContext, subject: Subject) -> Block | None:
     found = obsolete(history, release.number, service, subject.observed)
     if found is not None or subject.observed is None or request.revision is None:
         return subject.blocked(Cause.NOT_NEEDED, None if found is None else found.reason)
-    return subject.blocked(Cause.NOT_NEEDED, cannot_restore(request.revision, service, subject.observed) or None)
+    obstacle = cannot_restore(request.revision, service, subject.observed)
+    return subject.blocked(Cause.NOT_NEEDED, obstacle or removed_snapshot(context.tx, history, release) or None)
 
 
 def samples_fresh(context: PolicyContext, subject: Subject) -> Block | None:

@@ -27,6 +27,7 @@ __all__ = [
     "others",
     "parts_of",
     "record_of",
+    "removed_snapshot",
     "split_of",
     "take_back_others",
 ]
@@ -66,6 +67,17 @@ def needed_snapshots(tx: Tx, request: ActionRequest) -> tuple[str, ...]:
     marks = {each.application or each.snapshot for each in left if not each.is_good}
     own = histories[request.target].releases if request.target in histories else ()
     return tuple(each.snapshot for each in own if each.snapshot and (each.application or each.snapshot) in marks)
+
+
+def removed_snapshot(tx: Tx, history: History, release: Release) -> str:
+    """Why its rollback cannot restore the data of its application, with the next step. Else ""."""
+    copied = history.copied_before(release)
+    parts = parts_of(tx, copied.application, copied.members) if copied.stopped_at and copied.application else {}
+    if removed := next((each.snapshot for each in (copied, *parts.values()) if each.snapshot_removed), ""):
+        return (
+            f"the snapshot {removed} was removed: release a fix, or restore a backup and roll back to a named version"
+        )
+    return ""
 
 
 def others(tx: Tx, request: ActionRequest) -> Others:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
+from fleetwarden.controllers.state.applications import removed_snapshot
 from fleetwarden.domain.actions import Kind, OutboxRecord, Outcome, Revision
 from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.domain.identifiers import JsonValue, show_id
@@ -15,7 +16,7 @@ from fleetwarden.domain.lifecycles import OutboxState
 from fleetwarden.domain.reconciliation.planner import facts as facts_of
 from fleetwarden.domain.rollouts import revisions
 from fleetwarden.domain.rollouts.releases import History, Release
-from fleetwarden.domain.rollouts.rollback import NoRollback, Restorable, Target, remedy
+from fleetwarden.domain.rollouts.rollback import NoRollback, Outlook, Restorable, Target, remedy
 from fleetwarden.domain.rollouts.versions import ROLLOUTS
 from fleetwarden.domain.rollouts.watch import WatchStatus
 from fleetwarden.ports.stores import Page, Tx
@@ -100,7 +101,9 @@ def restorable(tx: Tx, service: Service, history: History, facts: Mapping[str, J
 def remedy_of(
     tx: Tx, history: History, release: Release, service: Service, seen: ObservedService
 ) -> Target | NoRollback:
-    return remedy(history, release, service, seen, restorable(tx, service, history, facts_of(seen)))
+    found = remedy(history, release, service, seen, restorable(tx, service, history, facts_of(seen)))
+    removed = isinstance(found, Target) and removed_snapshot(tx, history, release)
+    return NoRollback(reason=removed, outlook=Outlook.UNRESTORABLE) if removed else found
 
 
 def failed_revisions(tx: Tx, service: str) -> set[Revision]:

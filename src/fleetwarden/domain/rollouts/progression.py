@@ -55,6 +55,7 @@ class Running(Record):
     revisions: tuple[Revision, ...]
     healthy: bool = False
     reverted: bool = False  # by its platform
+    snapshots: tuple[str, ...] | None = None  # see `ObservedService`
 
     @property
     def complete(self) -> bool:
@@ -66,7 +67,7 @@ class Running(Record):
         known = seen.presence is Presence.STARTED and seen.status is not ServiceStatus.UNKNOWN and seen.total
         running = running_revisions(seen) if known and not (versions.unclear(seen) or seen.rollout_paused) else ()
         healthy = seen.status is ServiceStatus.UP and not seen.rolling_out
-        return cls(revisions=tuple(running), healthy=healthy, reverted=bool(seen.reverted))
+        return cls(revisions=tuple(running), healthy=healthy, reverted=bool(seen.reverted), snapshots=seen.snapshots)
 
     @classmethod
     def in_evidence(cls, facts: Mapping[str, JsonValue]) -> Running:
@@ -190,6 +191,8 @@ def observed(history: History, running: Running, at: Micros, *, external: bool) 
         after = _with(after, replace(owner, revision=completed, runs=True, ready_at=ready_at))
         owners.add(owner.number)
     after = _closed(_each(after, lambda each: each if each.number in owners else replace(each, runs=False)))
+    if (stored := running.snapshots) is not None:
+        after = _each(after, lambda each: replace(each, snapshot_removed=each.snapshot not in ("", *stored)))
     after = replace(after, unconfirmed=None, unrecovered=after.unrecovered and not running.healthy)
     return history if after == history else replace(after, at=at)
 

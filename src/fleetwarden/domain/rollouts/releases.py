@@ -109,6 +109,7 @@ class Release(Record, omit_defaults=True):
     migrated: bool = False  # a job has run before it
     stopped_at: Micros = 0  # for a snapshot of its application
     snapshot: str = ""  # the id of that, if it has the data
+    snapshot_removed: bool = False  # since, as by a prune
     recalled: bool = False  # a rollback has begun before its verdict
     undone: bool = False  # its own rollout has taken back all that it had changed
     rollback_due: bool = False  # a deploy has displaced its pending rollback, and was then undone

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from pathlib import Path
 from threading import Lock
 
@@ -23,6 +24,7 @@ from fleetwarden.adapters.substrates.docker.actions.restore_points import HEALTH
 from fleetwarden.adapters.substrates.docker.client.engine import Engine, EngineError
 from fleetwarden.adapters.substrates.docker.compose.compose_files import Declared
 from fleetwarden.adapters.substrates.docker.data.awaited_jobs import siblings
+from fleetwarden.adapters.substrates.docker.data.snapshot_volumes import snapshots
 from fleetwarden.adapters.substrates.docker.labels import COMPOSE, STACK
 from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.observation.evidence import Capture
@@ -204,7 +206,7 @@ class DockerFleetObserver:
                 observed = replace(observed, siblings=siblings(replicas[0].container, endpoint))
             containers, age_s = [each.container for each in replicas], _age_s(observed, services)
             points = self._restore_points[endpoint].of_containers(spec, containers, age_s)
-            observed = replace(observed, restore_points=points)
+            observed = replace(observed, restore_points=points, snapshots=_snapshots(endpoint, service))
             yield _with_probes(endpoint, observed, replicas) if service.name in suspects else observed
 
     def _keep_revision(self, endpoint: Endpoint, service: Service, replicas: Sequence[Replica]) -> None:
@@ -271,6 +273,13 @@ class DockerFleetObserver:
 
 def _application(spec: DockerSpec, name: str) -> str:
     return name and f"{'stack' if spec.swarm else 'project'} {name} at {spec.endpoint} {spec.host}"
+
+
+def _snapshots(endpoint: Endpoint, service: Service) -> tuple[str, ...] | None:
+    if service.rollout.snapshot is not None:
+        with suppress(EngineError):  # a proxy may hide volumes
+            return tuple(each.id for each in snapshots(endpoint.engine, spec_of(service)))
+    return None
 
 
 def _age_s(observed: ObservedService, batch: Sequence[Service]) -> float:
