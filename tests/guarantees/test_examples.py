@@ -15,6 +15,7 @@ from fleetwarden.adapters.substrates.docker.compose import compose_files
 from tests.guarantees import configuration
 from tests.guarantees.history import History
 from tests.guarantees.simulated.compose import Compose
+from tests.guarantees.simulated.engine import refusal
 from tests.guarantees.simulated.world import SimulatedWorld, play
 from tests.guarantees.story import (
     COMPOSE,
@@ -845,3 +846,31 @@ def test_the_restore_after_an_abort_requires_approval_and_takes_every_member_bac
     events += (300, "vote", "web", 0, "grant"), (301, "vote", "queue", 0, "grant")
     result = outcome(application(*events, snapshot=True))
     assert (result.builds, result.actions.count("rollback")) == ([1], 2)
+
+
+@pytest.mark.parametrize(
+    ("statuses", "held_by"),
+    [([None], "is in no volume"), ([None, 500], "did not list its changed files"), ([403], "")],
+)
+def test_a_failed_search_for_a_database_outside_volumes_is_not_taken_for_none(statuses, held_by):
+    replies = [*(refusal(each, "no list") for each in statuses), [{"Path": "/app/db.sqlite3", "Kind": 1}]]
+    with (
+        patch.object(Compose, "get_containers_changes", side_effect=replies),
+        SimulatedWorld(single(COMPOSE, replace(WEB, released_by="follow"))) as world,
+    ):
+        world.start().begin(Event(0, "release", "web"), Build(2))
+        world.wait(200)
+        assert [run.build.number for run in world.runs("web")] == [1 if held_by else 2]
+        assert any(held_by in each["text"] for _, each in world.messages)
+
+
+@pytest.mark.parametrize("at", [60, 350])
+def test_a_rollback_whose_snapshot_was_pruned_is_not_offered(at):
+    story = application((3, "release", "web", 0, "late"), (at, "volume_prune", "web"), snapshot=True)
+    with SimulatedWorld(story) as world:
+        history = History(story, world.start())
+        assert history.play() == [], history.oracle.trace()
+        [incident] = world.get("/incidents?state=open")["items"]
+        assert "was removed" in world.get(f"/incidents/{incident['id']}")["next_steps"][0]["label"]
+        code, output = world.command("rollback", "web", "--reason", "a story")
+        assert (bool(code), "was removed" in output, world.get("/approvals?state=pending")["items"]) == (True, True, [])

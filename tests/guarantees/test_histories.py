@@ -38,6 +38,7 @@ OF_APPLICATIONS = (
     (955, 996, 1164, 1171, 1256, 1309, 1332, 1455, 1456, 1459, 1562, 1590, 1723, 1806),
     (2081, 2093, 2094, 2159, 2196),
 )
+OF_FIXES = (5, 16)
 OF_OUTAGES = (8, 11, 34, 36, 188, 336)
 
 
@@ -117,7 +118,7 @@ def test_the_guarantees_hold_under_the_built_in_interval(seeds):
 
 @pytest.mark.parametrize(
     "seeds",
-    [pytest.param((5, 16), marks=pytest.mark.slow), pytest.param(range(30), marks=pytest.mark.deep)],
+    [pytest.param(OF_FIXES, marks=pytest.mark.slow), pytest.param(range(30), marks=pytest.mark.deep)],
     ids=str,
 )
 def test_the_guarantees_hold_through_failing_fixes(seeds):

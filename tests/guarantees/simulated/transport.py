@@ -38,6 +38,9 @@ class Client(Engine):
     def read(self, path, /, **query):
         return msgspec.json.encode(self._engine.request("GET", path, None, query))
 
+    def changes(self, container_id, _timeout_s):
+        return self.get(f"/containers/{container_id}/changes")
+
     def write(self, method, path, body, query, *_):
         self._transport.at_write(path)
         response = self._engine.request(method, path, msgspec.json.decode(msgspec.json.encode(body)), query)

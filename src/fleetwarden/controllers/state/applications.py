@@ -73,11 +73,9 @@ def removed_snapshot(tx: Tx, history: History, release: Release) -> str:
     """Why its rollback cannot restore the data of its application, with the next step. Else ""."""
     copied = history.copied_before(release)
     parts = parts_of(tx, copied.application, copied.members) if copied.stopped_at and copied.application else {}
-    if removed := next((each.snapshot for each in (copied, *parts.values()) if each.snapshot_removed), ""):
-        return (
-            f"the snapshot {removed} was removed: release a fix, or restore a backup and roll back to a named version"
-        )
-    return ""
+    removed = next((each.snapshot for each in (copied, *parts.values()) if each.snapshot_removed), "")
+    remedy = "release a fix, or restore a backup and name a version to roll back to"
+    return removed and f"the snapshot {removed} was removed, so {remedy}"
 
 
 def others(tx: Tx, request: ActionRequest) -> Others:

@@ -550,6 +550,7 @@ def _plan(situation: Situation, observed: ObservedService, release: Release | No
         if not (release.undecided or refused or any(step.kind == Kind.ROLLBACK for step in steps)):
             blocked_by = (release.rollback and release.rollback.refusal) or blocked_by
             steps = [*_way_out(situation, current), *steps]
+            blocked_by *= not any(each.label.endswith(blocked_by) for each in steps)
     if block is not None and block.cause not in (*_APPROVALS, Cause.ROLLBACK):
         step = remedies.for_block(block, _to_restart(observed, failed))
         steps.insert(0 if block.info.postpones else len(steps), step)

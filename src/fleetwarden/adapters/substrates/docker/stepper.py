@@ -9,7 +9,6 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from functools import lru_cache
 
 from msgspec.structs import replace
 
@@ -19,11 +18,12 @@ from fleetwarden.adapters.substrates.docker.actions.background import Background
 from fleetwarden.adapters.substrates.docker.actions.operation import NoResponse, Operation
 from fleetwarden.adapters.substrates.docker.actions.override_file import record_images
 from fleetwarden.adapters.substrates.docker.actions.self_target import check_not_self
-from fleetwarden.adapters.substrates.docker.client.engine import Engine, EngineError
+from fleetwarden.adapters.substrates.docker.client.engine import READ_TIMEOUT_S, EngineError
 from fleetwarden.adapters.substrates.docker.data.backup import Backups
-from fleetwarden.adapters.substrates.docker.data.data_paths import data_in_layer, moved_data
+from fleetwarden.adapters.substrates.docker.data.data_paths import moved_data
 from fleetwarden.adapters.substrates.docker.data.jobs import Jobs
 from fleetwarden.adapters.substrates.docker.data.snapshots import Snapshots
+from fleetwarden.adapters.substrates.docker.data.writable_layer import database_in_layer, search_layer
 from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.observation.evidence import Capture
 from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver
@@ -39,7 +39,7 @@ from fleetwarden.domain.availability.crash_loops import outlasts
 from fleetwarden.domain.errors import NotCalled, Refused, Retryable
 from fleetwarden.domain.identifiers import seconds
 from fleetwarden.domain.redaction import LAST_OUTPUT
-from fleetwarden.domain.rollout_state import SNAPSHOT_VERBS, Halt, Rollout, Step, Verb
+from fleetwarden.domain.rollout_state import SNAPSHOT_VERBS, Halt, Rollout, Stage, Step, Verb
 from fleetwarden.domain.rollouts.applications import application_of
 from fleetwarden.domain.rollouts.report import BYTES_READ, LINES_READ, excerpt
 from fleetwarden.domain.rollouts.revisions import DEFINITION
@@ -91,15 +91,6 @@ class DockerStepper:
         return _Steps(self._observer.endpoint(spec_of(call.service)), self._background, call, rollout)
 
 
-@lru_cache(maxsize=256)
-def _data_in_layer(engine: Engine, container_id: str, _action: str) -> str:
-    """Read once for an action, since the engine compares every file. A proxy may deny it."""
-    with suppress(EngineError):
-        mounts = [each["Destination"] for each in engine.get(f"/containers/{container_id}/json")["Mounts"] or ()]
-        return data_in_layer(engine.get(f"/containers/{container_id}/changes") or (), mounts)
-    return ""
-
-
 class _Steps:
     """One view or step of one rollout."""
 
@@ -136,16 +127,20 @@ class _Steps:
         backups = Backups(self.operation, self._background, rollout, first)
         jobs = Jobs(self.operation, self._background, rollout, first)
         snapshots = Snapshots(self.operation, self._background, rollout, found)
-        moved = self._moved_data(first, image_id) if ahead and not self._call.request.is_manual else ""
+        unattended = ahead and not self._call.request.is_manual
+        moved = self._moved_data(first, image_id) if unattended else ""
+        searches = unattended and rollout.stage is Stage.PULL and self._may_lose_data(first, image_id)
+        lost = search_layer(endpoint.engine, first, self._background, self._key) if searches else ""
+        pulling = f"pulling {self.operation.version}" if self._background.running(self._key, PULL) else ""
         return View(
             replicas=replicas,
-            risks=tuple(filter(None, (moved, backups.risk(found) if ahead else ""))),
+            risks=tuple(filter(None, (moved, lost, backups.risk(found) if ahead else ""))),
             backup=backups.view() if ahead else None,
             jobs=jobs.view(image_id) if ahead or (rollout.jobs and not rollout.replacing) else (),
             data=snapshots.view() if snapshots.applies and self._kind in ROLLOUTS else None,
             failure=failure or self._failure(targets),
-            prepared=bool(image_id) or self._kind == Kind.RESTART,
-            preparing=f"pulling {self.operation.version}" if self._background.running(self._key, PULL) else "",
+            prepared=(bool(image_id) and lost is not None) or self._kind == Kind.RESTART,
+            preparing="searching its container for data outside volumes" if lost is None else pulling,
             start_first=self._starts_first(first),
             stop_grace_s=timeout_s,
             ready_within_s=first.startup_s + hooks.HOOK_S * bool(endpoint.compose.declared(first).post_start) + SLACK_S,
@@ -163,14 +158,14 @@ class _Steps:
 
     def _moved_data(self, old: Container, image_id: str) -> str:
         endpoint = self._endpoint
-        if old.image_id == image_id:
+        if not old.has_volume or old.image_id == image_id:
             return ""
-        lost = "" if self._call.service.rollout.reversible else _data_in_layer(endpoint.engine, old.id, self._key)
-        if not old.has_volume:
-            return lost
         config = config_of(endpoint.engine.find(f"/images/{image_id}/json"))
         defaults, declared = images.defaults(endpoint, old.image_id), endpoint.compose.declared(old)
-        return "; and ".join(filter(None, (moved_data(old, defaults, declared, config), lost)))
+        return moved_data(old, defaults, declared, config)
+
+    def _may_lose_data(self, old: Container, image_id: str) -> bool:
+        return old.image_id != image_id and not self._call.service.rollout.reversible
 
     def _with_latest_probes(self, found: Sequence[Found]) -> list[Found]:
         """They tell a failure of the release from an outage that is reaching all replicas."""
@@ -422,6 +417,8 @@ class _Steps:
         if self._kind == Kind.DEPLOY:  # an injected observer may not have done so
             images.keep(self._endpoint, self._call.service)
             self.operation.note(self._moved_data(old, image_id))
+            if self._call.request.is_manual and not self._rollout.replaced and self._may_lose_data(old, image_id):
+                self.operation.note(database_in_layer(self._endpoint.engine, old, READ_TIMEOUT_S))
         if self._kind == Kind.ROLLBACK and (shortfall := self._shortfall(created)):
             self.operation.evidence[UNRESTORED] = shortfall
 

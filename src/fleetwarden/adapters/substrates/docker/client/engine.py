@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from docker.types import CancellableStream
     from requests import Response
 
-__all__ = ["STREAM_IDLE_S", "Engine", "EngineError", "Json", "require_sdk"]
+__all__ = ["READ_TIMEOUT_S", "STREAM_IDLE_S", "Engine", "EngineError", "Json", "require_sdk"]
 
 Json = dict[str, Any]
 READ_TIMEOUT_S = 8  # below the observer port's bound of 10 s
@@ -83,6 +83,11 @@ class Engine:
     def get(self, path: str, **query: object) -> Any:
         body = msgspec.json.decode(self.read(path, **query))
         return podman.inspection(body) if self.is_podman and re.fullmatch("/containers/[^/]+/json", path) else body
+
+    def changes(self, container_id: str, timeout_s: float) -> list[Json]:
+        """The files that differ from its image. The containerd image store compares every file for this."""
+        with self._client() as client:
+            return _request(client, "GET", f"/containers/{container_id}/changes", timeout=timeout_s).json() or []
 
     def find(self, path: str, **query: object) -> Json | None:
         """The object, or None if it does not exist."""

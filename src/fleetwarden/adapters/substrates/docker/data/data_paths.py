@@ -1,10 +1,9 @@
-"""Whether a new container would not find the data of the running one. No I/O."""
+"""Whether a new image would look for its data in another place than the running container does. No I/O."""
 
 from __future__ import annotations
 
 import json
-import re
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from pathlib import PurePosixPath
 from typing import Any
 
@@ -12,21 +11,10 @@ from fleetwarden.adapters.substrates.docker.compose.compose_files import Declare
 from fleetwarden.adapters.substrates.docker.workloads.container import Container, environment_of, is_data_mount
 from fleetwarden.adapters.substrates.docker.workloads.image_defaults import Defaults, defaults_of
 
-__all__ = ["data_in_layer", "moved_data"]
+__all__ = ["moved_data"]
 
 CHANGES_MAX = 4
 UNKNOWN = "the new image may not find its data: the engine does not show {} volumes and variables"
-_DATABASE = re.compile(r"(\.sqlite3?|\.db|/PG_VERSION|/ibdata1|/WiredTiger)$")
-_DISPOSABLE = re.compile(r"^/(dev|etc|run|usr/(lib|share)|var/(log|run))/|/tmp/|/nssdb/|(?i:cache|celerybeat)")
-_DELETED = 2
-
-
-def data_in_layer(changes: Iterable[Mapping[str, Any]], mounts: Collection[str]) -> str:
-    """Name a database among a container's changed files, which are deleted with it. Else ""."""
-    paths = (each["Path"] for each in changes if each["Kind"] != _DELETED and each["Path"] not in mounts)
-    found = min((each for each in paths if _DATABASE.search(each) and not _DISPOSABLE.search(each)), default="")
-    remedy = "move it to a volume, or set rollout.reversible: true if it is disposable"
-    return found and f"its database {found[:200]} is in no volume, and is lost with its container ({remedy})"
 
 
 def moved_data(old: Container, defaults: Defaults | None, declared: Declared, image: Mapping[str, Any] | None) -> str:
