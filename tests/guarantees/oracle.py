@@ -340,7 +340,9 @@ class Oracle:
         members = self.story.application(name)
         if not any(each.job and each.image_of in members for each in self.story.shapes):
             return False
-        unsafe = not (self._stops_for_snapshot(self.story.shape(name)) or self._is_reversible(members))
+        outside = any(self.story.shape(each).volume for each in set(self.story.dependencies(name)) - set(members))
+        restored = self._stops_for_snapshot(self.story.shape(name)) and not outside  # its job may have changed that
+        unsafe = not (restored or self._is_reversible(members))
         newest = max(each.number for each in self.world.jobs())
         runs = next(runs for _, runs in reversed(self._states[name]) if runs) if of_last_run else self.world.runs(name)
         return unsafe and any(run.build.number < newest for run in runs)
@@ -387,7 +389,7 @@ class Oracle:
         self._require(not repeated, "wrong_migration", job.name, f"has run for {runs}")
         owner = self.story.shape(job.image_of)
         own = [each for each in actions if each["target"] == owner.name and each["kind"] != "restart_service"]
-        reverted = own and all("ran its job" in each["detail"] and "was restored" in each["detail"] for each in own)
+        reverted = own and all(re.search("ran its job.*(was restored|restored its data)", x["detail"]) for x in own)
         if reverted and self._is_behind_its_job(owner.name) and ("reversible", True) not in owner.rollout:
             told = any(_members(each) & set(self.story.application(owner.name)) for each in self._open_incidents())
             self._require(

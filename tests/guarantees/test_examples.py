@@ -874,3 +874,14 @@ def test_a_rollback_whose_snapshot_was_pruned_is_not_offered(at):
         assert "was removed" in world.get(f"/incidents/{incident['id']}")["next_steps"][0]["label"]
         code, output = world.command("rollback", "web", "--reason", "a story")
         assert (bool(code), "was removed" in output, world.get("/approvals?state=pending")["items"]) == (True, True, [])
+
+
+@pytest.mark.parametrize("needs", ["db", ""])
+def test_a_snapshot_undoes_a_job_only_if_no_dependency_has_data(needs):
+    story = application((3, "release", "web", 0, "crash"), job=True, snapshot=True)
+    shapes = (replace(each, needs=needs, replicas=1 + (each.name == "web")) for each in story.shapes[1:])
+    with SimulatedWorld(story := replace(story, shapes=(DB, *shapes))) as world:
+        history = History(story, world.start())
+        assert history.play() == [], history.oracle.trace()
+        assert any("data of its dependencies is not" in each["text"] for _, each in world.messages) == bool(needs)
+        assert len(world.get("/incidents?state=open")["items"]) == bool(needs), history.oracle.trace()

@@ -113,6 +113,7 @@ class Rollout(Record):
     untidy: tuple[str, ...] = ()  # the jobs that could not be cleaned up, and "" for its tasks
     tasks: tuple[Task, ...] = ()  # that it has completed
     paths: tuple[str, ...] = ()  # of their data
+    uncovered: bool = False  # see `Data`
     stopped: tuple[str, ...] = ()  # the replicas that it has stopped for a snapshot, and has to leave running
     stopped_at: Micros = 0
     quiet_until: Micros = 0  # that stop is no outage until then

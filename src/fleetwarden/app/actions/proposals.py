@@ -344,7 +344,7 @@ def _as_restore(tx: Tx, request: ActionRequest, service: Service, seen: Observed
     current, copied = history.current, _copy_to_restore(history, seen)
     if current is None or copied is None or copied.snapshot != request.params[SNAPSHOT]:
         return request
-    why = writes_at_stake(copied.stopped_at, seen.observed_at)
+    why = writes_at_stake(copied, seen.observed_at)
     if current.application:
         others = ", ".join(each for each in current.members if each != service.name)
         request = with_application(request, application_to_roll_back(tx, current))

@@ -347,8 +347,8 @@ def _needs_approval(
     history: History, release: Release, service: Service, seen: ObservedService, *, has_data: bool
 ) -> str:
     """Why its rollback requires approval whatever its tier, or ""."""
-    if stopped_at := history.copied_before(release).stopped_at:
-        return writes_at_stake(stopped_at, seen.observed_at)
+    if (copied := history.copied_before(release)).stopped_at:
+        return writes_at_stake(copied, seen.observed_at)
     if _protected(release, seen):
         return "a new replica has never been ready, and may still be migrating its data"
     if release.cause is FailureCause.DEPENDANT:

@@ -692,7 +692,7 @@ def _recovering(fault: Fault, situation: Situation, observed: ObservedService, r
                 runs = "is kept" if release.phase is Phase.KEPT else "is left running"
             elif situation.superseded:
                 runs = f"{other or 'a newer revision'} has replaced it"
-            elif release is not None and release.migrated and not release.stopped_at:
+            elif release is not None and release.migrated and not release.is_copied:
                 runs = f"{other or 'its earlier revision'} runs on the data that its job has left"
             how = "was halted" if release is not None and release.halted else "failed"
             title = abbreviated(f"{name} {fault.failed_version or 'had a release that'} {how} and {runs}, {ready}")

@@ -131,8 +131,8 @@ def action_ended(
     if (rollout := record.rollout) is not None:
         snapshot = str(rollout.evidence.get(versions.SNAPSHOT, ""))
         release = replace(release, migrated=bool(rollout.jobs), stopped_at=rollout.stopped_at, snapshot=snapshot)
-        release = replace(release, undone=not (outcome.ok or rollout.has_served))
-        if release.migrated and not (outcome.ok or rollout.replaced) and (rollout.resumed or not rollout.stopped_at):
+        release = replace(release, undone=not (outcome.ok or rollout.has_served), uncovered=rollout.uncovered)
+        if release.migrated and not (outcome.ok or rollout.replaced) and (rollout.resumed or not release.is_copied):
             release = replace(release, unrestored=versions.DATA_STAYS)
     if not watched:
         release = _moved(release, Phase.UNVERIFIED, due=True)

@@ -110,6 +110,7 @@ class Release(Record, omit_defaults=True):
     stopped_at: Micros = 0  # for a snapshot of its application
     snapshot: str = ""  # the id of that, if it has the data
     snapshot_removed: bool = False  # since, as by a prune
+    uncovered: bool = False  # it may also keep data that no snapshot has
     recalled: bool = False  # a rollback has begun before its verdict
     undone: bool = False  # its own rollout has taken back all that it had changed
     rollback_due: bool = False  # a deploy has displaced its pending rollback, and was then undone
@@ -134,6 +135,11 @@ class Release(Record, omit_defaults=True):
         if failure is None or self.halted or self.phase is Phase.KEPT:
             return False
         return self.origin is not Origin.ROLLBACK or (self.ready_at or 0) <= failure.at  # it worked before
+
+    @property
+    def is_copied(self) -> bool:
+        """Whether the restore of a snapshot takes back all that it may have done to data."""
+        return bool(self.stopped_at) and not self.uncovered
 
     @property
     def is_good(self) -> bool:

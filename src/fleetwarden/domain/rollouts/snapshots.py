@@ -20,7 +20,8 @@ from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollout_state import Halt, Rollout, Stage, Step, Task, Verb
 from fleetwarden.domain.rollouts.jobs import JobState
 from fleetwarden.domain.rollouts.members import Others
-from fleetwarden.domain.rollouts.versions import INCOMPLETE, SNAPSHOT, SNAPSHOT_FAILED
+from fleetwarden.domain.rollouts.releases import Release
+from fleetwarden.domain.rollouts.versions import INCOMPLETE, SNAPSHOT, SNAPSHOT_FAILED, UNCOVERED_DATA
 
 __all__ = [
     "REPEATS",
@@ -69,6 +70,7 @@ class Data(Record):
     key: str  # of the action
     runs: Mapping[Task, Run] = {}
     paths: tuple[str, ...] = ()
+    uncovered: bool = False  # it may also keep data outside its application, as in a database server
     timeout_s: float = 0.0
     refusal: str = ""  # of the stop
     obstacle: str = ""
@@ -94,10 +96,11 @@ def with_writes(rollout: Rollout, data: Data) -> Rollout:
     return replace(rollout, resumed=True, notes=(*rollout.notes, note))
 
 
-def writes_at_stake(stopped_at: Micros, now: Micros) -> str:
-    """Why the restore of a snapshot requires approval."""
-    since = f"{rfc3339(stopped_at)}, {math.ceil(seconds(now - stopped_at) / 60)} min before this request"
-    return f"it restores the snapshot of {since}, and sets aside every write since"
+def writes_at_stake(copied: Release, now: Micros) -> str:
+    """Why the restore of its snapshot requires approval."""
+    since = f"{rfc3339(copied.stopped_at)}, {math.ceil(seconds(now - copied.stopped_at) / 60)} min before this request"
+    caveat = f", but {UNCOVERED_DATA}" * copied.uncovered
+    return f"it restores the snapshot of {since}, and sets aside every write since{caveat}"
 
 
 def restore_accepted(rollout: Rollout, why: str) -> Rollout:
@@ -223,4 +226,5 @@ def _done(rollout: Rollout, task: Task, data: Data) -> Rollout:
         log = (*rollout.log, f"copied its data to the snapshot {made}")
         return replace(rollout, log=log, evidence={**rollout.evidence, SNAPSHOT: made})
     note = f"it restored its data, and set the newer files aside as the snapshot {made}, with any writes since the copy"
-    return replace(rollout, notes=(*rollout.notes, note)) if task is Task.RESTORE else rollout
+    notes = (*rollout.notes, note, *[UNCOVERED_DATA] * rollout.uncovered)
+    return replace(rollout, notes=notes) if task is Task.RESTORE else rollout

@@ -297,7 +297,8 @@ def _with_stop(rollout: Rollout, step: Step | None, view: View, now: Micros) -> 
     assert view.data is not None
     if step is not None and step.verb is Verb.STOP_ALL and not rollout.stopped:
         stopped, quiet_until = tuple(each.id for each in view.replicas), now + int(view.data.timeout_s * SECOND)
-        rollout = replace(rollout, stopped=stopped, stopped_at=now, quiet_until=quiet_until, paths=view.data.paths)
+        rollout = replace(rollout, stopped=stopped, stopped_at=now, quiet_until=quiet_until)
+        rollout = replace(rollout, paths=view.data.paths, uncovered=view.data.uncovered)
     return rollout, step
 
 

@@ -31,6 +31,7 @@ __all__ = [
     "SNAPSHOT",
     "SNAPSHOT_FAILED",
     "SUPERSEDED",
+    "UNCOVERED_DATA",
     "UNRESTORED",
     "definition",
     "deployed",
@@ -53,6 +54,7 @@ SUPERSEDED, SHARED_OUTAGE, FORBIDDEN = "superseded", "shared_outage", "forbidden
 JOB_IMAGES = "job_images"  # in the evidence of an update: the new images of the jobs of its set, by workload
 UNRESTORED = "unrestored"  # in a rollback's evidence: a part of the release that a person has to take back
 DATA_STAYS = "its data is not restored"
+UNCOVERED_DATA = "the data of its dependencies is not in the snapshot, and is not restored"
 BACKS_UP = "a backup runs first"
 IMAGE_MISSING = "image_missing"  # the code of a rollout that could not pull its image, and so changed nothing
 BACKUP_FAILED, BACKUP_LATER = "backup_failed", "backup_later"  # as that, after its backup

@@ -11,7 +11,7 @@ from fleetwarden.adapters.substrates.docker.workloads.container import JOB_RUN_M
 from fleetwarden.domain.images import same_repository, same_tag
 from fleetwarden.domain.records import Record
 
-__all__ = ["AwaitedJobs", "awaited_jobs", "siblings"]
+__all__ = ["AwaitedJobs", "awaited_jobs", "is_one_shot", "siblings"]
 
 _Project = Mapping[str, Sequence[Container]]  # by service
 _BY_HAND = "first run docker compose pull, and docker compose up with the job's service"
@@ -73,7 +73,7 @@ def siblings(own: Container, endpoint: Endpoint) -> tuple[str, ...]:
     """The selectors of the other services that run its image, and so may need the schema that its jobs change."""
     project = endpoint.project_of(own)
     others = project.keys() - {own.labels.get(f"{labels.COMPOSE}service"), *_waiters(own, project, endpoint)}
-    running = (each for name in others for each in project[name] if each.alive and not _is_one_shot(each, endpoint))
+    running = (each for name in others for each in project[name] if each.alive and not is_one_shot(each, endpoint))
     same = (each for each in running if _has_image_of(own, each))
     return tuple(sorted({labels.specs_of(each.name, each.labels)[-1].selector for each in same}))
 
@@ -86,7 +86,7 @@ def _waiters(own: Container, project: _Project, endpoint: Endpoint) -> dict[str,
     for waiter in active:  # grows while it is walked
         for spec, condition in labels.dependencies(waiter.labels).items():
             containers = project.get(spec.service, ())
-            if condition == labels.COMPLETED or any(_is_one_shot(each, endpoint) for each in containers):
+            if condition == labels.COMPLETED or any(is_one_shot(each, endpoint) for each in containers):
                 found.setdefault(spec.service, []).append(waiter)
                 active += [each for each in containers if each not in active]
     return found
@@ -95,7 +95,7 @@ def _waiters(own: Container, project: _Project, endpoint: Endpoint) -> dict[str,
 def _one_shots(own: Container, files: Declared, project: _Project, endpoint: Endpoint) -> Iterator[str]:
     """The other services of its image that run to their end at each `docker compose up`."""
     for name, containers in project.items():
-        ended = (each for each in containers if _is_one_shot(each, endpoint) and _has_image_of(own, each))
+        ended = (each for each in containers if is_one_shot(each, endpoint) and _has_image_of(own, each))
         if name not in files.inactive and any(each.id != own.id for each in ended):
             yield name
     yield from (name for name, image in files.one_shots.items() if name not in project and same_tag(image, files.image))
@@ -110,7 +110,7 @@ def _is_unused(container: Container) -> bool:
     return container.state == "created" and labels.ACTION not in container.labels
 
 
-def _is_one_shot(container: Container, endpoint: Endpoint) -> bool:
+def is_one_shot(container: Container, endpoint: Endpoint) -> bool:
     declared = container.labels.get(labels.JOB)
     if declared == "true" or labels.AWAITED_BY in container.labels:
         return True

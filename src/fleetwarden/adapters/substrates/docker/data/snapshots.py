@@ -7,6 +7,7 @@ mounted. A copy counts once its file `complete` exists, which makes each script 
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from functools import cached_property
@@ -19,11 +20,13 @@ from fleetwarden.adapters.substrates.docker.actions import addresses, hooks, rec
 from fleetwarden.adapters.substrates.docker.actions.background import Background
 from fleetwarden.adapters.substrates.docker.actions.operation import Operation
 from fleetwarden.adapters.substrates.docker.client.engine import Json
+from fleetwarden.adapters.substrates.docker.data.awaited_jobs import is_one_shot
 from fleetwarden.adapters.substrates.docker.data.snapshot_volumes import description, snapshots, volume_name
 from fleetwarden.adapters.substrates.docker.observation.evidence import Capture
 from fleetwarden.adapters.substrates.docker.workloads.container import Container, ExitCause
 from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
 from fleetwarden.domain.actions import Kind
+from fleetwarden.domain.availability.allowance import names_database
 from fleetwarden.domain.errors import NotCalled, Refused
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.rollout_state import Rollout, Task, Verb
@@ -38,6 +41,7 @@ __all__ = ["Snapshots"]
 STOP = " stop all"
 RUNS = "stopped_runs"  # in a rollout's evidence: when the run of each container that it has stopped had begun
 GONE = 44  # the exit code of a script that finds no complete copy to restore
+_FILE = re.compile(r"\.?/|file:|(jdbc:)?sqlite")  # a setting that names no server
 _KILLED = (137, 143, 255)  # the last one after a power cut
 _START = """set -e; cd /fleetwarden
 flush() { sync -f "$@" 2>/dev/null || sync; }
@@ -101,6 +105,7 @@ class Snapshots:
             key=self._key,
             started=next((each.name for each in others if each.started_at > runs.get(each.id, 0)), ""),
             active=any(each.alive or each.restarts for each in self._old),
+            uncovered=not self._rollout.stopped_at and self._keeps_data_outside(),
             stopping=self._background.running(self._key, STOP),
             refusal=str(self._background.refusal(self._key, STOP) or ""),
             timeout_s=max(
@@ -124,6 +129,18 @@ class Snapshots:
             writer=next((each.name for each in writers), ""),
             tidy=not (any(helpers.values()) or unused),
         )
+
+    def _keeps_data_outside(self) -> bool:
+        """Whether it names a database server, or depends on a service with a volume that takes no part."""
+        needed = (each for each in self._endpoint.dependencies_of(self._own) if not self._is_member(each))
+        outside = any(each.has_volume and not is_one_shot(each, self._endpoint) for each in needed)
+        servers = {name: value for name, value in self._own.env.items() if not _FILE.match(value)}
+        return outside or names_database(servers)
+
+    def _is_member(self, container: Container) -> bool:
+        members = () if self._application is None else self._application.members
+        own = {self._operation.spec.selector, *(each.workload for each in members if each.stepped)}
+        return not own.isdisjoint(spec.selector for spec in labels.specs_of(container.name, container.labels))
 
     def _name(self, task: Task) -> str:
         return f"fleetwarden-{task}-{snapshot_id(self._key, task)}"
@@ -154,13 +171,7 @@ class Snapshots:
             inner = (each["Destination"] for each in _writable(self._own) if each != mount)
             if other := next((each for each in inner if _within(each, path) and each not in self._paths), ""):
                 return f"{other} is another mount within {path}: add it to rollout.snapshot"
-        members = () if self._application is None else self._application.members
-        own = {self._operation.spec.selector, *(each.workload for each in members if each.stepped)}
-        outside = (
-            each
-            for each in writers
-            if own.isdisjoint(spec.selector for spec in labels.specs_of(each.name, each.labels))
-        )
+        outside = (each for each in writers if not self._is_member(each))
         remedy = "stop it" + ", mount the data read-only there, or put it into the same follow.set" * self._deploys
         return next((f"{each.name} can write to its data too: {remedy}" for each in outside), "")
 

@@ -191,12 +191,13 @@ class Endpoint:
 
     def needs_volume(self, container: Container) -> bool:
         """Whether it names a database, or a Compose service that it depends on, also indirectly, may hold data."""
+        return any(each.has_volume for each in self.dependencies_of(container)) or container.names_database
+
+    def dependencies_of(self, container: Container) -> Iterator[Container]:
         needed = list(labels.dependencies(container.labels))
         for each in (each for spec in needed for each in self.containers_of(spec)):  # grows while it is walked
-            if each.has_volume:
-                return True
+            yield each
             needed.extend(spec for spec in labels.dependencies(each.labels) if spec not in needed)
-        return container.names_database
 
     def _starting_since(self, container: Container) -> Micros | None:
         """When its run or its recovery began, unless it has been healthy since. The engine keeps only five probes."""
