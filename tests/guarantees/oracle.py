@@ -18,6 +18,7 @@ from tests.guarantees.story import COMPOSE, KUBERNETES, MIGRATION_S, PROCESS, SW
 
 PAGE_S, FROZEN_PAGE_S, ALLOWANCE_S, WATCH_S = 60, 300, 900, 300
 SNAPSHOT_S = 600
+UNSEEN_S = 30  # a run that is ready for less may fall between two probes
 RECYCLES_SEEN_S = 65  # two exits, and an observation
 PROBES_S = 20  # the plane's own check fails at the second probe
 BACK_WITHIN_S = {20: 60, 3: 360}  # after a fault of a minute, by the restarts allowed in an hour
@@ -444,11 +445,13 @@ class Oracle:
             for deploy in (each for each in own if "restored its data" in each["detail"]):
                 first, last = _time(deploy["started_at"]), _time(deploy["finished_at"])
                 states = (each for name in self.story.application(shape.name) for each in pairwise(self._states[name]))
-                runs = ((run, until) for (_, each), (until, _) in states for run in each if until <= last)
+                runs = [(run, until) for (_, each), (until, _) in states for run in each if first <= until <= last]
                 old = {run.build for each in self._runs_between(shape.name, 0, first) for run in each}
                 ran_s = max((until - run.started_at for run, until in runs if run.build not in old), default=0)
                 text = f"was restored unasked after a run of {ran_s:.0f} s"
-                self._require(ran_s < shape.start_period_s + 3 * PAGE_S, "damaged_data", shape.name, text)
+                served = (until - run.started_at for run, until in runs if run.build not in old and run.ready)
+                brief = ran_s < shape.start_period_s + 3 * PAGE_S and max(served, default=0) < UNSEEN_S
+                self._require(brief, "damaged_data", shape.name, text)
             releases = [each for each in self.story.events if (each.kind, each.service) == ("release", shape.name)]
             self._check_offered_restore(shape)
             undisturbed = self._kinds(shape.name, 0) <= {"release", "plane_outage"} and releases[1:]

@@ -700,7 +700,7 @@ def test_a_member_that_went_first_and_serves_is_not_taken_back_unasked():
 
 @pytest.mark.parametrize("at", range(20, 90, 10))
 def test_nothing_starts_on_half_a_restore_after_a_power_cut(at):
-    events = (3, "release", "web", 0, "crash"), (at, "power_cut", "", 200)
+    events = (3, "release", "web", 0, "crash"), (at, "power_cut", "", 200), (500, "vote", "web", 0, "grant")
     assert outcome(application(*events, snapshot=True)).builds == [1]
 
 
@@ -885,3 +885,13 @@ def test_a_snapshot_undoes_a_job_only_if_no_dependency_has_data(needs):
         assert history.play() == [], history.oracle.trace()
         assert any("data of its dependencies is not" in each["text"] for _, each in world.messages) == bool(needs)
         assert len(world.get("/incidents?state=open")["items"]) == bool(needs), history.oracle.trace()
+
+
+def test_a_release_that_has_run_while_no_plane_watched_is_not_restored_unasked():
+    events = (3, "release", "web", 0, "late"), (50, "plane_outage", "", 100)
+    story = application(*events, snapshot=True)
+    with SimulatedWorld(story) as world:
+        history = History(story, world.start())
+        assert history.play() == [], history.oracle.trace()
+        assert not any("restored its data" in each["text"] for _, each in world.messages), history.oracle.trace()
+        assert any("Approve the rollback" in each["text"] for _, each in world.messages), history.oracle.trace()

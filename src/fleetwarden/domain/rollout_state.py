@@ -117,6 +117,7 @@ class Rollout(Record):
     stopped: tuple[str, ...] = ()  # the replicas that it has stopped for a snapshot, and has to leave running
     stopped_at: Micros = 0
     quiet_until: Micros = 0  # that stop is no outage until then
+    watched_at: Micros = 0  # roughly when its replicas were last viewed since then
     resumed: bool = False  # a replica has run since the copy, and may have served without having been ready
     spared: tuple[str, ...] = ()  # the snapshots that a rollback still needs, which count towards no limit
     refused: str = ""  # why its last task or stop could not begin

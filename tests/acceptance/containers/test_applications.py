@@ -325,6 +325,23 @@ def test_compose_restart_during_an_update_does_not_start_the_old_container(world
 
 
 @pytest.mark.deep
+def test_compose_restart_during_the_stop_of_the_old_container_does_not_start_the_new_one(world, rig, shop):
+    shop.up(job=False, command=["sh", "-c", "echo web $$VERSION >>/data/log; sleep 999"], stop_grace_period="15s")
+    manage(world, hooks=True)
+    shop.push("2")
+    wait_for(lambda: "locked-by" in rig.shell(["docker inspect $(docker ps -aq) || true"], "/"), rig.names)
+    with pytest.raises(AssertionError, match="locked-by-fleetwarden"):
+        shop.compose("restart", "web")
+
+    def running():
+        found = rig.docker("ps", "--quiet", "--filter=name=shop-web").split()
+        assert len(found) <= 1, shop.log()
+        return found
+
+    wait_for(lambda: running() and finished(world, "deploy_service")[1:], lambda: world.run("updates").out)
+
+
+@pytest.mark.deep
 def test_a_service_serves_again_after_compose_up_during_its_update(world, rig, shop):
     slow_update(world, shop)
     with suppress(AssertionError):  # the old container may still be locked

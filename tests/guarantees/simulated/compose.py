@@ -318,7 +318,7 @@ class Compose(Engine):
     get_volumes = get_networks
 
     def post_networks_connect(self, name, body, _query):
-        if (container := self._named(body["Container"])).state != "exited":
+        if (container := self._named(body["Container"])).state not in ("created", "exited"):
             raise refusal(404, f"network {name} not found")
         container.missing_networks[name] = {"IPAddress": ""}
 

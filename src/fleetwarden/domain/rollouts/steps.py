@@ -64,6 +64,7 @@ RECOVERY: Micros = 60 * SECOND  # for new replicas, once an outage that they sha
 OTHER_TOOL_S = 10.0  # `compose up` may remove the copy that it has stopped, so the other one is kept until then
 RETRIES_MAX = 2  # the release itself may be what causes the outage
 RETRY_AFTER: Micros = 300 * SECOND
+UNWATCHED: Micros = 30 * SECOND  # between two views of a rollout, as in an outage of the plane
 UNANSWERED_MAX = 3
 NOTES_MAX, NAMED_MAX = 10, 6
 TARGET_CHANGED = "target_changed"
@@ -193,7 +194,7 @@ def next_step(kind: str, rollout: Rollout, view: View, situation: Situation) -> 
         situation = replace(situation, held="", unapproved="", outage="")
     pending = [each for each in view.replicas if _is_pending(rollout, each)]
     rollout = replace(rollout, total=len(view.replicas), updated=len(view.replicas) - len(pending))
-    rollout = rollout if view.data is None else _with_long_run(with_writes(rollout, view.data), view)
+    rollout = rollout if view.data is None else _with_unproven_run(with_writes(rollout, view.data), view, situation.now)
     if view.failure is not None:
         rollout = halted(rollout, view.failure.code, view.failure.reason)
     if kind != Kind.ROLLBACK and rollout.halt is None:  # there is nothing better to return to
@@ -215,11 +216,19 @@ def next_step(kind: str, rollout: Rollout, view: View, situation: Situation) -> 
     return _next_replica(kind, rollout, pending, view, situation)
 
 
-def _with_long_run(rollout: Rollout, view: View) -> Rollout:
-    """A new copy that outlives the time for its start may take writes, as when only its health check is broken."""
-    limit_s = max(view.ready_within_s, OUTAGE_MIN / SECOND)
-    outlived = any(each.new is not None and each.new.ran_s > limit_s for each in view.replicas)
-    return replace(rollout, resumed=True) if outlived and rollout.stopped and not rollout.reverting else rollout
+def _with_unproven_run(rollout: Rollout, view: View, now: Micros) -> Rollout:
+    """Note that a new copy may have taken writes, although it was never seen ready.
+
+    It has outlived the time for its start, as when only its health check is broken, or it has exited unobserved.
+    """
+    if not rollout.stopped or rollout.reverting or rollout.has_served:
+        return rollout
+    limit_s, gap = max(view.ready_within_s, OUTAGE_MIN / SECOND), now - (rollout.watched_at or now)
+    copies = [each.new for each in view.replicas if each.new is not None]
+    ended = any(each.crashes or (not each.never_ready and each.ran_s > view.stable_s) for each in copies)
+    if any(each.ran_s > limit_s for each in copies) or (ended and gap > UNWATCHED):
+        return replace(rollout, resumed=True)
+    return rollout if rollout.watched_at and gap < UNWATCHED // 3 else replace(rollout, watched_at=now)
 
 
 def _continued(

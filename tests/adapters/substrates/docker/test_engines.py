@@ -150,10 +150,10 @@ def test_an_edited_env_file_counts_as_a_change_and_a_restart_reports_the_skipped
 
 
 def test_a_file_that_uses_pwd_counts_as_unchanged(bench, rig, tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
-    monkeypatch.setenv("PWD", str(tmp_path))
-    up(rig, tmp_path, {"environment": {"FOLDER": "${PWD}/data"}})
-    monkeypatch.undo()
+    with monkeypatch.context() as shell:
+        shell.chdir(tmp_path)
+        shell.setenv("PWD", str(tmp_path))
+        up(rig, tmp_path, {"environment": {"FOLDER": "${PWD}/data"}})
     assert f"FOLDER={tmp_path}/data" in json.loads(rig.docker("inspect", "web-web-1"))[0]["Config"]["Env"]
     assert bench.see(bench.service()).unconfirmed == ""
 

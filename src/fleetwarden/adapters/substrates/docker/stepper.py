@@ -412,6 +412,8 @@ class _Steps:
             self.operation, old, version, image_id, hold_aliases=hold, had=had
         )
         self.operation.evidence[DEFINITION] = created.revision.definition
+        if self._must_run_alone(old):  # its start unlocks it
+            self.operation.lock(created)
         if changed and self.operation.served is None:
             self.operation.note(f"these settings followed the new image: {', '.join(changed)}")
         if self._kind == Kind.DEPLOY:  # an injected observer may not have done so
@@ -452,15 +454,25 @@ class _Steps:
         if old.restarts:
             recreate.set_restart_policy(self.operation, old, "no")
 
+    def _must_run_alone(self, container: Container) -> bool:
+        return not self._rollout.start_first and (container.has_volume or self._endpoint.needs_volume(container))
+
+    def _lock_old(self, old: Container) -> None:
+        """A `docker compose restart` that has awaited the same stop starts it first, and the lock then fails."""
+        self.operation.lock(old)
+        if (fresh := self._endpoint.inventory.inspect(old.id)) is not None and fresh.alive:
+            self.operation.wrote = False
+            raise NotCalled(f"{old.name} was started again")
+
     def _start(self, old: Container | None, new: Container | None) -> None:
         if new is None:
             assert old is not None
             self._stop(old, in_place=True, at_once=False)
             return
         if old is not None and not self._rollout.start_first:
+            if self._must_run_alone(old):
+                self._lock_old(old)
             self._suspend_restarts(old)
-            if old.has_volume or self._endpoint.needs_volume(old):
-                self.operation.lock(old)
             recreate.rename(self.operation, old, labels.OLD)
             recreate.rename(self.operation, new, "")
         try:

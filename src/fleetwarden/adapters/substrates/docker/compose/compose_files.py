@@ -162,8 +162,8 @@ class ComposeFiles:
         """The hash of the service with this image, so that `compose up` keeps it once the files name that image."""
         declared = self.declared(container)
         try:
-            method = None if declared.problem else self._method(container, declared.overlay)
-            hashes = self._hashes(container, {**declared.overlay, "image": version})
+            method = None if declared.problem else self._method(container, declared.overlay, RUN_S)
+            hashes = self._hashes(container, {**declared.overlay, "image": version}, RUN_S)
             found = "" if method is None else next(islice(hashes, method, None))
         except _Unresolved:
             found = ""
@@ -197,14 +197,14 @@ class ComposeFiles:
                 return dict(json.loads(self._config(container, None, RESOLVE_S, "--format", "json", "")))
         return None
 
-    def _method(self, container: Container, overlay: Mapping[str, Any], limit_s: float = RUN_S) -> int | None:
+    def _method(self, container: Container, overlay: Mapping[str, Any], limit_s: float) -> int | None:
         """The position in `_hashes` of the container's own hash, or None."""
         images = dict.fromkeys((unpinned(container.version), container.version))
         candidates = (*({**overlay, "image": image} for image in images), overlay)
         hashes = (pair for each in candidates for pair in enumerate(self._hashes(container, each, limit_s)))
         return next((method for method, found in hashes if found == container.labels.get(CONFIG_HASH)), None)
 
-    def _hashes(self, container: Container, overlay: Mapping[str, Any], limit_s: float = RUN_S) -> Iterator[str]:
+    def _hashes(self, container: Container, overlay: Mapping[str, Any], limit_s: float) -> Iterator[str]:
         """The hashes that `docker compose up` may have given the service, lazily.
 
         Before 5.5, `config --hash` reads no `env_file`, and `up` does. Compose 2 spells out a default of bind mounts.

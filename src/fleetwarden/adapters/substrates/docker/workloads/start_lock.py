@@ -1,4 +1,4 @@
-"""The lock that keeps a replaced container from starting beside its successor, as in `docker compose restart`.
+"""The lock that keeps a container and its successor from running side by side, as in `docker compose restart`.
 
 Docker connects a stopped container to a network that does not exist, and then refuses its start before any process
 runs. The name of that network is what the user reads in the error.
