@@ -181,10 +181,11 @@ class Oracle:
             known = (run for _, each in self._states[shape.name] for run in each if run.started_at == newest)
             outage.started = not any(run.ready for run in known)  # else its restart is the first start
             outage.due = max(outage.due, newest + shape.start_period_s)
-        if self._stops_for_snapshot(shape) and not runs and self._kinds(shape.name, 0) & {"release"}:
-            outage.due = (
-                max(outage.due, min(now + PAGE_S, outage.since + SNAPSHOT_S)) if self._is_copying() else outage.due
-            )
+        states = self._states[shape.name]
+        began = states[1:] and states[-1][0] == now and not states[-2][1]  # the stop has ended since the last sample
+        if self._stops_for_snapshot(shape) and (not runs or began) and self._kinds(shape.name, 0) & {"release"}:
+            due = min(min((run.started_at for run in runs), default=now) + PAGE_S, outage.since + SNAPSHOT_S)
+            outage.due = max(outage.due, due) if self._is_copying() else outage.due
         if "freeze" in kinds:
             outage.due = max(outage.due, min(now, outage.since + FROZEN_PAGE_S))
         own_probes = shape.probed_by == "plane" or self.story.platform == PROCESS
@@ -302,7 +303,7 @@ class Oracle:
             self._check_verdicts(shape, incidents)
             self._check_final_state(shape, incidents, actions)
         for shape in (each for each in self.story.shapes if each.image_of):
-            self._check_migrations(shape, actions) if shape.job else self._check_together(shape, incidents)
+            self._check_migrations(shape, actions) if shape.job else self._check_together(shape, incidents, actions)
         for incident in incidents:
             self._check_step(incident)
 
@@ -351,7 +352,7 @@ class Oracle:
     def _is_reversible(self, names):
         return all(("reversible", True) in self.story.shape(name).rollout for name in names)
 
-    def _check_together(self, shape, incidents):
+    def _check_together(self, shape, incidents, actions):
         """Those that share an image end on one build. Undisturbed, the second follows the first at once."""
         names = self.story.application(shape.name)
         told = (
@@ -368,6 +369,11 @@ class Oracle:
             shape.name,
             "ends on another build",
         )
+        changes = [each for each in actions if each["target"] in names and each["kind"] != "restart_service"]
+        last = {each["target"]: each for each in sorted(changes, key=lambda each: each["at"])}
+        clean = all(each["state"] == "succeeded" and each["source"] != "operator" for each in changes)
+        back = clean and len(last) == len(names) and all(each["kind"] == "rollback_service" for each in last.values())
+        self._require(not (back and self._is_split(shape.name)), "wrong_target", shape.name, "goes back by itself")
         valid = not any("invalid_entry" in self._kinds(name) for name in names)  # else the API has no such service
         waits = [str(self.world.get(f"/services/{name}/rollout")) for name in names if valid]
         deadlock = valid and all(any(f"waiting for {other} to" in each for other in names) for each in waits)

@@ -12,6 +12,7 @@ import pytest
 
 from fleetwarden.adapters.substrates.docker import observer, stepper
 from fleetwarden.adapters.substrates.docker.compose import compose_files
+from fleetwarden.domain.errors import Refused
 from tests.guarantees import configuration
 from tests.guarantees.history import History
 from tests.guarantees.simulated.compose import Compose
@@ -895,3 +896,29 @@ def test_a_release_that_has_run_while_no_plane_watched_is_not_restored_unasked()
         assert history.play() == [], history.oracle.trace()
         assert not any("restored its data" in each["text"] for _, each in world.messages), history.oracle.trace()
         assert any("Approve the rollback" in each["text"] for _, each in world.messages), history.oracle.trace()
+
+
+@pytest.mark.parametrize("snapshot", [False, True])
+def test_a_member_does_not_go_back_to_a_release_that_failed_on_another(snapshot):
+    crashes = ((at, "crash_all", "web", 0, 1) for at in (130, 160, 700, 730))
+    releases = ((at, "release", "web", 0, "good") for at in (3, 200))
+    votes = ((800 + at, "vote", name, 0, "grant") for at, name in enumerate(("web", "queue")))
+    events = sorted((*crashes, *releases, *votes, (420, "crash_all", "web", 0, 1), (450, "crash_all", "web", 0, 1)))
+    assert outcome(application(*events, job=True, snapshot=snapshot)).builds == [1]
+
+
+def test_an_application_goes_on_if_compose_is_slow_for_the_plane_that_takes_over_after_its_job():
+    events = (3, "release", "web", 0, "migrates"), (60, "plane_outage", "", 45)
+    check, slow = stepper.guards.check_containers, iter(range(3))
+
+    def pending(request, *more):
+        if request.target == "queue" and world.now() > began + 100 and next(slow, None) is not None:
+            raise Refused("docker compose config has not answered yet", code="not_ready")
+        return check(request, *more)
+
+    with SimulatedWorld(story := application(*events, job=True)) as world:
+        history, began = History(story, world.start()), world.now()
+        world.enter_context(patch.object(stepper.guards, "check_containers", pending))
+        assert history.play() == [], history.oracle.trace()
+        assert [each["state"] for each in world.get("/actions?kind=deploy_service")["items"]] == ["succeeded"] * 2
+        assert next(slow, None) is None

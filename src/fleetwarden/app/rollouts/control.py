@@ -169,7 +169,8 @@ def _stuck_in_restore(tx: Tx, name: str) -> OutboxRecord | None:
 
 def _accept_rollback(tx: Tx, name: str) -> str:
     history = tx.releases.of(name)
-    if (latest := history.latest) is None or not (latest.unrestored or split_of(tx, history, latest.members)):
+    members = [name for each in history.releases[:2] for name in (*each.members, *each.catches_up)]
+    if (latest := history.latest) is None or not (latest.unrestored or split_of(tx, history, members)):
         message = f"{name} has no rollback that was done in part"
         raise Conflict(message, code="no_rollout", hint=f"fleetwarden rollout status {name}")
     for member in latest.members or (name,):

@@ -13,7 +13,7 @@ from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, Outb
 from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.lifecycles import Phase
 from fleetwarden.domain.rollouts.applications import Application, Member, application_of
-from fleetwarden.domain.rollouts.members import Others, Progress, others_of, split_from
+from fleetwarden.domain.rollouts.members import Others, Progress, missed_release, others_of, split_from
 from fleetwarden.domain.rollouts.releases import FailureCause, History, Release
 from fleetwarden.domain.rollouts.watch import OnFail, WatchStatus, WatchVerdict
 from fleetwarden.ports.stores import Tx
@@ -93,8 +93,9 @@ def others(tx: Tx, request: ActionRequest) -> Others:
 
 
 def split_of(tx: Tx, history: History, declared: Collection[str]) -> str:
-    """The member that its rollback has left on a different release, or ""."""
+    """The member that its rollback, or its failure to catch up, has left on a different release. Else ""."""
     members = history.current.members if history.current is not None and history.current.is_rollback else ()
+    members += () if (missed := missed_release(history)) is None else missed.catches_up
     names = [name for name in members if name != history.service and name in declared]
     return split_from(history, tx.releases.these(names).values()) if names else ""
 

@@ -37,8 +37,14 @@ def is_release(request: ActionRequest) -> bool:
 
 def action_began(tx: Tx, record: OutboxRecord) -> None:
     """Part of commit 1."""
-    if is_release(record.request):
-        tx.releases.change(record.request.target, lambda history: progression.action_began(history, record, tx.now()))
+    if not is_release(record.request):
+        return
+
+    def began(history: History) -> History:
+        names = [each for each in (history.current.members if history.current else ()) if each != history.service]
+        return progression.action_began(history, record, tx.now(), tx.releases.these(names).values() if names else ())
+
+    tx.releases.change(record.request.target, began)
 
 
 def action_ended(tx: Tx, record: OutboxRecord, outcome: Outcome | None, *, watched: bool = False) -> Release | None:

@@ -14,14 +14,14 @@ from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.reconciliation.planner import identity
 from fleetwarden.domain.rollouts.applications import Application, Member, application_of, in_order
-from fleetwarden.domain.rollouts.releases import APPROVAL
+from fleetwarden.domain.rollouts.releases import AHEAD, APPROVAL
 from fleetwarden.domain.rollouts.versions import JOB_IMAGES
 from fleetwarden.domain.sentences import prose
 from fleetwarden.domain.updates.model import UpdateState
 from fleetwarden.domain.updates.sets import lagging, left_behind, target_of
 from fleetwarden.ports.stores import Tx
 
-__all__ = ["application_for", "grouped", "waits_for_set", "with_jobs", "with_unfollowed"]
+__all__ = ["application_for", "grouped", "waits_for_set", "with_ahead", "with_jobs", "with_unfollowed"]
 
 SET_PATIENCE: Micros = 86_400 * SECOND  # then people are notified
 
@@ -61,6 +61,11 @@ def with_jobs(request: ActionRequest, member: Candidate) -> ActionRequest:
         runs = f"it runs its job {member.jobs[0].name} (to do that unasked, set rollout.jobs: run)"
         facts[APPROVAL] = "; and ".join(filter(None, (runs, facts.get("unconfirmed"))))
     return replace(request, evidence=replace(request.evidence, facts=facts))
+
+
+def with_ahead(request: ActionRequest, names: Sequence[str]) -> ActionRequest:
+    facts = {**request.evidence.facts, AHEAD: list(names)}
+    return replace(request, evidence=replace(request.evidence, facts=facts)) if names else request
 
 
 def with_unfollowed(request: ActionRequest, member: Candidate, followed: Collection[str]) -> ActionRequest:

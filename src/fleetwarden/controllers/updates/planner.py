@@ -20,7 +20,14 @@ from fleetwarden.controllers.reconciler.backoff import ProposalFilter
 from fleetwarden.controllers.state import applications
 from fleetwarden.controllers.state.image_verdicts import quarantined_digests
 from fleetwarden.controllers.updates.candidate import RETRIED, Candidate
-from fleetwarden.controllers.updates.grouping import application_for, grouped, waits_for_set, with_jobs, with_unfollowed
+from fleetwarden.controllers.updates.grouping import (
+    application_for,
+    grouped,
+    waits_for_set,
+    with_ahead,
+    with_jobs,
+    with_unfollowed,
+)
 from fleetwarden.controllers.updates.history import Attempt, Stage, attempt_of, change_in_progress, release_of_tag
 from fleetwarden.domain import rollout_state
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, Source, Verdict
@@ -230,14 +237,18 @@ class UpdatePlanner:
 
     def _request(self, member: Candidate, application: Application | None) -> ActionRequest:
         request = with_jobs(self._request_of(member.follower, member.update), member)
-        request = with_unfollowed(request, member, self._followed)
+        request = with_ahead(with_unfollowed(request, member, self._followed), self._ahead_of(member))
         return request if application is None else with_application(request, application)
+
+    def _ahead_of(self, member: Candidate) -> list[str]:
+        """The services that it moves with, and that run its new image already."""
+        return [each.name for each in self._running.get(member.digest, ()) if member.moves_with(each)]
 
     def _waits_for_others(self, members: Sequence[Candidate]) -> bool:
         """Whether another application takes an image of theirs first, or has objected to it."""
         for member in members:
             runs = self._running.get(member.digest, ())
-            if ahead := [each.name for each in runs if member.moves_with(each)]:  # it only catches up with those
+            if ahead := self._ahead_of(member):  # it only catches up with those
                 if (failed := next(filter(self._has_failed_release, ahead), None)) is None:
                     continue
                 for each in members:
@@ -279,11 +290,11 @@ class UpdatePlanner:
         return all(late) if late else has_failed(observed)
 
     def _earlier_change(self, member: Candidate, *, fix: bool) -> str:
-        """A fix does not wait for the verdict on a rollback that has not helped."""
+        """A fix does not wait for the verdict on a rollback that has not helped, or on a member of what it fixes."""
         reason = change_in_progress(self._tx, member.name)[1]
         if reason and fix and member.name in self._open and (watched := self._open[member.name].watched):
             acting = self._tx.outbox.rollout_of(member.name) or self._tx.outbox.open_of(member.name)
-            if watched.is_rollback and acting is None:
+            if (watched.is_rollback or (watched.application and watched.ready_at)) and acting is None:
                 return ""
         return reason or "it is rolling out" * member.follower.observed.rolling_out
 

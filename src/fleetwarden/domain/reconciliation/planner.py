@@ -58,6 +58,7 @@ _KEPT = (
     "scaling",
     impact.FACT,
     releases.APPROVAL,
+    releases.AHEAD,
     releases.REPLACES,
     APPLICATION,
 )  # by every observation

@@ -14,7 +14,7 @@ from fleetwarden.domain.rollout_state import JobProgress, Rollout, Stage
 from fleetwarden.domain.rollouts.applications import Application, Member
 from fleetwarden.domain.rollouts.releases import History, Release
 
-__all__ = ["Others", "Progress", "others_of", "split_from"]
+__all__ = ["Others", "Progress", "missed_release", "others_of", "split_from"]
 
 _TASKS = {Stage.PULL: "pull its image", Stage.BACKUP: "back up", Stage.JOBS: "run its jobs"}
 _TASKS |= {
@@ -131,7 +131,18 @@ def split_from(history: History, others: Iterable[History]) -> str:
     """Another member that has gone back to a different release, as when the rollback of one has failed. Else ""."""
     if history.current is None or history.current.split_accepted:
         return ""
-    return next((each.service for each in others if _is_ahead(history, each) or _is_ahead(each, history)), "")
+    missed = missed_release(history)
+    for other in others:
+        stays = missed is not None and other.current and other.current.revision.version == missed.revision.version
+        if stays or _is_ahead(history, other) or _is_ahead(other, history):
+            return other.service
+    return ""
+
+
+def missed_release(history: History) -> Release | None:
+    """Its last deploy, if that was to catch up with other services and has been taken back."""
+    last = next((each for each in history.effective if each.is_deploy), None)
+    return last if last is not None and last.catches_up and last.has_failed and not last.runs else None
 
 
 def _is_ahead(history: History, other: History) -> bool:

@@ -15,6 +15,7 @@ from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts import revisions, versions
 from fleetwarden.domain.rollouts.applications import application_of
 from fleetwarden.domain.rollouts.releases import (
+    AHEAD,
     Failure,
     FailureCause,
     History,
@@ -78,10 +79,17 @@ class Running(Record):
         return cls(revisions=tuple(running), healthy=healthy)
 
 
-def action_began(history: History, record: OutboxRecord, now: Micros) -> History:
-    """Commit 1 of a deploy, a rollback or the release of an edit. Its evidence is an observation too."""
+def action_began(history: History, record: OutboxRecord, now: Micros, others: Collection[History] = ()) -> History:
+    """Commit 1 of a deploy, a rollback or the release of an edit. Its evidence is an observation too.
+
+    `others` are the histories of the services that were released with its current release.
+    """
     request, facts = record.request, record.request.evidence.facts
     history = observed(history, Running.in_evidence(facts), now, external=False)
+    if (left := history.current) is not None and left.application and left.is_deploy:
+        parts = (each for other in others for each in other.releases if each.application == left.application)
+        failed_elsewhere = any(each.is_deploy and each.has_failed for each in parts)
+        history = _with(history, replace(left, failed_elsewhere=failed_elsewhere))
     revision, current = request.revision or Revision(), history.current
     if current is not None and request.kind == Kind.DEPLOY and facts.get(revisions.DIGEST):
         reference = parse_reference(current.revision.version)
@@ -105,6 +113,7 @@ def action_began(history: History, record: OutboxRecord, now: Micros) -> History
         )
     unexplained = not (facts.get("ready") or history.unrecovered or (current is not None and current.has_failed))
     release = replace(release, in_outage=request.source == Source.FOLLOW and unexplained)
+    release = replace(release, catches_up=tuple(facts.get(AHEAD, ())))
     return _added(history, replace(release, undoes=None if failed is None else failed.number))
 
 
@@ -115,7 +124,8 @@ def action_ended(
     if (release := history.rolling) is None or release.action_seq != record.seq:
         return history
     reverted = record.rollout is not None and record.rollout.replacing and not (outcome and outcome.ok)
-    history = replace(history, at=now, unrecovered=history.unrecovered or reverted or release.is_rollback)
+    behind_job = record.rollout is not None and bool(record.rollout.jobs) and not (outcome and outcome.ok)
+    history = replace(history, at=now, unrecovered=history.unrecovered or reverted or behind_job or release.is_rollback)
     if release.is_deploy and (reverted or watched) and record.rollout is not None and not record.rollout.replaced:
         history = _each(history, _displaced)
     if outcome is None or not (watched or outcome.code == "partial"):

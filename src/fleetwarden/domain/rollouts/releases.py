@@ -19,6 +19,7 @@ from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts import versions
 
 __all__ = [
+    "AHEAD",
     "APPROVAL",
     "EXTERNAL",
     "REPLACES",
@@ -33,6 +34,7 @@ __all__ = [
 
 EXTERNAL = "external"  # the source of the watch of a release by another tool
 APPROVAL = "approval"  # in a request's evidence: why it requires approval, whatever its tier
+AHEAD = "ahead"  # in the evidence of an update: the services that it moves with, and that run it already
 REPLACES = "replaces"  # in the evidence of an update: the version that it is to replace
 
 
@@ -106,6 +108,8 @@ class Release(Record, omit_defaults=True):
     application: str = ""  # the id of the release of several services that it is a part of, or takes back
     members: tuple[str, ...] = ()  # of that one
     follows: tuple[str, ...] = ()  # those of them that it has waited for
+    catches_up: tuple[str, ...] = ()  # with these services, which took its image while it was left out
+    failed_elsewhere: bool = False  # on another member, by the time that the next release began
     migrated: bool = False  # a job has run before it
     stopped_at: Micros = 0  # for a snapshot of its application
     snapshot: str = ""  # the id of that, if it has the data
@@ -143,7 +147,8 @@ class Release(Record, omit_defaults=True):
 
     @property
     def is_good(self) -> bool:
-        return not self.has_failed and (self.ready_at is not None or self.origin is Origin.FOUND)
+        failed = self.has_failed or self.failed_elsewhere
+        return not failed and (self.ready_at is not None or self.origin is Origin.FOUND)
 
     @property
     def is_open(self) -> bool:

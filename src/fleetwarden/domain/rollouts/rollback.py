@@ -87,6 +87,8 @@ def _unfit(release: Release, service: Service, known: Restorable) -> str:
     revision = release.revision
     if release.has_failed:
         return f"failed watch {show_id('V', release.watch_seq)}" if release.watch_seq else "has failed"
+    if release.failed_elsewhere:
+        return "has failed on another service of its application"
     if service.quarantine_of(revision):
         return "is in quarantine"
     if revision.version in known.irreversible:

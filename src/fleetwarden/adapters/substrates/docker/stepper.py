@@ -118,6 +118,8 @@ class _Steps:
                 raise Refused(f"{self._spec.selector} was stopped or paused meanwhile", code="not_running")
             image_id = self._image()
         except Refused as error:
+            if error.code == "not_ready":
+                raise Retryable(str(error)) from error
             failure = Halt(code=error.code, reason=str(error))
         replicas = tuple(self._replica(each, image_id) for each in targets)
         first = next((each for each in found if each.name == rollout.replica), found[0]).container
