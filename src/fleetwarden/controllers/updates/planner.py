@@ -237,7 +237,8 @@ class UpdatePlanner:
 
     def _request(self, member: Candidate, application: Application | None) -> ActionRequest:
         request = with_jobs(self._request_of(member.follower, member.update), member)
-        request = with_ahead(with_unfollowed(request, member, self._followed), self._ahead_of(member))
+        ahead = [name for name in self._ahead_of(member) if not self._members[name].follower.observed.job]
+        request = with_ahead(with_unfollowed(request, member, self._followed), ahead)
         return request if application is None else with_application(request, application)
 
     def _ahead_of(self, member: Candidate) -> list[str]:

@@ -72,7 +72,8 @@ def stable(history: History, leaving: Revision, service: Service, known: Restora
         return NoRollback(reason=f"version {leaving.version}, which it would leave, is marked irreversible")
     skipped: list[str] = []
     left = history.of_revision(leaving)
-    for release in (each for each in history.candidates() if not each.revision.matches(leaving)):
+    others = (each for each in history.candidates() if not each.revision.matches(leaving))
+    for release in sorted(others, key=lambda each: each.failed_elsewhere):  # which splits its application
         if release.origin is Origin.ROLLBACK and release.has_failed and left and left.number < release.number:
             failed = f"its rollback to {release.revision.version or 'its last definition'} has failed"
             return NoRollback(reason=f"{failed}, and an older version is restored only if you name it")
@@ -87,8 +88,6 @@ def _unfit(release: Release, service: Service, known: Restorable) -> str:
     revision = release.revision
     if release.has_failed:
         return f"failed watch {show_id('V', release.watch_seq)}" if release.watch_seq else "has failed"
-    if release.failed_elsewhere:
-        return "has failed on another service of its application"
     if service.quarantine_of(revision):
         return "is in quarantine"
     if revision.version in known.irreversible:
