@@ -48,9 +48,9 @@ def test_the_newest_revision_that_was_ready_and_has_not_failed_is_stable(second)
 @pytest.mark.parametrize(
     ("second", "service", "why"),
     [
-        ([release("2", **FAILED)], WEB, " (2 failed watch V-2)"),
-        ([release("2"), release("2", **FAILED)], WEB, " (2 failed watch V-2)"),
-        ([release("2", origin=Origin.ROLLBACK, **FAILED)], WEB, " (2 failed watch V-2)"),
+        ([release("2", **FAILED)], WEB, " (2 has failed)"),
+        ([release("2"), release("2", **FAILED)], WEB, " (2 has failed)"),
+        ([release("2", origin=Origin.ROLLBACK, **FAILED)], WEB, " (2 has failed)"),
         ([release("2")], replace(WEB, aside={"2": "it failed"}), " (2 is in quarantine)"),
         ([release("2", phase=Phase.UNVERIFIED, ready_at=None)], WEB, ""),
         ([release("4")], WEB, " (4 is no longer in the registry)"),

@@ -87,7 +87,7 @@ def stable(history: History, leaving: Revision, service: Service, known: Restora
 def _unfit(release: Release, service: Service, known: Restorable) -> str:
     revision = release.revision
     if release.has_failed:
-        return f"failed watch {show_id('V', release.watch_seq)}" if release.watch_seq else "has failed"
+        return "has failed"
     if service.quarantine_of(revision):
         return "is in quarantine"
     if revision.version in known.irreversible:
