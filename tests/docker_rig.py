@@ -175,6 +175,11 @@ class Rig:
     def crash(self, name):
         self.docker("exec", "--detach", name, "killall", "-9", "httpd")
 
+    def flush_execs(self):
+        """Call this before an unpause: Docker hangs in one if a health check was starting at the pause."""
+        if not PODMAN:
+            self.script("flush-execs")
+
     def answers(self, name):
         return self._output_of(name, PROBE) == "1"
 
@@ -183,6 +188,7 @@ class Rig:
         return self.script("run", "sh", "-c", 'docker exec "$0" sh -c "$1" || true', name, command)
 
     def clear(self):
+        self.flush_execs()
         script = "" if PODMAN else "docker service ls -q | xargs -r docker service rm"
         script += """
             docker ps -q --filter status=paused | xargs -r docker unpause

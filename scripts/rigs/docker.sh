@@ -7,7 +7,7 @@
 #   RIG_STORE    the image store: overlay2 (the default) or containerd
 #   RIG_COMPOSE  a Compose version on conda-forge, such as 2 or 2.26.1 (default: the newest)
 #   RIG_TOOLS    a folder in which rigs share these downloads
-USAGE="up DIR | down DIR | run DIR COMMAND... | stop-engine DIR | start-engine DIR | compose DIR VERSION"
+USAGE="up DIR | down DIR | run DIR COMMAND... | stop-engine DIR | start-engine DIR | flush-execs DIR | compose DIR VERSION"
 set -euo pipefail
 die() { echo "${0##*/}: $*" >&2; exit 1; }
 [ $# -ge 2 ] || die "usage: $USAGE"
@@ -70,6 +70,15 @@ down() {
   while read -r g; do [ ! -d "$g" ] || await find "$g" -depth -type d -delete; done <"$S/cgroups"
   rm -rf --one-file-system "$S" "$D/env"
 }
+
+# An exec that was starting when its container was paused, such as a health check, blocks the unpause for ever. Let it start.
+flush_execs() {
+  local state
+  for state in $(find "$(grep /freezer/ "$S/cgroups")" -name freezer.state -exec grep -ls FROZEN {} +); do
+    has_no_runc "$state" || { echo THAWED >"$state"; await has_no_runc "$state"; echo FROZEN >"$state"; }
+  done
+}
+has_no_runc() { ! ps -o comm= -p "$(paste -sd, "${1%/*}/cgroup.procs")" | grep ^runc >/dev/null; }
 
 start_engine() { FIRST=$S/engine/usr/sbin: daemon dockerd --config-file "$S/daemon.json"; await docker version; }
 
@@ -139,5 +148,6 @@ case $VERB in
   run) alive || die "not up"; . "$D/env"; exec nsenter -t "$(<"$S/pid")" -n "$@" ;;
   stop-engine) alive || die "not up"; inside sh -c 'kill "$(cat /run/docker.pid)"'; await inside test ! -e /run/docker.pid ;;
   start-engine) alive || die "not up"; . "$D/env"; start_engine ;;
+  flush-execs) alive || die "not up"; flush_execs ;;
   *) die "usage: $USAGE" ;;
 esac

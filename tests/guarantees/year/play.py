@@ -197,6 +197,7 @@ class Year(ExitStack):
             elif event == "backup":  # as for a snapshot of the volume
                 rig.docker("pause", *databases)
                 time.sleep(SNAPSHOT_S)
+                rig.flush_execs()
                 rig.docker("unpause", *databases)
             else:
                 self.plane.planes[-1].ends(signal.SIGTERM)

@@ -116,6 +116,7 @@ def test_an_engine_still_replies_as_recorded(rig):
     rig.docker("pause", "paused", "unpaused")
     eventually(lambda: rig.inspect(".State.Health.Status", "hung-with-data") == ["unhealthy"])
     rig.docker("stop", "--time=0", "stopped")
+    rig.flush_execs()
     rig.docker("unpause", "unpaused")
     with closing(Engine({}, rig.address)) as engine:
         # A crash loop runs for moments.

@@ -119,6 +119,7 @@ class Compose(DockerFleet):
         self._post(shape, "pause")
 
     def end_pause(self, shape):
+        self.site.rig.flush_execs()
         self._post(shape, "unpause")
 
     def _post(self, shape, verb):
