@@ -8,7 +8,7 @@ from __future__ import annotations
 import math
 import re
 import shlex
-from collections import defaultdict
+from collections import Counter, defaultdict
 from dataclasses import dataclass
 from datetime import datetime
 from itertools import pairwise
@@ -292,6 +292,7 @@ class Oracle:
         incidents = self._open_incidents()
         self._check_interruptions(actions)
         self._check_stops(actions)
+        self._check_abandoned(actions)
         self._check_snapshots(actions, incidents)
         self._check_messages()
         self._check_watches(actions)
@@ -378,6 +379,8 @@ class Oracle:
         waits = [str(self.world.get(f"/services/{name}/rollout")) for name in names if valid]
         deadlock = valid and all(any(f"waiting for {other} to" in each for other in names) for each in waits)
         self._require(not deadlock, "split_application", shape.name, "and its members wait for each other")
+        needed = (each for each in self.story.events if each.service not in names and each.value != "good")
+        kinds |= {"failure" for each in needed if each.service in self.story.dependencies(shape.name)}
         if kinds == {"release", "plane_outage"} and not self.story.shape(shape.image_of).pause_s:
             first = [{run.build: at for at, runs in reversed(self._states[name]) for run in runs} for name in names]
             slow = [each for each in first[0].keys() & first[1].keys() if abs(first[0][each] - first[1][each]) > 200]
@@ -480,6 +483,12 @@ class Oracle:
             at = _time(each["started_at"])
             stopped = self._kinds(each["target"], at, at) & {"stop", "pause"}
             self._require(not stopped, "undone_stop", each["target"], f"was started at {at - self._began:.0f} s")
+
+    def _check_abandoned(self, actions):
+        """A deploy that waits until it expires keeps a person from acting on its service."""
+        expired = [each for each in actions if (each["kind"], each["state"]) == ("deploy_service", "abandoned")]
+        for name, count in Counter(each["target"] for each in expired).items():
+            self._require(count < 4, "restless", name, f"had {count} deploys that never began")
 
     def _longest_run_s(self, stop):
         """Of the earlier runs of its build."""
@@ -658,6 +667,10 @@ class Oracle:
             self._require(not undone, "false_failure", shape.name, f"was rolled back for {shape.needs}")
             return
         for watch in (each for each in failed if each["on_fail"] == "rollback"):
+            if "left the replicas on different revisions" in watch["reason"]:  # the release was replaced halfway
+                blamed = [each["version"] for each in self.world.get("/quarantines")["items"]]
+                self._require(watch["version"] not in blamed, "false_failure", shape.name, "is halted and quarantined")
+                continue
             ended = _time(watch["ended_at"])
             absent = shape.exits_alone or not any(self._runs_between(shape.needs, ended - 30, ended))
             hidden = self._kinds(shape.needs, 0, ended) & {"remove", *UNOBSERVABLE}

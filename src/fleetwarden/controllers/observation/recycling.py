@@ -8,12 +8,12 @@ from msgspec.structs import replace
 
 from fleetwarden.domain.fleet import ObservedService
 from fleetwarden.domain.lifecycles import Phase
-from fleetwarden.domain.rollouts.releases import History
+from fleetwarden.domain.rollouts.releases import History, Release
 from fleetwarden.ports.stores import Store
 
 __all__ = ["without_recycling"]
 
-_UNJUDGED = (Phase.ROLLING, Phase.WATCHING)
+_UNJUDGED = (Phase.ROLLING, Phase.WATCHING, Phase.SUPERSEDED)
 
 
 def without_recycling(store: Store, seen: Mapping[str, ObservedService]) -> dict[str, ObservedService]:
@@ -27,9 +27,12 @@ def without_recycling(store: Store, seen: Mapping[str, ObservedService]) -> dict
 
 def _by_design(history: History, observed: ObservedService) -> bool:
     releases = (each for each in history.effective if any(map(each.revision.matches, observed.recycling)))
-    return any(
-        each.accepted or each.phase is Phase.KEPT or not (each.failure or each.phase in _UNJUDGED) for each in releases
-    )
+    return any(map(_is_accepted, releases))
+
+
+def _is_accepted(release: Release) -> bool:
+    doubtful = release.failure or release.failed_elsewhere or release.phase in _UNJUDGED
+    return release.accepted or release.phase is Phase.KEPT or not doubtful
 
 
 def _crashes_only(observed: ObservedService) -> ObservedService:

@@ -40,7 +40,7 @@ from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.images import digest_in
 from fleetwarden.domain.incidents.model import Fault
 from fleetwarden.domain.lifecycles import OPEN_RECORDS, ApprovalState, Phase
-from fleetwarden.domain.reconciliation.planner import identity
+from fleetwarden.domain.reconciliation.planner import identity, undecidable
 from fleetwarden.domain.redaction import split_output
 from fleetwarden.domain.rollouts.applications import Application, Member, application_of, with_application
 from fleetwarden.domain.rollouts.releases import Origin
@@ -383,7 +383,7 @@ class UpdatePlanner:
         if member.name in self._refused:
             member.set(*self._refused[member.name])
             return False
-        if (trouble := self._unready(member.name)) is not None:
+        if trouble := self._unready(member.name) or undecidable(request, member.follower.observed):
             member.set(UpdateState.WAITING, trouble)
             return False
         if (block := self._unmet_dependency(member, request)) is not None:
