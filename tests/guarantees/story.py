@@ -294,7 +294,9 @@ def generate_fixes(seed):
     builds = [random.choice(bad), *random.choices(("late", "crash", "crash", "good"), k=random.randint(1, 3))]
     events = [Event(3 + 500 * number, "release", "web", 0, build) for number, build in enumerate(builds)]
     kind, value = random.choice((("vote", "grant"), ("rollout", "abort"), ("rollback", ""), ("", ""), ("", "")))
-    events += [Event(400 + 500 * random.randrange(len(builds)), kind, "web", 0, value)] * bool(kind)
+    at, member = 400 + 500 * random.randrange(len(builds)), Random(f"member {seed}").choice(("web", "queue"))
+    events += [Event(at, kind, member if kind == "rollback" else "web", 0, value)] * bool(kind)
+    events += [Event(at + 40, "vote", name, 0, "grant") for name in ("queue", "web") if kind == "rollback"]
     if (prune := Random(f"prune {seed}")).random() < 0.3:
         events.append(Event(prune.choice((60, 350)) + 500 * prune.randrange(len(builds)), "volume_prune", "web"))
     shapes = tuple(each for each in story.shapes if each.name != "worker")

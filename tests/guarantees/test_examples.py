@@ -823,6 +823,29 @@ def test_the_snapshot_of_the_stable_revision_is_restored_after_a_failed_fix(by_h
         assert rollback["params"]["snapshot"] == world.get("/services/web/snapshots")["items"][-1]["id"]
 
 
+@pytest.mark.parametrize("member", ["web", "queue"])
+@pytest.mark.parametrize(("build", "granted"), [("good", "web queue"), ("late", "web"), ("late", "queue web")])
+def test_the_rollback_of_any_member_takes_back_all_and_the_data_if_they_fail(member, build, granted):
+    votes = ((300 + 200 * number, "vote", name, 0, "grant") for number, name in enumerate(granted.split()))
+    story = application((3, "release", "web", 0, build), (200, "rollback", member), *votes, snapshot=True)
+    with SimulatedWorld(story) as world:
+        history = History(story, world.start())
+        assert history.play() == [], history.oracle.trace()
+        rollbacks = world.get("/actions?kind=rollback_service")["items"]
+        assert [each["state"] for each in rollbacks] == ["succeeded"] * 2, history.oracle.trace()
+        assert sum("snapshot" in each["params"] for each in rollbacks) == (build == "late")
+        assert [run.build.number for name in ("web", "queue") for run in world.runs(name)] == [1, 1]
+        assert world.get("/approvals?state=pending")["items"] == [], history.oracle.trace()
+
+
+def test_the_rollback_of_a_rollout_that_has_stopped_for_a_snapshot_names_the_way_back():
+    with SimulatedWorld(application(snapshot=True)) as world:
+        world.start().begin(Event(0, "release", "web"), Build(2, "mute"))
+        world.wait(200)
+        code, output = world.command("rollback", "web", "--reason", "a story")
+        assert (bool(code), "fleetwarden rollout abort web" in output) == (True, True), output
+
+
 def test_the_fix_of_a_release_that_ran_without_being_ready_keeps_its_writes():
     result = outcome(application((3, "release", "web", 0, "mute"), (400, "release", "web", 0, "good"), snapshot=True))
     assert result.builds == [3]

@@ -168,7 +168,7 @@ class ActionRequest(Record, gc=False):
     @property
     def application(self) -> JsonValue:
         """The release of several services that it is a part of, or None. Of a person's, only a restore has one."""
-        restores = self.kind == Kind.ROLLBACK and "snapshot" in self.params
+        restores = self.kind == Kind.ROLLBACK and ("snapshot" in self.params or self.source == Source.OPERATOR)
         own = self.source in (Source.FOLLOW, Source.DEPLOY_WATCH) or restores
         return self.evidence.facts.get(APPLICATION) if own else None
 

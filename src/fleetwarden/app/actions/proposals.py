@@ -20,7 +20,7 @@ from fleetwarden.controllers.admission.context import PolicyInputs
 from fleetwarden.controllers.admission.gate import Admission, AdmissionResult, Gate
 from fleetwarden.controllers.observation.collector import ObservationCollector
 from fleetwarden.controllers.reconciler.controller import request_for
-from fleetwarden.controllers.state.applications import application_to_roll_back, removed_snapshot
+from fleetwarden.controllers.state.applications import application_to_roll_back, parts_of, removed_snapshot
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.overrides import describe_pin
 from fleetwarden.controllers.state.versions import restorable
@@ -119,8 +119,7 @@ class ProposalOperations:
                 repeated["version"] = named  # its tag was resolved
             _refuse_other_body(before.request, kind, target, repeated, reason, break_glass)
             return self._answer(before)
-        full_params = self._completed(kind, params, service)
-        request = self._request(caller, service, kind, full_params, reason, inner, break_glass)
+        request = self._request(caller, service, kind, params, reason, inner, break_glass)
         [admission] = self._gate.admit([request], fence=None)
         return self._admitted(admission)
 
@@ -131,8 +130,7 @@ class ProposalOperations:
         require(caller, Role.VIEWER)
         _check(kind)
         service, key = self._service(target), self._ids.new()
-        full_params = self._completed(kind, params, service)
-        request = self._request(caller, service, kind, full_params, "preview", key, break_glass)
+        request = self._request(caller, service, kind, params, "preview", key, break_glass)
         ruling = self._ruling(request)
         return {
             "kind": kind,
@@ -161,7 +159,7 @@ class ProposalOperations:
             seen = self._seen(service) if as_before or service.count_as_found else None
             count = service.replicas if seen is None else start_count(service, seen)
             return {**params, "replicas": (seen.stopped_from or seen.total or count) if seen and as_before else count}
-        if kind == Kind.ROLLBACK and not params.keys() & {"version", revisions.DEFINITION}:
+        if kind == Kind.ROLLBACK and not _names_revision(params):
             params = {**params, **self._stable(service)}
         if not isinstance(version := params.get("version"), str) or params.keys() & {revisions.DEFINITION, "image"}:
             return dict(params)
@@ -185,7 +183,8 @@ class ProposalOperations:
             return history, restorable(tx, service, history, facts(seen)), record
 
         history, known, open_now = self._store.read(read)
-        if open_now is not None and open_now.rollout and open_now.request.kind == Kind.DEPLOY:
+        rollout = None if open_now is None or open_now.request.kind != Kind.DEPLOY else open_now.rollout
+        if rollout is not None and not rollout.stopped:  # only an abort ends one that has stopped for a snapshot
             open_now = None
         if open_now is not None:  # its result determines the version to roll back from
             raise Conflict(
@@ -198,10 +197,11 @@ class ProposalOperations:
         unfinished = (each for each in history.releases if each.runs and not (each.is_rollback and each.partial))
         current, running = next(unfinished, history.current), running_revisions(seen)
         leaving = current.revision if current else next(iter(running), revisions.declared(service, service.version))
+        copied = self._store.read(lambda tx: _copy_to_restore(tx, history, seen))
         target = checked(stable(history, leaving, service, known), service, seen)
         if current is not None and current.origin is Origin.ROLLBACK:
             target = NoRollback(reason=f"{service.name} was rolled back, and a rollback is not rolled back")
-        elif current is not None and _is_failing(current, seen) and isinstance(target, Target):
+        elif current is not None and copied is not None and isinstance(target, Target):
             removed = self._store.read(lambda tx: removed_snapshot(tx, history, current))
             target = NoRollback(reason=removed, outlook=Outlook.UNRESTORABLE) if removed else target
         if isinstance(target, NoRollback) and target.outlook is Outlook.UNRESTORABLE:
@@ -212,8 +212,7 @@ class ProposalOperations:
                 code="no_verified_version",
                 hint=f"name the version; fleetwarden versions {service.name} lists them",
             )
-        copied = _copy_to_restore(history, seen)
-        return target.params if copied is None else {**target.params, SNAPSHOT: copied.snapshot}
+        return {**target.params, SNAPSHOT: copied.snapshot} if copied and copied.snapshot else target.params
 
     def _seen(self, service: Service) -> ObservedService:
         seen = self._observations.look_at(service)
@@ -242,11 +241,12 @@ class ProposalOperations:
         caller: Caller,
         service: Service,
         kind: str,
-        params: Mapping[str, JsonValue],
+        given: Mapping[str, JsonValue],
         reason: str,
         key: str,
         break_glass: bool,
     ) -> ActionRequest:
+        params = self._completed(kind, given, service)
         as_found = service.capabilities.adopts and not service.version and "version" in params
         if kind == Kind.DEPLOY and not as_found and params.get("version") != service.version:
             raise Refused(
@@ -268,7 +268,7 @@ class ProposalOperations:
         request = request_for(
             need, service, seen, key=key, source=Source.OPERATOR, by=caller.person, acting=self._acting
         )
-        if kind == Kind.ROLLBACK and SNAPSHOT in params:
+        if kind == Kind.ROLLBACK and (SNAPSHOT in params or not _names_revision(given)):
             request = self._store.read(lambda tx: _as_restore(tx, request, service, seen))
         request = caller.attribute(msgspec.structs.replace(request, holds=True, break_glass=break_glass))
         if (refusal := self._refusal(request, service)) is not None:
@@ -326,23 +326,24 @@ def _check(kind: str) -> None:
         )
 
 
-def _is_failing(release: Release, seen: ObservedService) -> bool:
-    return not (release.verified or (release.failure is None and is_healthy(seen)))
+def _names_revision(params: Mapping[str, JsonValue]) -> bool:
+    return bool(params.keys() & {"version", revisions.DEFINITION})
 
 
-def _copy_to_restore(history: History, seen: ObservedService) -> Release | None:
-    """The release with the snapshot of the stable revision, if the running release is failing."""
-    current = history.current
-    if current is None or not _is_failing(current, seen):
+def _copy_to_restore(tx: Tx, history: History, seen: ObservedService) -> Release | None:
+    """The release before which its application was copied, if the running one is failing on any member."""
+    if (current := history.current) is None or not (copied := history.copied_before(current)).stopped_at:
         return None
-    return copied if (copied := history.copied_before(current)).snapshot else None
+    parts = parts_of(tx, current.application, current.members).values()
+    elsewhere = any(each.runs and each.has_failed for each in parts)
+    return copied if elsewhere or not (current.verified or (current.failure is None and is_healthy(seen))) else None
 
 
 def _as_restore(tx: Tx, request: ActionRequest, service: Service, seen: ObservedService) -> ActionRequest:
     """A failing release goes back as in its automatic rollback: with its application, and under one approval."""
     history = as_observed(tx.releases.of(service.name), service, seen)
-    current, copied = history.current, _copy_to_restore(history, seen)
-    if current is None or copied is None or copied.snapshot != request.params[SNAPSHOT]:
+    current, copied = history.current, _copy_to_restore(tx, history, seen)
+    if current is None or copied is None or copied.snapshot != request.params.get(SNAPSHOT, ""):
         return request
     why = writes_at_stake(copied, seen.observed_at)
     if current.application:

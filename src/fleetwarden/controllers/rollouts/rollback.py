@@ -21,7 +21,7 @@ from fleetwarden.controllers.observation.capture import CaptureCollector
 from fleetwarden.controllers.observation.collector import ObservationCollector
 from fleetwarden.controllers.reconciler.controller import request_for
 from fleetwarden.controllers.runtime.worker import Step
-from fleetwarden.controllers.state.applications import application_to_roll_back, covering_approval, parts_of
+from fleetwarden.controllers.state.applications import application_to_roll_back, covering_approval, parts_of, restores
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.versions import remedy_of
 from fleetwarden.controllers.state.watch_finish import FollowUpResult, describe_failure
@@ -138,6 +138,8 @@ class WatchFollowUp:
         if release.cause is not FailureCause.TOGETHER and (others := [*filter(service.name.__ne__, release.members)]):
             reason = prose(reason, f"it takes back {listed(others)} too")
         copied = history.copied_before(release)
+        if copied.stopped_at and not self._store.read(lambda tx: restores(tx, release)):
+            copied = replace(copied, stopped_at=0, snapshot="")
         has_data = has_data and not copied.stopped_at  # that it leaves as it is
         params = {**target.params, **({SNAPSHOT: copied.snapshot} if copied.snapshot else {})}
         need = PlannedAction(kind=Kind.ROLLBACK, params=params, reason=prose(reason, DATA_STAYS * has_data))
@@ -150,7 +152,7 @@ class WatchFollowUp:
             by=Source.DEPLOY_WATCH,
             acting=self._acting,
         )
-        why, provisional = _needs_approval(history, release, service, seen, has_data=has_data), False
+        why, provisional = _needs_approval(history, release, copied, service, seen, has_data=has_data), False
         if release.application:
             request = with_application(request, self._store.read(lambda tx: application_to_roll_back(tx, release)))
             request = with_impact(request, service, seen)
@@ -344,11 +346,13 @@ class WatchFollowUp:
 
 
 def _needs_approval(
-    history: History, release: Release, service: Service, seen: ObservedService, *, has_data: bool
+    history: History, release: Release, copied: Release, service: Service, seen: ObservedService, *, has_data: bool
 ) -> str:
     """Why its rollback requires approval whatever its tier, or ""."""
-    if (copied := history.copied_before(release)).stopped_at:
+    if copied.stopped_at:
         return writes_at_stake(copied, seen.observed_at)
+    if history.copied_before(release).stopped_at:
+        return "another member has gone back without the snapshot, and the earlier release may not work with the data"
     if _protected(release, seen):
         return "a new replica has never been ready, and may still be migrating its data"
     if release.cause is FailureCause.DEPENDANT:

@@ -28,6 +28,7 @@ __all__ = [
     "parts_of",
     "record_of",
     "removed_snapshot",
+    "restores",
     "split_of",
     "take_back_others",
 ]
@@ -52,11 +53,24 @@ def record_of(tx: Tx, release: Release | None) -> OutboxRecord | None:
 
 
 def application_to_roll_back(tx: Tx, release: Release) -> Application:
-    """That of its deploy, without the versions."""
+    """That of its deploy, without the versions. Once a member has gone back alone, the others need not stop for it."""
     record = record_of(tx, release)
     if record is None or (deployed := application_of(record.request)) is None:
         return Application(id=release.application, members=tuple(Member(name=name) for name in release.members))
-    return replace(deployed, members=tuple(replace(each, version="", unconfirmed="") for each in deployed.members))
+    alone = _gone_back_alone(tx, release) if deployed.stops_for_s else ()
+    members = tuple(replace(each, version="", unconfirmed="") for each in deployed.members if each.name not in alone)
+    return replace(deployed, members=members, stops_for_s=deployed.stops_for_s * restores(tx, release))
+
+
+def _gone_back_alone(tx: Tx, release: Release) -> list[str]:
+    """The members that a person has rolled back without their data, and that write to it."""
+    now = ((name, each.rolling or each.current) for name, each in tx.releases.these(list(release.members)).items())
+    return [name for name, each in now if each and each.is_rollback and not each.application and each.at > release.at]
+
+
+def restores(tx: Tx, release: Release) -> bool:
+    """A member that has not failed goes back as the first one did: with the data, or without it."""
+    return release.cause is not FailureCause.TOGETHER or not _gone_back_alone(tx, release)
 
 
 def needed_snapshots(tx: Tx, request: ActionRequest) -> tuple[str, ...]:
