@@ -228,7 +228,12 @@ def test_a_storm_is_one_incident_that_leads_through_the_breaker_and_the_approval
     assert (incident["next_steps"][0]["label"], len(incident["approvals"])) == ("Approve the 12 repairs", 12)
     fleet.approve()
     fleet.run(80)
-    assert fleet.messages()[1:] == [("info", "Resolved: 12 services no longer fail")]
+    [(severity, resolved)] = fleet.messages()[1:]
+    assert (severity, resolved.startswith("Resolved: "), resolved.endswith(" more no longer fail")) == (
+        "info",
+        True,
+        True,
+    )
 
 
 @pytest.mark.parametrize("age_s", [10, 120])
@@ -440,7 +445,7 @@ def test_an_engine_that_stays_away_is_one_incident(fleet, lasts_s):
     del fleet.substrate.observe
     fleet.run(30, step=10)
     page = "2 services cannot be observed, so they are not repaired: mail and web. Check the host, engine or cluster"
-    assert fleet.messages() == [("critical", page), ("info", "Resolved: 2 services no longer fail")] * (lasts_s > 60)
+    assert fleet.messages() == [("critical", page), ("info", "Resolved: mail and web no longer fail")] * (lasts_s > 60)
     assert ["cannot reach Docker" in each["cause"] for each in fleet.incidents()] == [True] * (lasts_s > 60)
 
 

@@ -344,6 +344,7 @@ class Oracle:
         if not any(each.job and each.image_of in members for each in self.story.shapes):
             return False
         outside = any(self.story.shape(each).volume for each in set(self.story.dependencies(name)) - set(members))
+        outside = outside or any(each.job and not each.volume for each in self.story.shapes)
         restored = self._stops_for_snapshot(self.story.shape(name)) and not outside  # its job may have changed that
         unsafe = not (restored or self._is_reversible(members))
         newest = max(each.number for each in self.world.jobs())
@@ -402,7 +403,7 @@ class Oracle:
         self._require(not repeated, "wrong_migration", job.name, f"has run for {runs}")
         owner = self.story.shape(job.image_of)
         own = [each for each in actions if each["target"] == owner.name and each["kind"] != "restart_service"]
-        reverted = own and all(re.search("ran its job.*(was restored|restored its data)", x["detail"]) for x in own)
+        reverted = own and all(each["state"] == "failed" and "ran its job" in each["detail"] for each in own)
         if reverted and self._is_behind_its_job(owner.name) and ("reversible", True) not in owner.rollout:
             told = any(_members(each) & set(self.story.application(owner.name)) for each in self._open_incidents())
             self._require(

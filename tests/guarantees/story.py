@@ -260,6 +260,7 @@ def generate_application(seed):
     )
     queue = replace(queue, probed_by=random.choice(("", "platform")), rollout=rollout)
     migrate = replace(queue, name="migrate", needs=web.needs, probed_by="", restart_policy=False, job=True, rollout=())
+    migrate = replace(migrate, volume=web.volume and Random(f"job's data {seed}").random() < 0.8)
     shapes = [
         each for shape in story.shapes for each in ((web, queue, *[migrate] * job) if shape.name == "web" else (shape,))
     ]
@@ -276,6 +277,10 @@ def generate_application(seed):
     ):
         kind = outage.choice(("plane_outage", "power_cut"))
         events.append(Event(events[0].at + outage.randrange(10, 100), kind, "", KINDS[kind].lasts_s[-1]))
+    if job and (abort := Random(f"abort {seed}")).random() < 0.15:  # during its job
+        events.append(
+            Event(events[0].at + abort.randrange(30, 90), "rollout", abort.choice(("web", "queue")), 0, "abort")
+        )
     absent = [each for each in events if each.service == "web" and each.kinds & {"pause", "stop", "remove"}]
     present = (
         each

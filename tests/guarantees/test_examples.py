@@ -692,6 +692,12 @@ def test_a_revert_after_a_job_keeps_its_incident_until_a_newer_release():
     assert "has replaced it" in resolved
 
 
+@pytest.mark.parametrize("member", ["web", "queue"])
+def test_an_abort_during_a_job_reports_the_old_code_on_the_migrated_data(member):
+    result = outcome(application((3, "release", "web", 0, "migrates"), (70, "rollout", member, 0, "abort"), job=True))
+    assert [each["severity"] for each in result.messages if "its job may have changed" in each["text"]] == ["error"]
+
+
 def test_a_member_that_went_first_and_serves_is_not_taken_back_unasked():
     crashes = [(at, "crash", "queue", 0, 1) for at in (90, 130)]
     result = outcome(application((3, "release", "web", 0, "good"), *crashes))
@@ -782,6 +788,7 @@ def test_members_that_go_back_to_different_releases_keep_an_incident_until_a_per
         assert history.play() == [], history.oracle.trace()
         [incident] = world.get("/incidents?state=open")["items"]
         assert "has gone back to a different version than queue" in incident["title"]
+        assert any("a different version than queue" in each["text"] for _, each in world.messages)
         assert world.command("rollout", "accept", "web")[0] == 0
         world.wait(400)
         assert world.get("/incidents?state=open")["items"] == []
@@ -900,15 +907,29 @@ def test_a_rollback_whose_snapshot_was_pruned_is_not_offered(at):
         assert (bool(code), "was removed" in output, world.get("/approvals?state=pending")["items"]) == (True, True, [])
 
 
-@pytest.mark.parametrize("needs", ["db", ""])
-def test_a_snapshot_undoes_a_job_only_if_no_dependency_has_data(needs):
+@pytest.mark.parametrize(("needs", "mounts"), [("db", True), ("", True), ("", False)])
+def test_a_snapshot_undoes_a_job_only_if_that_mounts_it_and_no_dependency_has_data(needs, mounts):
     story = application((3, "release", "web", 0, "crash"), job=True, snapshot=True)
     shapes = (replace(each, needs=needs, replicas=1 + (each.name == "web")) for each in story.shapes[1:])
+    shapes, elsewhere = (replace(each, volume=mounts or not each.job) for each in shapes), bool(needs or not mounts)
     with SimulatedWorld(story := replace(story, shapes=(DB, *shapes))) as world:
         history = History(story, world.start())
         assert history.play() == [], history.oracle.trace()
-        assert any("data of its dependencies is not" in each["text"] for _, each in world.messages) == bool(needs)
-        assert len(world.get("/incidents?state=open")["items"]) == bool(needs), history.oracle.trace()
+        assert any("data of its dependencies is not" in each["text"] for _, each in world.messages) == elsewhere
+        assert len(world.get("/incidents?state=open")["items"]) == elsewhere, history.oracle.trace()
+
+
+@pytest.mark.parametrize(
+    ("variable", "covered"),
+    [("DATABASE_URL=/data/app.db", True), ("DATABASE_URL_FILE=/run/secrets/db", False), ("DB_HOST=/run/pg", False)],
+)
+def test_a_snapshot_does_not_cover_a_database_server_that_is_named_by_a_file(variable, covered):
+    story = application((3, "release", "web", 0, "crash"), job=True, snapshot=True)
+    story = replace(story, shapes=tuple(replace(each, needs="") for each in story.shapes[1:]))
+    with patch.object(Compose, "environment", return_value=[variable]), SimulatedWorld(story) as world:
+        world.start().begin(Event(0, "release", "web"), Build(2, "crash"))
+        world.wait(600)
+        assert (world.get("/incidents?state=open")["items"] == []) == covered
 
 
 def test_a_release_that_has_run_while_no_plane_watched_is_not_restored_unasked():

@@ -110,6 +110,7 @@ class Rollout(Record):
     confirmed: tuple[str, ...] = ()
     stage: Stage = Stage.PULL  # that it works on, or waits to begin
     jobs: Mapping[str, JobProgress] = {}  # by name, with those that other members of its application have run
+    ran_job: bool = False  # itself
     untidy: tuple[str, ...] = ()  # the jobs that could not be cleaned up, and "" for its tasks
     tasks: tuple[Task, ...] = ()  # that it has completed
     paths: tuple[str, ...] = ()  # of their data

@@ -27,6 +27,7 @@ from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
 from fleetwarden.domain.notifications.kinds import UNCOVERED, NoticeKind
 from fleetwarden.domain.notifications.wording import headline
 from fleetwarden.domain.rollout_state import Rollout
+from fleetwarden.domain.rollouts.progression import is_behind_job
 from fleetwarden.domain.rollouts.report import failure_cause, failure_report, success_report
 from fleetwarden.domain.rollouts.revisions import releases_edit
 from fleetwarden.domain.rollouts.snapshots import left_removed
@@ -126,6 +127,8 @@ def _judge(tx: Tx, record: OutboxRecord, to: OutboxState, outcome: Outcome, wind
     request = record.request
     if request.kind == Kind.DEPLOY or releases_edit(request):
         halfway = outcome.code == "partial" and failed_by(outcome, FORBIDDEN, MEMBER_FAILED)
+        migrated = record.rollout is not None and record.rollout.ran_job and is_behind_job(record.rollout)
+        halfway = halfway or (migrated and to is OutboxState.FAILED)
         failed = halfway or failed_by(outcome, NOT_UP, CHECK_FAILED, ABORTED, JOB_FAILED)
     else:
         failed = request.kind in ROLLOUTS and not_up(outcome)

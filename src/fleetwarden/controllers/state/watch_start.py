@@ -23,9 +23,10 @@ from fleetwarden.domain.rollouts.revisions import DEFINITION, releases_edit, to_
 from fleetwarden.domain.rollouts.versions import (
     ABORTED,
     CHECK_FAILED,
-    FORBIDDEN,
     IMAGE_MISSING,
+    JOB_FAILED,
     MEMBER_FAILED,
+    NOT_UP,
     ROLLOUTS,
     SHARED_OUTAGE,
     SUPERSEDED,
@@ -66,10 +67,11 @@ __all__ = [
 WORK_KIND = "deploy_watch"
 GRACE_S = 15.0
 CHAIN_MAX = 50  # replaced watches to search
-_CAUSES = {
+_CAUSES: Mapping[str, FailureCause | None] = {  # any other halt says nothing about its revision
     ABORTED: FailureCause.ABORTED,
     CHECK_FAILED: FailureCause.CHECK,
-    FORBIDDEN: FailureCause.HALTED,
+    JOB_FAILED: None,
+    NOT_UP: None,
     MEMBER_FAILED: FailureCause.TOGETHER,
 }
 WATCHED = frozenset({Kind.RESTART, Kind.START, Kind.DEPLOY, Kind.ROLLBACK})
@@ -112,7 +114,7 @@ def fail_rollout(
     """
     before = tx.watches.running(record.request.target)
     watch = open_watch(tx, _of_release(_draft(tx.now(), record, outcome, before, window_s), release), before)
-    cause = next((cause for code, cause in _CAUSES.items() if failed_by(outcome, code)), None)
+    cause = next((cause for code, cause in _CAUSES.items() if failed_by(outcome, code)), FailureCause.HALTED)
     reason = failure_cause(record.rollout, outcome)[:400]
     return end_watch(tx, watch, WatchVerdict(status=WatchStatus.FAILED, reason=reason, cause=cause))
 

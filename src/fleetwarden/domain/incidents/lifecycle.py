@@ -171,7 +171,7 @@ def _recovered(incident: Incident) -> str:
     others = sum(each.name != incident.subject for each in incident.services)
     if incident.subject and incident.kind is not IncidentKind.STORM:
         return f"{incident.subject} and its {f'{others} dependants' if others > 1 else 'dependant'} no longer fail"
-    return f"{incident.affected} services no longer fail"
+    return f"{listed([each.name for each in incident.services], incident.affected)} no longer fail"
 
 
 def _services(count: int) -> str:
@@ -198,7 +198,9 @@ def _steps(group: Group, leading: Sequence[Fault]) -> tuple[NextStep, ...]:
 
 def _asks(steps: Sequence[NextStep]) -> str:
     """The identity of what only a person can do, or ""."""
-    return f"{steps[0].action}:{steps[0].ref}" if steps and steps[0].action is not Remedy.INSPECT else ""
+    return (
+        f"{steps[0].action}:{steps[0].ref}" if steps and (steps[0].action is not Remedy.INSPECT or steps[0].ref) else ""
+    )
 
 
 def _logged(incident: Incident, at: Micros, text: str) -> Incident:

@@ -42,7 +42,9 @@ class Remedy(StrEnum):
     LIFT_FREEZE = auto()
     SETTLE = auto()  # `ref` is the action whose outcome is unknown
     RESOLVE_DRIFT = auto()
-    INSPECT = auto()  # the plane cannot help: `label` says where to look
+    INSPECT = (
+        auto()
+    )  # the plane cannot help: `label` says where to look. With a `ref`, that is worth another notification
 
 
 class NextStep(Record):

@@ -116,17 +116,18 @@ def restore_rest(service: str) -> NextStep:
 
 def confirm(service: str) -> NextStep:
     label = "Try it. If it fails, release a fix or restore the backup; if it works, close this incident"
-    return replace(restore_rest(service), label=label)
+    return replace(restore_rest(service), label=label, ref="migrated")
 
 
 def reunite(service: str) -> list[NextStep]:
-    fix = replace(inspect(service, "Release a fix, which updates them together"), command="fleetwarden updates")
+    fix = inspect(service, "Release a fix, which updates them together")
+    fix = replace(fix, command="fleetwarden updates", ref="split")
     return [fix, replace(restore_rest(service), label="If they work together, close this incident")]
 
 
 def unblock(service: str) -> NextStep:
     step = inspect(service, "Remove the cause, such as a full disk, and it goes on")
-    return replace(step, command=f"fleetwarden rollout status {service}")
+    return replace(step, command=f"fleetwarden rollout status {service}", ref="restore")
 
 
 def restore_by_hand(service: str) -> NextStep:

@@ -57,7 +57,8 @@ def next_of_job(rollout: Rollout, job: Job, now: Micros, overdue_s: float) -> tu
         rollout = replace(rollout, jobs={**rollout.jobs, name: JobProgress.FAILED if failure else JobProgress.DONE})
         if failure:
             return _ended(rollout, name, JOB_FAILED, f"nothing was replaced, since its job {name} {failure}")
-        return replace(rollout, log=(*rollout.log, f"ran its job {name}")), Step(verb=Verb.END_JOB, job=name)
+        rollout = replace(rollout, ran_job=True, log=(*rollout.log, f"ran its job {name}"))
+        return rollout, Step(verb=Verb.END_JOB, job=name)
     if progress in (JobProgress.DONE, JobProgress.FAILED):
         return rollout, Step(verb=Verb.END_JOB, job=name)
     if job.state is JobState.UNAVAILABLE or rollout.halt is not None:

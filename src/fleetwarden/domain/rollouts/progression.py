@@ -12,6 +12,7 @@ from fleetwarden.domain.identifiers import JsonValue, Micros, digest
 from fleetwarden.domain.images import parse_reference, same_tag
 from fleetwarden.domain.lifecycles import RELEASE, Phase
 from fleetwarden.domain.records import Record
+from fleetwarden.domain.rollout_state import Rollout
 from fleetwarden.domain.rollouts import revisions, versions
 from fleetwarden.domain.rollouts.applications import application_of
 from fleetwarden.domain.rollouts.releases import (
@@ -31,6 +32,7 @@ __all__ = [
     "Running",
     "action_began",
     "action_ended",
+    "is_behind_job",
     "left_alone",
     "observed",
     "quarantine_cleared",
@@ -142,7 +144,7 @@ def action_ended(
         snapshot = str(rollout.evidence.get(versions.SNAPSHOT, ""))
         release = replace(release, migrated=bool(rollout.jobs), stopped_at=rollout.stopped_at, snapshot=snapshot)
         release = replace(release, undone=not (outcome.ok or rollout.has_served), uncovered=rollout.uncovered)
-        if release.migrated and not (outcome.ok or rollout.replaced) and (rollout.resumed or not release.is_copied):
+        if not outcome.ok and is_behind_job(rollout):
             release = replace(release, unrestored=versions.DATA_STAYS)
     if not watched:
         release = _moved(release, Phase.UNVERIFIED, due=True)
@@ -154,6 +156,12 @@ def action_ended(
         history = _each(history, lambda other: replace(other, runs=False, due=False))
     history = _with(history, release)
     return replace(_closed(history), unconfirmed=release.number)
+
+
+def is_behind_job(halted: Rollout) -> bool:
+    """Whether it has left every old replica on data that one of its jobs may have changed."""
+    restored = halted.stopped_at and not (halted.uncovered or halted.resumed)
+    return bool(halted.jobs) and not (halted.replaced or restored)
 
 
 def _displaced(release: Release) -> Release:

@@ -86,7 +86,11 @@ def snapshot_id(key: str, task: Task) -> str:
 
 
 def with_writes(rollout: Rollout, data: Data) -> Rollout:
-    """Note that somebody has started an old replica after the copy. Its writes are then not set aside unasked."""
+    """Note the writes since the copy that a restore would miss, or those of an old replica that somebody has started.
+
+    The latter are not set aside unasked.
+    """
+    rollout = replace(rollout, uncovered=True) if data.uncovered and rollout.stopped_at else rollout
     copied = Task.COPY in rollout.tasks or not data.runs
     restored = rollout.restoring or Task.RESTORE in rollout.tasks
     known = rollout.resumed or restored or Verb.START_ALL in rollout.done_at

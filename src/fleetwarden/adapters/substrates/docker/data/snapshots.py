@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import cached_property
 from pathlib import PurePosixPath
@@ -41,7 +41,8 @@ __all__ = ["Snapshots"]
 STOP = " stop all"
 RUNS = "stopped_runs"  # in a rollout's evidence: when the run of each container that it has stopped had begun
 GONE = 44  # the exit code of a script that finds no complete copy to restore
-_FILE = re.compile(r"\.?/|file:|(jdbc:)?sqlite")  # a setting that names no server
+_FILE = re.compile(r"\.?/|file:|(jdbc:)?sqlite")  # a setting that names no server,
+_INDIRECT = re.compile(r"(?i)(_file|host(name)?)$")  # unless the file has its address, or is its socket
 _KILLED = (137, 143, 255)  # the last one after a power cut
 _START = """set -e; cd /fleetwarden
 flush() { sync -f "$@" 2>/dev/null || sync; }
@@ -105,7 +106,7 @@ class Snapshots:
             key=self._key,
             started=next((each.name for each in others if each.started_at > runs.get(each.id, 0)), ""),
             active=any(each.alive or each.restarts for each in self._old),
-            uncovered=not self._rollout.stopped_at and self._keeps_data_outside(),
+            uncovered=self._job_works_elsewhere() if self._rollout.stopped_at else self._keeps_data_outside(),
             stopping=self._background.running(self._key, STOP),
             refusal=str(self._background.refusal(self._key, STOP) or ""),
             timeout_s=max(
@@ -119,7 +120,7 @@ class Snapshots:
         unused = self._unfinished and self._operation.engine.find(f"/volumes/{self._unfinished}")
         tasks = {task: self._run_of(helper) for task, helper in helpers.items()}
         if (restore := helpers[Task.RESTORE]) is not None and tasks[Task.RESTORE].state is JobState.ENDED:
-            spoilers = (each.name for each in self._writers(ended_too=True) if _overlap(each, restore))
+            spoilers = (each.name for each in self._writers(ended_too=True) if _ran_during(each, restore))
             tasks[Task.RESTORE] = replace(tasks[Task.RESTORE], spoilt_by=next(spoilers, ""))
         return replace(
             data,
@@ -134,8 +135,17 @@ class Snapshots:
         """Whether it names a database server, or depends on a service with a volume that takes no part."""
         needed = (each for each in self._endpoint.dependencies_of(self._own) if not self._is_member(each))
         outside = any(each.has_volume and not is_one_shot(each, self._endpoint) for each in needed)
-        servers = {name: value for name, value in self._own.env.items() if not _FILE.match(value)}
-        return outside or names_database(servers)
+        return outside or _names_server(self._own)
+
+    def _job_works_elsewhere(self) -> bool:
+        """Whether one of its jobs names a database server, or cannot write to the data that it has or shares."""
+        found = (each for containers in self._endpoint.project_of(self._own).values() for each in containers)
+        jobs = (each for each in found if each.labels.get(labels.AWAITED_BY) == self._key)
+        paths = self._paths or [each["Destination"] for each in _writable(self._own)]
+        places = list(filter(None, (_location(self._own, path) for path in paths)))
+        return any(
+            _names_server(job) or not _overlaps([each["Source"] for each in _writable(job)], places) for job in jobs
+        )
 
     def _is_member(self, container: Container) -> bool:
         members = () if self._application is None else self._application.members
@@ -184,7 +194,7 @@ class Snapshots:
             if other and (container := self._endpoint.inventory.details(entry)) and (ended_too or container.alive):
                 sources = [each["Source"] for each in _writable(container)]
                 near = (each for each in sources if each in mounted or len(PurePosixPath(each).parts) > 2)
-                if any(_within(each, place) or _within(place, each) for each in near for place in places):
+                if _overlaps(near, places):
                     yield container
 
     def step(self, in_background: InBackground) -> None:
@@ -297,8 +307,19 @@ class Snapshots:
                 self._operation.write(f"/containers/{job.id}", method="DELETE")
 
 
-def _overlap(writer: Container, task: Container) -> bool:
+def _ran_during(writer: Container, task: Container) -> bool:
     return writer.started_at < task.finished_at and (writer.alive or writer.finished_at > task.started_at)
+
+
+def _names_server(container: Container) -> bool:
+    variables = container.env.items()
+    return names_database(
+        {name: value for name, value in variables if _INDIRECT.search(name) or not _FILE.match(value)}
+    )
+
+
+def _overlaps(folders: Iterable[str], places: Sequence[str]) -> bool:
+    return any(_within(each, place) or _within(place, each) for each in folders for place in places)
 
 
 def _writable(container: Container) -> list[Json]:
