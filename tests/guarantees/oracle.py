@@ -402,6 +402,8 @@ class Oracle:
         repeated = len(runs) > len(set(runs)) and all(each["state"] != "failed" for each in actions)
         self._require(not repeated, "wrong_migration", job.name, f"has run for {runs}")
         owner = self.story.shape(job.image_of)
+        undisturbed = all(each.kind in ("release", "rollback") for each in self.story.events)
+        self._require(len(runs) == len(set(runs)) or not undisturbed, "wrong_migration", job.name, f"ran for {runs}")
         own = [each for each in actions if each["target"] == owner.name and each["kind"] != "restart_service"]
         reverted = own and all(each["state"] == "failed" and "ran its job" in each["detail"] for each in own)
         if reverted and self._is_behind_its_job(owner.name) and ("reversible", True) not in owner.rollout:

@@ -278,9 +278,8 @@ def generate_application(seed):
         kind = outage.choice(("plane_outage", "power_cut"))
         events.append(Event(events[0].at + outage.randrange(10, 100), kind, "", KINDS[kind].lasts_s[-1]))
     if job and (abort := Random(f"abort {seed}")).random() < 0.15:  # during its job
-        events.append(
-            Event(events[0].at + abort.randrange(30, 90), "rollout", abort.choice(("web", "queue")), 0, "abort")
-        )
+        kind, value = abort.choice((("rollout", "abort"), ("rollback", 0)))
+        events.append(Event(events[0].at + abort.randrange(30, 90), kind, abort.choice(("web", "queue")), 0, value))
     absent = [each for each in events if each.service == "web" and each.kinds & {"pause", "stop", "remove"}]
     present = (
         each

@@ -698,6 +698,33 @@ def test_an_abort_during_a_job_reports_the_old_code_on_the_migrated_data(member)
     assert [each["severity"] for each in result.messages if "its job may have changed" in each["text"]] == ["error"]
 
 
+@pytest.mark.parametrize("member", ["web", "queue"])
+def test_a_rollback_during_a_job_is_not_followed_by_the_same_job(member):
+    story = application((3, "release", "web", 0, "migrates"), (70, "rollback", member), job=True)
+    with SimulatedWorld(story) as world:
+        history = History(story, world.start())
+        assert history.play() == [], history.oracle.trace()
+        assert [each.number for each in world.jobs()].count(2) == 1, history.oracle.trace()
+        told = any("its job may have changed" in each["text"] for _, each in world.messages)
+        assert ([run.build.number for run in world.runs("web")], told) == (([2], False), ([1], True))[member == "queue"]
+
+
+def test_old_code_that_fails_only_later_on_migrated_data_takes_its_fix_at_once():
+    db, web, migrate, _ = application(job=True).shapes
+    with SimulatedWorld(Story(COMPOSE, (db, replace(web, replicas=2), migrate), ())) as world:
+        world.start().begin(Event(0, "release", "web"), Build(2, "crash"))
+        world.wait(100)
+        world.begin(Event(0, "failing_starts", "web", FOREVER), None)
+        world.wait(70)
+        [page] = [each["text"] for _, each in world.messages if each["severity"] == "critical"]
+        assert ("its job may have changed" in page, "Release a fix, or restore the backup" in page) == (True, True), (
+            page
+        )
+        world.begin(Event(0, "release", "web"), Build(3))
+        world.wait(90)
+        assert len(world.get("/actions?kind=deploy_service")["items"]) == 2, world.get("/updates")
+
+
 def test_a_member_that_went_first_and_serves_is_not_taken_back_unasked():
     crashes = [(at, "crash", "queue", 0, 1) for at in (90, 130)]
     result = outcome(application((3, "release", "web", 0, "good"), *crashes))

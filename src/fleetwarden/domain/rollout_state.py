@@ -161,6 +161,10 @@ class Rollout(Record):
         return bool(self.replaced) or self.resumed
 
     @property
+    def runs_job(self) -> bool:
+        return JobProgress.STARTED in self.jobs.values()
+
+    @property
     def is_at_work(self) -> bool:
         """Whether it is in the middle of a replica, a job or a snapshot."""
-        return bool(self.replica or self.stopped) or JobProgress.STARTED in self.jobs.values()
+        return bool(self.replica or self.stopped) or self.runs_job

@@ -184,7 +184,7 @@ class ProposalOperations:
 
         history, known, open_now = self._store.read(read)
         rollout = None if open_now is None or open_now.request.kind != Kind.DEPLOY else open_now.rollout
-        if rollout is not None and not rollout.stopped:  # only an abort ends one that has stopped for a snapshot
+        if rollout is not None and not (rollout.stopped or rollout.runs_job):  # only an abort ends those
             open_now = None
         if open_now is not None:  # its result determines the version to roll back from
             raise Conflict(

@@ -127,7 +127,8 @@ def _judge(tx: Tx, record: OutboxRecord, to: OutboxState, outcome: Outcome, wind
     request = record.request
     if request.kind == Kind.DEPLOY or releases_edit(request):
         halfway = outcome.code == "partial" and failed_by(outcome, FORBIDDEN, MEMBER_FAILED)
-        migrated = record.rollout is not None and record.rollout.ran_job and is_behind_job(record.rollout)
+        rollout = record.rollout
+        migrated = rollout is not None and (rollout.ran_job or rollout.runs_job) and is_behind_job(rollout)
         halfway = halfway or (migrated and to is OutboxState.FAILED)
         failed = halfway or failed_by(outcome, NOT_UP, CHECK_FAILED, ABORTED, JOB_FAILED)
     else:

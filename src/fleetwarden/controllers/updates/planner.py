@@ -279,7 +279,14 @@ class UpdatePlanner:
         """Whether it runs an image that has failed, or has not recovered from one."""
         follower = member.follower
         failed = follower.observed.version in follower.service.aside or self._quarantined(follower) is not None
-        return failed or self._is_unrecovered(member)
+        return failed or self._is_unrecovered(member) or self._fails_behind_job(member)
+
+    def _fails_behind_job(self, member: Candidate) -> bool:
+        """Old code may pass its health check for a while on data that the job of its last deploy has changed."""
+        if member.follower.observed.status is ServiceStatus.UP:
+            return False
+        last = next((each for each in self._tx.releases.of(member.name).effective if each.is_deploy), None)
+        return last is not None and last.migrated and not (last.runs or last.is_copied)
 
     def _is_unrecovered(self, member: Candidate) -> bool:
         """Whether a release was taken back, and the earlier revision does not start either."""

@@ -461,6 +461,7 @@ def _title(
         state = (
             f"{abbreviated(fault.failed_version or 'had a release that')} failed, and its earlier revision fails too"
         )
+        state += " on data that its job may have changed" * _is_on_migrated_data(situation)
     elif fault.escalation == REPEATED_FAILURE or (fault.escalation and fault.relapsed):
         state = (
             "cannot be deployed" if fault.escalation == REPEATED_FAILURE and is_healthy(observed) else "keeps failing"
@@ -626,11 +627,13 @@ def _of_rollout(situation: Situation, observed: ObservedService) -> tuple[str, l
             remedies.abort(name),
             remedies.inspect(name),
         ]
+    if _is_on_migrated_data(situation) and _keeps_failing(situation, observed) and not _approvals(situation):
+        return "", [remedies.fix_forward(name), remedies.inspect(name)]
     if situation.running is not None or _approvals(situation):
         return None
     if rest := _unrestored(situation, observed):
         return f"It was rolled back in part: {rest}", [remedies.restore_rest(name), remedies.inspect(name)]
-    if _is_on_migrated_data(situation) and not has_failed(observed):
+    if _is_on_migrated_data(situation):
         again = remedies.clear_quarantine(name, situation.release.revision.version if situation.release else "")
         steps = [remedies.confirm(name), *[again] * bool(situation.service.aside), remedies.inspect(name)]
         return "Its health check may pass although it does not work", steps
@@ -639,6 +642,14 @@ def _of_rollout(situation: Situation, observed: ObservedService) -> tuple[str, l
     if rollback is not None and _is_restoring(situation) and observed.template:  # its platform is at work
         return f"It is being rolled back to {abbreviated(rollback.revision.version)}", [remedies.inspect(name)]
     return None
+
+
+def _keeps_failing(situation: Situation, observed: ObservedService) -> bool:
+    """Also between two restarts, but not in its first start after a release."""
+    if situation.running is not None:
+        return situation.running.kind == Kind.RESTART
+    shortage = situation.shortage
+    return has_failed(observed) or (shortage is not None and situation.now - shortage.since > OUTAGE_MIN)
 
 
 def _tag_in_quarantine(service: Service, release: Release | None) -> str:
@@ -691,7 +702,7 @@ def _recovering(fault: Fault, situation: Situation, observed: ObservedService, r
             if release is not None and release.runs:
                 runs = "is kept" if release.phase is Phase.KEPT else "is left running"
             elif situation.superseded:
-                runs = f"{other or 'a newer revision'} has replaced it"
+                runs = f"{other} has replaced it" if other else "a later deploy has succeeded"
             elif release is not None and release.migrated and not release.is_copied:
                 runs = f"{other or 'its earlier revision'} runs on the data that its job has left"
             how = "was halted" if release is not None and release.halted else "failed"

@@ -19,6 +19,7 @@ __all__ = [
     "clear_quarantine",
     "confirm",
     "correct_entry",
+    "fix_forward",
     "for_block",
     "inspect",
     "promote",
@@ -117,6 +118,11 @@ def restore_rest(service: str) -> NextStep:
 def confirm(service: str) -> NextStep:
     label = "Try it. If it fails, release a fix or restore the backup; if it works, close this incident"
     return replace(restore_rest(service), label=label, ref="migrated")
+
+
+def fix_forward(service: str) -> NextStep:
+    step = inspect(service, "Release a fix, or restore the backup")
+    return replace(step, command="fleetwarden updates", ref="migrated")
 
 
 def reunite(service: str) -> list[NextStep]:

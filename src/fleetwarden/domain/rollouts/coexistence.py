@@ -37,8 +37,8 @@ def may_proceed(request: ActionRequest, running: OutboxRecord) -> bool:
         # Its end is due, and with it the verdict on the release. That decides between a rollback and a repair.
         ends = rollout.release and rollout.halt is not None and not (rollout.replica or rollout.waiting)
         return not (touched or repeats or ends) and fresh and (replica is not None or supersedes(request))
-    if request.kind == Kind.ROLLBACK:
-        return request.digest() != running.request_digest
+    if request.kind == Kind.ROLLBACK:  # only the rollout can judge its job
+        return request.digest() != running.request_digest and not rollout.runs_job
     return supersedes(request) or (request.kind == Kind.SCALE and request.direction == "up")
 
 

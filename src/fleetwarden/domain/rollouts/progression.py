@@ -266,7 +266,8 @@ def watch_ended(history: History, watch: DeployWatch, verdict: WatchVerdict, *, 
     if watch.status is WatchStatus.FAILED:
         failing = any(each.problem and not each.shared for each in watch.findings.checks.values())
         cause = verdict.cause or (FailureCause.CHECK if failing else FailureCause.UNHEALTHY)
-        if cause is FailureCause.UNHEALTHY and release.in_outage and not (release.ready_at or release.migrated):
+        unproven = cause is FailureCause.UNHEALTHY and not (release.ready_at or release.migrated)
+        if release.in_outage and (unproven or (cause is FailureCause.HALTED and release.unrestored)):
             cause = FailureCause.ALREADY_DOWN
         failure = Failure(cause=cause, at=now, text=watch.reason[:TEXT_MAX])
         rollback = Rollback(key=_key(watch, 0)) if rolls_back else None
