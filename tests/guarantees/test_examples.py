@@ -725,6 +725,26 @@ def test_old_code_that_fails_only_later_on_migrated_data_takes_its_fix_at_once()
         assert len(world.get("/actions?kind=deploy_service")["items"]) == 2, world.get("/updates")
 
 
+def test_a_fix_that_the_rate_limit_delays_is_notified_with_a_command_that_works():
+    with SimulatedWorld(application(job=True)) as world:
+        policy = json.loads((file := world.start().folder / "policy.yml").read_text())
+        next(rule for rule in policy["rules"] if rule["kind"] == "deploy_service")["rate_limit"]["max"] = 1
+        file.write_text(json.dumps(policy))
+        world.begin(Event(0, "release", "web"), Build(2, "late"))
+        world.wait(300)
+        world.begin(Event(0, "release", "web"), Build(3))
+        world.wait(200)
+        assert [each["severity"] for _, each in world.messages if "may be the fix" in each["text"]][:1] == ["error"]
+        [command] = {each["command"] for each in world.get("/updates")["items"] if each["service"] != "migrate"}
+        for deploy in command.split(" --wait && "):
+            assert world.command(*deploy.split()[1:])[0] == 0
+            for approval in world.get("/approvals?state=pending&kind=deploy_service")["items"]:
+                world.command("approvals", "grant", approval["id"])
+            world.wait(200)
+            behind = any("web runs it already" in each["text"] for _, each in world.messages)
+        assert ([run.build.number for name in ("web", "queue") for run in world.runs(name)], behind) == ([3, 3], True)
+
+
 def test_a_member_that_went_first_and_serves_is_not_taken_back_unasked():
     crashes = [(at, "crash", "queue", 0, 1) for at in (90, 130)]
     result = outcome(application((3, "release", "web", 0, "good"), *crashes))

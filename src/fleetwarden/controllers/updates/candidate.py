@@ -31,6 +31,7 @@ class Candidate:
     request: ActionRequest | None = None
     automatic: bool = False
     chosen: bool = False
+    urgency: str = ""  # why its update should not wait
     group: tuple[Candidate, ...] = ()  # that it moves with, in their order and with itself
     jobs: tuple[Candidate, ...] = ()  # of its set, with new images of their own
 
@@ -56,6 +57,14 @@ class Candidate:
 
     def set(self, state: UpdateState, reason: str, *, until: Micros | None = None, command: str = "") -> None:
         self.update = replace(self.update, state=state, reason=reason, until=until, command=command)
+
+    def hold_urgently(self, *, break_glass: bool) -> None:
+        """Turn its wait for the policy into a request to a person."""
+        command = self.by_hand.replace(" --reason", " --break-glass" * break_glass + " --reason")
+        self.set(
+            UpdateState.HELD, f"{self.urgency}, but {self.update.reason}", until=self.update.until, command=command
+        )
+        self.update = replace(self.update, urgency=self.urgency)
 
     def stop_at(self, attempt: Attempt) -> None:
         if attempt.stage in RETRIED:

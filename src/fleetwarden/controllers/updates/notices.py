@@ -23,12 +23,13 @@ def as_announced(update: Update, before: Update | None) -> Update:
 
 
 def notify_of_update(tx: Tx, update: Update, before: Update | None) -> None:
-    """Once for each image, when it is first found or has become old enough."""
-    known = "" if before is None else as_announced(before, before).announced
+    """Once for each image, when it is first found or has become old enough, and again if it becomes urgent."""
+    same = before is not None and update.urgency in ("", before.urgency)
+    known = as_announced(before, before).announced if before is not None and same else ""
     if update.state in _FOR_A_PERSON and update.available not in ("", known):
         held = ", but held" * (update.state is UpdateState.HELD)
         summary = f"{update.service}: {abbreviated(update.available)} is available{held}: {update.reason}"
-        _write(tx, update.service, "info", summary)
+        _write(tx, update.service, "error" if update.urgency else "info", summary)
 
 
 def notify_of_repository(tx: Tx, repository: Repository) -> None:

@@ -212,9 +212,11 @@ class UpdatePlanner:
         """Whether nothing holds any of them. The first is then the one to propose, and has its request."""
         application = application_for(members, self._fleet, self._request(members[0], None).key)
         members.sort(key=lambda each: 0 if application is None else application.names.index(each.name))
+        first, fix = members[0], any(map(self._needs_fix, members))
         for member in members:
             member.group = tuple(members)
-        first, fix = members[0], any(map(self._needs_fix, members))
+            ahead = next((f"{name} runs it already" for name in self._ahead_of(member)), "")
+            member.urgency = ahead or "it may be the fix of a failed release" * fix
         if (
             first.attempt.stage is Stage.APPROVAL
             and precheck(self._context, self._request(first, application))[1] is None
@@ -421,6 +423,8 @@ class UpdatePlanner:
             reasons = {Cause.WINDOW: "it is outside the maintenance window", Cause.LIMIT: "the blast radius is used up"}
             reason = reasons.get(block.cause, block.text)
             member.set(UpdateState.WAITING, reason, until=block.until)
+            if member.urgency and block.until and block.cause in (Cause.RATE, Cause.WINDOW, Cause.LIMIT):
+                member.hold_urgently(break_glass=block.cause is Cause.RATE)
         else:
             member.set(UpdateState.HELD, block.text, command=block.command)
 

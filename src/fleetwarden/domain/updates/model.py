@@ -124,6 +124,7 @@ class Update(Record):
     command: str = ""
     verified: tuple[str, ...] = ()
     announced: str = ""
+    urgency: str = ""  # why it should not wait, if policy delays it
 
 
 def with_labels(update: Update, before: Update | None) -> Update:
