@@ -734,7 +734,7 @@ def test_a_fix_that_the_rate_limit_delays_is_notified_with_a_command_that_works(
         world.wait(300)
         world.begin(Event(0, "release", "web"), Build(3))
         world.wait(200)
-        assert [each["severity"] for _, each in world.messages if "may be the fix" in each["text"]][:1] == ["error"]
+        assert [each["severity"] for _, each in world.messages if "may be the fix" in each["text"]] == ["error"] * 2
         [command] = {each["command"] for each in world.get("/updates")["items"] if each["service"] != "migrate"}
         for deploy in command.split(" --wait && "):
             assert world.command(*deploy.split()[1:])[0] == 0

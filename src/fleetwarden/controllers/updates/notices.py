@@ -17,9 +17,12 @@ _FOR_A_PERSON = (UpdateState.AVAILABLE, UpdateState.HELD)
 
 
 def as_announced(update: Update, before: Update | None) -> Update:
-    """With the image that people know of once this state is stored."""
+    """With the image and the urgency that people know of once this state is stored."""
     shown = (each.available for each in (update, before) if each and (each.approval or each.state in _FOR_A_PERSON))
-    return replace(update, announced=next(filter(None, shown), "" if before is None else before.announced))
+    urgency = update.urgency or (before.urgency if before and before.available == update.available else "")
+    return replace(
+        update, urgency=urgency, announced=next(filter(None, shown), "" if before is None else before.announced)
+    )
 
 
 def notify_of_update(tx: Tx, update: Update, before: Update | None) -> None:

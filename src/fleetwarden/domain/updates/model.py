@@ -124,7 +124,7 @@ class Update(Record):
     command: str = ""
     verified: tuple[str, ...] = ()
     announced: str = ""
-    urgency: str = ""  # why it should not wait, if policy delays it
+    urgency: str = ""  # why it should not wait, if policy has delayed it
 
 
 def with_labels(update: Update, before: Update | None) -> Update:
