@@ -366,7 +366,11 @@ class Oracle:
             self._kinds(name) & {*DELIBERATE, *UNOBSERVABLE, "freeze", "registry_outage", "stop_one"} for name in names
         )
         self._require(
-            not self._is_split(shape.name) or told or held or "rollout" in kinds,
+            not self._is_split(shape.name)
+            or told
+            or held
+            or "rollout" in kinds
+            or self._went_back_alone(names, actions),
             "split_application",
             shape.name,
             "ends on another build",
@@ -391,6 +395,19 @@ class Oracle:
             slow = [each for each in slow if each.behaviour != "mute"]  # the second awaits the readiness of the first
             outages = any(each.kind == "plane_outage" for each in self.story.events)
             self._require(not slow or outages, "split_application", shape.name, f"takes {slow} apart from {names[0]}")
+
+    def _went_back_alone(self, names, actions):
+        """Whether a person has rolled back a member after the verdict on its last deploy."""
+        passed = self.world.get("/watches?state=success&limit=500")["items"]
+        deployed = max(
+            (each["at"] for each in actions if each["kind"] == "deploy_service" and each["target"] in names), default=""
+        )
+        by_hand = (each for each in actions if (each["kind"], each["source"]) == ("rollback_service", "operator"))
+        return any(
+            watch["service"] == each["target"] in names and deployed < watch["at"] < watch["ended_at"] < each["at"]
+            for each in by_hand
+            for watch in passed
+        )
 
     def _check_migrations(self, job, actions):
         """It runs before any replica of its build, is never stopped, and runs again only after a cancelled update."""

@@ -892,6 +892,14 @@ def test_the_rollback_of_any_member_takes_back_all_and_the_data_if_they_fail(mem
         assert world.get("/approvals?state=pending")["items"] == [], history.oracle.trace()
 
 
+def test_the_rollback_of_one_member_after_the_watch_names_those_that_stay():
+    with SimulatedWorld(application()) as world:
+        world.start().begin(Event(0, "release", "web"), Build(2))
+        world.wait(600)
+        code, output = world.command("rollback", "queue", "--reason", "a story")
+        assert (code, "goes back without web" in " ".join(output.split())) == (0, True), output
+
+
 def test_the_rollback_of_a_rollout_that_has_stopped_for_a_snapshot_names_the_way_back():
     with SimulatedWorld(application(snapshot=True)) as world:
         world.start().begin(Event(0, "release", "web"), Build(2, "mute"))

@@ -118,7 +118,7 @@ def test_the_guarantees_hold_under_the_built_in_interval(seeds):
 
 @pytest.mark.parametrize(
     "seeds",
-    [pytest.param(OF_FIXES, marks=pytest.mark.slow), pytest.param(range(30), marks=pytest.mark.deep)],
+    [pytest.param(OF_FIXES, marks=pytest.mark.slow), pytest.param((*range(30), 51), marks=pytest.mark.deep)],
     ids=str,
 )
 def test_the_guarantees_hold_through_failing_fixes(seeds):

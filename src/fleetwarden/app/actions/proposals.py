@@ -32,7 +32,7 @@ from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.images import same_tag
 from fleetwarden.domain.policy.difference import IMPLIED_KIND
 from fleetwarden.domain.policy.engine import Ruling
-from fleetwarden.domain.reconciliation.impact import summary_of
+from fleetwarden.domain.reconciliation.impact import summary_of, with_note
 from fleetwarden.domain.reconciliation.planner import PlannedAction, facts, start_count
 from fleetwarden.domain.rollouts import revisions
 from fleetwarden.domain.rollouts.applications import with_application
@@ -41,6 +41,7 @@ from fleetwarden.domain.rollouts.revisions import AS_BEFORE
 from fleetwarden.domain.rollouts.rollback import NoRollback, Outlook, Restorable, Target, as_observed, checked, stable
 from fleetwarden.domain.rollouts.snapshots import writes_at_stake
 from fleetwarden.domain.rollouts.versions import SNAPSHOT
+from fleetwarden.domain.sentences import listed
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.ports.system import IdSource
@@ -270,6 +271,8 @@ class ProposalOperations:
         )
         if kind == Kind.ROLLBACK and (SNAPSHOT in params or not _names_revision(given)):
             request = self._store.read(lambda tx: _as_restore(tx, request, service, seen))
+        if kind == Kind.ROLLBACK and not request.application:
+            request = self._store.read(lambda tx: _with_members_left(tx, request))
         request = caller.attribute(msgspec.structs.replace(request, holds=True, break_glass=break_glass))
         if (refusal := self._refusal(request, service)) is not None:
             raise Refused(f"nothing was proposed: {refusal}", code="not_served")
@@ -352,6 +355,16 @@ def _as_restore(tx: Tx, request: ActionRequest, service: Service, seen: Observed
         why += f". It takes back {others} too"
     facts = {**request.evidence.facts, APPROVAL: why}
     return msgspec.structs.replace(request, evidence=msgspec.structs.replace(request.evidence, facts=facts))
+
+
+def _with_members_left(tx: Tx, request: ActionRequest) -> ActionRequest:
+    """Once a release has passed, the others no longer follow a member that goes back."""
+    current = tx.releases.of(request.target).current
+    if current is None or not current.verified or current.is_rollback:
+        return request
+    parts = parts_of(tx, current.application, current.members)
+    left = [name for name, each in parts.items() if each.runs and name != request.target]
+    return with_note(request, f"it goes back without {listed(left)} of the same release") if left else request
 
 
 def _left_out(kind: str, params: Mapping[str, JsonValue], before: ActionRequest) -> Mapping[str, JsonValue]:

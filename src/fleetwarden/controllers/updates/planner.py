@@ -126,7 +126,7 @@ class UpdatePlanner:
                 self._after_update(member)
         for digest, cohort in self._by_digest.items():
             for member in (*cohort, *self._running.get(digest, ())):
-                member.attempt = attempt_of(self._tx, member.follower, {digest}, self._requested_at)
+                member.attempt = attempt_of(self._tx, member.follower, {digest}, self._checked_for(member))
         joining = self._join_running_releases()
         ready = [
             each
@@ -137,6 +137,12 @@ class UpdatePlanner:
             if not self._waits_for_others(application):
                 self._choose(application)
         return [each.update for each in self._members.values()], list(self._chosen.values())
+
+    def _checked_for(self, member: Candidate) -> Micros:
+        """A check lifts no hold before its poll has answered, since the held image may have a successor."""
+        polled = member.repository
+        awaited = polled is not None and polled.checked_at < self._requested_at and not polled.throttled
+        return 0 if awaited else self._requested_at
 
     def _failure(self, image: Image, follower: Follower, repository: Repository) -> Quarantine | None:
         same = (row for digest, row in self._quarantines.items() if same_image(image, [digest], follower, repository))

@@ -17,7 +17,7 @@ from fleetwarden.domain.rollouts.restoring import rollback_effect
 from fleetwarden.domain.rollouts.revisions import DEFINITION, applies_edits
 from fleetwarden.domain.rollouts.versions import BACKS_UP, DATA_STAYS, SNAPSHOT
 
-__all__ = ["FACT", "summary_of", "with_impact"]
+__all__ = ["FACT", "summary_of", "with_impact", "with_note"]
 
 FACT = "impact"
 NAMED_MAX, LISTED_MAX = 5, 20
@@ -80,6 +80,13 @@ def with_impact(request: ActionRequest, service: Service, observed: ObservedServ
     fact = {"summary": summary, "replicas": touched[:LISTED_MAX], "fewest_ready": fewest, "notes": notes}
     if kind == Kind.DEPLOY and (data := _data_in_deploy(service, observed)):
         fact["data"] = data
+    return replace(request, evidence=replace(request.evidence, facts={**request.evidence.facts, FACT: fact}))
+
+
+def with_note(request: ActionRequest, note: str) -> ActionRequest:
+    """Add to the impact what its service's observation does not show."""
+    before = request.evidence.facts[FACT]
+    fact = {**before, "summary": f"{before['summary']}; {note}", "notes": [*before["notes"], note]}
     return replace(request, evidence=replace(request.evidence, facts={**request.evidence.facts, FACT: fact}))
 
 
