@@ -11,6 +11,7 @@ from tests.guarantees.story import (
     generate,
     generate_application,
     generate_fixes,
+    generate_interruptions,
     generate_outages,
     generate_rare_passes,
     generate_releases,
@@ -55,6 +56,7 @@ if __name__ == "__main__":
     for flag, generator, subject in (
         ("--releases", generate_releases, "several releases of one service"),
         ("--application", generate_application, "services that share an image"),
+        ("--interruptions", generate_interruptions, "a release with a job or a snapshot that is interrupted"),
         ("--fixes", generate_fixes, "failing fixes of a release with a snapshot"),
         ("--outages", generate_outages, "a release whose database has outages"),
         ("--rare-passes", generate_rare_passes, "the general histories under the reconciler's built-in interval"),

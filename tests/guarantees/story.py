@@ -277,9 +277,6 @@ def generate_application(seed):
     ):
         kind = outage.choice(("plane_outage", "power_cut"))
         events.append(Event(events[0].at + outage.randrange(10, 100), kind, "", KINDS[kind].lasts_s[-1]))
-    if job and (abort := Random(f"abort {seed}")).random() < 0.15:  # during its job
-        kind, value = abort.choice((("rollout", "abort"), ("rollback", 0)))
-        events.append(Event(events[0].at + abort.randrange(30, 90), kind, abort.choice(("web", "queue")), 0, value))
     absent = [each for each in events if each.service == "web" and each.kinds & {"pause", "stop", "remove"}]
     present = (
         each
@@ -305,6 +302,28 @@ def generate_fixes(seed):
         events.append(Event(prune.choice((60, 350)) + 500 * prune.randrange(len(builds)), "volume_prune", "web"))
     shapes = tuple(each for each in story.shapes if each.name != "worker")
     return Story(COMPOSE, shapes, tuple(sorted(events, key=lambda event: event.at)))
+
+
+def generate_interruptions(seed):
+    """One release of an application with a job or a snapshot, which something interrupts on its way."""
+    random, story = Random(f"interruptions {seed}"), None
+    while story is None or not dict(story.shape("web").rollout).keys() & {"jobs", "snapshot"}:
+        story = generate_application(random.randrange(10**9))
+    builds = [
+        each
+        for each in ("good", "migrates", "migrates", "crash", "late")
+        if _is_possible(story, story.shape("web"), each, 0)
+    ]
+    shapes = tuple(each for each in story.shapes if each.name != "worker")
+    story = Story(COMPOSE, shapes, (Event(3, "release", "web", 0, random.choice(builds)),))
+    kinds = ("rollout", "rollout", "rollback", "stop", "crash_all", "freeze", "prune", "engine_outage", "store_outage")
+    for at in sorted(random.sample(range(16, 130), random.choice((1, 1, 2)))):
+        shape, name = story.shape(random.choice(("web", "queue"))), random.choice(kinds)
+        if _is_possible(story, shape, name, at):
+            kind = KINDS[name]
+            event = Event(at, name, "" if kind.fleet_wide else shape.name, kind.lasts_s[0], random.choice(kind.values))
+            story = replace(story, events=(*story.events, event))
+    return story
 
 
 def generate_outages(seed):
