@@ -344,7 +344,7 @@ class Oracle:
         if not any(each.job and each.image_of in members for each in self.story.shapes):
             return False
         outside = any(self.story.shape(each).volume for each in set(self.story.dependencies(name)) - set(members))
-        outside = outside or any(each.job and not each.volume for each in self.story.shapes)
+        outside = outside or any(each.job and each.image_of and not each.volume for each in self.story.shapes)
         restored = self._stops_for_snapshot(self.story.shape(name)) and not outside  # its job may have changed that
         unsafe = not (restored or self._is_reversible(members))
         newest = max(each.number for each in self.world.jobs())

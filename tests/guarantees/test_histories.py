@@ -13,6 +13,7 @@ from tests.guarantees.story import (
     generate,
     generate_application,
     generate_fixes,
+    generate_interruptions,
     generate_outages,
     generate_rare_passes,
     generate_releases,
@@ -124,6 +125,14 @@ def test_the_guarantees_hold_under_the_built_in_interval(seeds):
 def test_the_guarantees_hold_through_failing_fixes(seeds):
     for seed in seeds:
         check(generate_fixes(seed), f"--fixes {seed}")
+
+
+@pytest.mark.parametrize(
+    "seeds", [pytest.param((3, 21), marks=pytest.mark.slow), pytest.param(range(60), marks=pytest.mark.deep)], ids=str
+)
+def test_the_guarantees_hold_when_a_job_or_a_snapshot_is_interrupted(seeds):
+    for seed in seeds:
+        check(generate_interruptions(seed), f"--interruptions {seed}")
 
 
 def test_the_fixed_seeds_have_every_kind_of_event():

@@ -62,8 +62,8 @@ class Notes:
     def on_data(self, script, volume="shop_data"):
         return self.rig.docker("run", "--rm", "--network=none", f"--volume={volume}:/data", IMAGE, "sh", "-c", script)
 
-    def push(self, command):
-        self.images.push("shop", "latest", "2", command)
+    def push(self, command, version="2"):
+        self.images.push("shop", "latest", version, command)
         check(self.world)
 
     def ended(self, kind, count=1):
@@ -186,6 +186,23 @@ def test_nothing_starts_while_a_full_disk_holds_the_restore(world, rig, notes):
         resize(128)
         assert notes.ended("deploy") == ["failed"]
         assert (notes.on_data(FILES), notes.running()) == (before, {"shop-web-1": "1"})
+
+
+def test_an_older_snapshot_can_be_removed_to_make_room_for_a_restore(world, rig, notes):
+    with rig.small_disk(128):
+        notes.up()
+        notes.on_data("head -c 30m /dev/zero >/data/old")
+        notes.push(SERVES)
+        assert notes.ended("deploy") == ["succeeded"]
+        [older] = notes.copies()
+        notes.on_data("rm /data/old")
+        notes.push("head -c 60m /dev/zero >/data/large; exit 3", "3")
+        wait_for(lambda: "No space left" in str(world.ask("/incidents")), lambda: str(world.ask("/actions")))
+        for each in (each for each in notes.copies() if each != older):
+            assert "needs this snapshot" in world.run("snapshots", "remove", "shop-web", each["id"]).err
+        eventually(lambda: int(notes.on_data("df -Pm /data").split()[-3]) > 30)  # a partial copy does not stay
+        assert world.run("snapshots", "remove", "shop-web", older["id"]).code == 0
+        assert (sorted(notes.ended("deploy", 2)), notes.running()) == (["failed", "succeeded"], {"shop-web-1": "2"})
 
 
 def test_a_person_ends_a_restore_that_keeps_failing(world, rig, notes):

@@ -12,7 +12,8 @@ from fleetwarden.domain.errors import Conflict, NotFound
 from fleetwarden.domain.fleet import Fleet, Service
 from fleetwarden.domain.identifiers import rfc3339
 from fleetwarden.domain.policy.commands import Command
-from fleetwarden.domain.rollouts.snapshots import Snapshot
+from fleetwarden.domain.rollout_state import Task
+from fleetwarden.domain.rollouts.snapshots import Snapshot, snapshot_id
 from fleetwarden.domain.rollouts.versions import SNAPSHOT
 from fleetwarden.ports.stores import Tx
 from fleetwarden.ports.substrates import SnapshotKeeper
@@ -43,9 +44,8 @@ class SnapshotOperations:
             raise NotFound(f"{name} has no snapshot {snapshot!r}", hint=f"fleetwarden snapshots list {name}")
 
         def record(tx: Tx) -> None:
-            requests = (each.request for each in tx.approvals.open_of(name, Kind.ROLLBACK))
-            if tx.outbox.rollout_of(name) or any(each.params.get(SNAPSHOT) == snapshot for each in requests):
-                message = f"a rollout or a requested rollback of {name} may need its snapshots"
+            if _is_needed(tx, name, found):
+                message = f"a rollout or a requested rollback of {name} needs this snapshot"
                 raise Conflict(message, code="target_busy", hint=f"fleetwarden rollout status {name}")
             summary = f"{name}: remove the snapshot {snapshot} of {rfc3339(found.at)}"
             tx.journal.write(topic="snapshot", actor=caller.person, subject=name, summary=summary, detail={})
@@ -66,6 +66,16 @@ class SnapshotOperations:
             reason = "they are for containers, on the plane of their host"
             raise Conflict(f"this plane keeps no snapshots of {service.name}: {reason}", code="not_served")
         return keeper
+
+
+def _is_needed(tx: Tx, name: str, snapshot: Snapshot) -> bool:
+    """Older ones may go during a rollout, which may be waiting for their space."""
+    requests = [each.request for each in tx.approvals.open_of(name, Kind.ROLLBACK)]
+    if (record := tx.outbox.rollout_of(name)) is not None and record.rollout is not None:
+        if snapshot.id in (*record.rollout.spared, *(snapshot_id(record.key, task) for task in Task)):
+            return True
+        requests.append(record.request)
+    return any(each.params.get(SNAPSHOT) == snapshot.id for each in requests)
 
 
 def _item(snapshot: Snapshot) -> responses.Snapshot:

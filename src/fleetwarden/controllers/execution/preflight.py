@@ -230,6 +230,8 @@ def _returns(tx: Tx, request: ActionRequest, service: Service) -> bool:
 
 def _end_running_rollout(tx: Tx, by: OutboxRecord, service: Service) -> None:
     if (running := tx.outbox.rollout_of(service.name)) is not None and running.rollout is not None:
+        if by.request.kind == Kind.ROLLBACK and by.request.is_manual:
+            releases.recalled(tx, service.name)
         rollout = steps.halted(running.rollout, SUPERSEDED, f"superseded by {by.id} ({by.request.kind})")
         end_rollout(tx, running, rollout, service, watch_window_s=0.0)
 

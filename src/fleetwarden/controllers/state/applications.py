@@ -130,7 +130,8 @@ def covering_approval(tx: Tx, request: ActionRequest) -> ActionApproval | None:
 
 def take_back_others(tx: Tx, history: History) -> None:
     """If a member has left its application's release before that had passed, end it on the others too."""
-    release, name = next((each for each in history.effective if each.is_deploy), None), history.service
+    tried = (each for each in history.releases if each.phase is not Phase.CANCELLED or each.recalled)
+    release, name = next((each for each in tried if each.is_deploy), None), history.service
     if release is None or not release.application or release.runs or release.cause is FailureCause.TOGETHER:
         return
     by_hand = release.recalled and history.current is not None and history.current.is_rollback

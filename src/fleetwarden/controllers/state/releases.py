@@ -21,6 +21,7 @@ __all__ = [
     "left_alone",
     "observed",
     "quarantine_cleared",
+    "recalled",
     "reopened",
     "rollback_accepted",
     "rollback_decided",
@@ -87,6 +88,10 @@ def reopened(tx: Tx, service: str, release: Release) -> None:
 
 def left_alone(tx: Tx, service: str, release: Release) -> None:
     tx.releases.change(service, lambda history: progression.left_alone(history, release))
+
+
+def recalled(tx: Tx, service: str) -> None:
+    tx.releases.change(service, progression.recalled)
 
 
 def rollback_decided(tx: Tx, service: str, decision: Rollback) -> None:

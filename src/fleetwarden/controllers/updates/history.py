@@ -128,12 +128,7 @@ def _present(history: History, follower: Follower, digests: Collection[str]) -> 
 
 def _absent(history: History, follower: Follower, digests: Collection[str], requested_at: Micros) -> Attempt | None:
     """The last deploy brought the image, which no longer runs. Deploying it again would fight whoever removed it."""
-    recalled = {each.number - 1 for each in history.effective if each.is_rollback and each.undoes is None}
-    tried = (
-        each
-        for each in history.releases
-        if each.phase is not Phase.CANCELLED or each.failure or each.number in recalled
-    )
+    tried = (each for each in history.releases if each.phase is not Phase.CANCELLED or each.failure or each.recalled)
     deploys = [each for each in tried if each.is_deploy and each.action_seq is not None]
     if not deploys or digest_in((last := deploys[0]).revision.version) not in digests:
         return None

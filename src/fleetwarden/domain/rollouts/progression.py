@@ -36,6 +36,7 @@ __all__ = [
     "left_alone",
     "observed",
     "quarantine_cleared",
+    "recalled",
     "reopened",
     "rollback_accepted",
     "rollback_decided",
@@ -332,6 +333,11 @@ def reopened(history: History, release: Release) -> History:
 def left_alone(history: History, release: Release) -> History:
     """Its recovery no longer keeps it, which would split its application."""
     return _with(history, replace(release, left_alone=True))
+
+
+def recalled(history: History) -> History:
+    """A person's rollback is about to end its rollout."""
+    return history if history.rolling is None else _with(history, replace(history.rolling, recalled=True))
 
 
 def rollback_decided(history: History, decision: Rollback) -> History:

@@ -47,8 +47,8 @@ _KILLED = (137, 143, 255)  # the last one after a power cut
 _START = """set -e; cd /fleetwarden
 flush() { sync -f "$@" 2>/dev/null || sync; }
 empty() { set -- "$1"/* "$1"/.[!.]* "$1"/..?*; rm -rf "$@" 2>/dev/null || for each; do rm -rf "$each"; done; }
-copy() { p=$1; shift; test -e ${p}complete || { rm -rf $p*; n=0; for d; do cp -a "$d/." "$p$((n += 1))"; done
-  flush to; : >${p}complete; flush to; }; }
+copy() { p=$1; shift; test -e ${p}complete || { rm -rf $p*; trap "rm -rf $p*" EXIT; n=0
+  for d; do cp -a "$d/." "$p$((n += 1))"; done; flush to; : >${p}complete; flush to; trap - EXIT; }; }
 """
 _SOURCE = f'test -e from/complete || {{ echo "the snapshot was removed, or is incomplete"; exit {GONE}; }}\n'
 _CHECK = """for tool in cp df du rm sync; do command -v $tool >/dev/null || exit 127; done
