@@ -890,6 +890,7 @@ def test_the_rollback_of_any_member_takes_back_all_and_the_data_if_they_fail(mem
         assert sum("snapshot" in each["params"] for each in rollbacks) == (build == "late")
         assert [run.build.number for name in ("web", "queue") for run in world.runs(name)] == [1, 1]
         assert world.get("/approvals?state=pending")["items"] == [], history.oracle.trace()
+        assert build == "good" or "its data is not restored" not in str(world.get("/approvals")["items"])
 
 
 def test_the_rollback_of_one_member_after_the_watch_names_those_that_stay():

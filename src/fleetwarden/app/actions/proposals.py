@@ -32,7 +32,7 @@ from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.images import same_tag
 from fleetwarden.domain.policy.difference import IMPLIED_KIND
 from fleetwarden.domain.policy.engine import Ruling
-from fleetwarden.domain.reconciliation.impact import summary_of, with_note
+from fleetwarden.domain.reconciliation.impact import summary_of, with_impact, with_note
 from fleetwarden.domain.reconciliation.planner import PlannedAction, facts, start_count
 from fleetwarden.domain.rollouts import revisions
 from fleetwarden.domain.rollouts.applications import with_application
@@ -351,7 +351,7 @@ def _as_restore(tx: Tx, request: ActionRequest, service: Service, seen: Observed
     why = writes_at_stake(copied, seen.observed_at)
     if current.application:
         others = ", ".join(each for each in current.members if each != service.name)
-        request = with_application(request, application_to_roll_back(tx, current))
+        request = with_impact(with_application(request, application_to_roll_back(tx, current)), service, seen)
         why += f". It takes back {others} too"
     facts = {**request.evidence.facts, APPROVAL: why}
     return msgspec.structs.replace(request, evidence=msgspec.structs.replace(request.evidence, facts=facts))
