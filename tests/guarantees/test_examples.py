@@ -901,6 +901,24 @@ def test_the_rollback_of_one_member_after_the_watch_names_those_that_stay():
         assert (code, "goes back without web" in " ".join(output.split())) == (0, True), output
 
 
+def test_an_approved_restore_takes_back_a_member_whose_fix_is_waiting():
+    with SimulatedWorld(application(snapshot=True)) as world:
+        world.start().begin(Event(0, "release", "web"), Build(2))
+        world.wait(120)
+        world.begin(failure := Event(0, "failing_starts", "web", 400), None)
+        world.wait(100)
+        with patch.object(stepper.Backups, "risk", return_value="it has a risk"):
+            world.begin(Event(0, "release", "web"), Build(3))
+            world.wait(150)
+            assert len(world.get("/actions?kind=deploy_service&state=running")["items"]) == 2
+            assert world.command("approvals", "grant", "A-1")[0] == 0
+            world.end(failure)
+            world.wait(200)
+        rollbacks = world.get("/actions?kind=rollback_service")["items"]
+        assert [each["state"] for each in rollbacks] == ["succeeded"] * 2
+        assert [run.build.number for name in ("web", "queue") for run in world.runs(name)] == [1, 1]
+
+
 def test_the_rollback_of_a_rollout_that_has_stopped_for_a_snapshot_names_the_way_back():
     with SimulatedWorld(application(snapshot=True)) as world:
         world.start().begin(Event(0, "release", "web"), Build(2, "mute"))

@@ -136,7 +136,7 @@ def take_back_others(tx: Tx, history: History) -> None:
         return
     by_hand = release.recalled and history.current is not None and history.current.is_rollback
     if by_hand or release.phase is Phase.ROLLED_BACK:
-        _end_on_others(tx, name, release, "has gone back")
+        _end_on_others(tx, name, release, restoring=False)
 
 
 def call_others_back(tx: Tx, rollback: ActionRequest) -> None:
@@ -146,14 +146,14 @@ def call_others_back(tx: Tx, rollback: ActionRequest) -> None:
             names = [each for each in application.names if each != rollback.target and rollback.is_manual]
             others = (each for each in parts_of(tx, application.id, names).values() if each.runs)
             decided = [each.watch_seq for each in others if each.watch_seq and each.rollback and each.rollback.decided]
-            _end_on_others(tx, rollback.target, release, "goes back to a snapshot")
+            _end_on_others(tx, rollback.target, release, restoring=True)
             for watch in tx.watches.these(decided).values() if decided else ():  # as after a rejection or an expiry
                 follow_up_again(tx, watch)
 
 
-def _end_on_others(tx: Tx, name: str, release: Release, how: str) -> None:
-    reason = f"{name}, which was released with it, {how}"
-    for member, part in _running(tx, name, release):
+def _end_on_others(tx: Tx, name: str, release: Release, *, restoring: bool) -> None:
+    reason = f"{name}, which was released with it, {'goes back to a snapshot' if restoring else 'has gone back'}"
+    for member, part in _running(tx, name, release, restoring=restoring):
         if part.phase is Phase.FAILED:  # its own rollback has been proposed
             releases.left_alone(tx, member, part)
             continue
@@ -177,10 +177,11 @@ def _end_on_others(tx: Tx, name: str, release: Release, how: str) -> None:
         tx.work.enqueue(step_of(end_watch(tx, watch, verdict), tx.now()))
 
 
-def _running(tx: Tx, name: str, release: Release) -> Iterator[tuple[str, Release]]:
-    """The other members that run it. One that is rolling it out halts by itself."""
+def _running(tx: Tx, name: str, release: Release, *, restoring: bool) -> Iterator[tuple[str, Release]]:
+    """The other members that run it. One that is rolling it out halts by itself, and a restore also ends a fix."""
     for member, history in tx.releases.these([each for each in release.members if each != name]).items():
-        part = history.current
+        fix = history.rolling if restoring and history.rolling and history.rolling.is_deploy else None
+        part = next((each for each in history.releases if each.runs and each is not fix), None)
         same = part is not None and part.application == release.application and not part.is_rollback
         known = part is not None and (part.left_alone or part.cause is FailureCause.TOGETHER)  # a person may keep it
         if part is not None and same and not known and part.phase is not Phase.ROLLING:
