@@ -267,7 +267,11 @@ class Oracle:
     def check_settled(self):
         incidents = self._open_incidents()
         reported = set().union(*map(_members, incidents))
-        paused = {each["target"] for each in self.world.get("/actions?state=running")["items"] if each["paused"]}
+        running = self.world.get("/actions?state=running")["items"]
+        paused = {each["target"] for each in running if each["paused"]}
+        # The incident of another member has ended the wait for this one's allowance.
+        young = (each["target"] for each in running if self.world.now() - _time(each["at"]) < ALLOWANCE_S)
+        paused |= {name for name in young if reported.intersection(self.story.application(name))}
         pending = self.world.get("/approvals?state=pending")["items"]
         paused |= {each["target"] for each in pending if each["kind"] == "deploy_service"}
         for shape in self._services:

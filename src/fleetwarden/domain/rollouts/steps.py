@@ -219,14 +219,16 @@ def next_step(kind: str, rollout: Rollout, view: View, situation: Situation) -> 
 def _with_unproven_run(rollout: Rollout, view: View, now: Micros) -> Rollout:
     """Note that a new copy may have taken writes, although it was never seen ready.
 
-    It has outlived the time for its start, as when only its health check is broken, or it has exited unobserved.
+    It has outlived the time for its start, as when only its health check is broken, it has run out of reach of that
+    check, or it has exited unobserved.
     """
     if not rollout.stopped or rollout.reverting or rollout.has_served:
         return rollout
     limit_s, gap = max(view.ready_within_s, OUTAGE_MIN / SECOND), now - (rollout.watched_at or now)
     copies = [each.new for each in view.replicas if each.new is not None]
     ended = any(each.crashes or (not each.never_ready and each.ran_s > view.stable_s) for each in copies)
-    if any(each.ran_s > limit_s for each in copies) or (ended and gap > UNWATCHED):
+    outlived = any(each.ran_s > (view.stable_s if each.unreachable else limit_s) for each in copies)
+    if outlived or (ended and gap > UNWATCHED):
         return replace(rollout, resumed=True)
     return rollout if rollout.watched_at and gap < UNWATCHED // 3 else replace(rollout, watched_at=now)
 
