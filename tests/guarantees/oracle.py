@@ -262,7 +262,8 @@ class Oracle:
         )
         releases = any(each["kind"] == "deploy_service" and not each.get("paused") for each in running)
         recovered = any(self._is_as_declared(each) and not self._is_as_declared(each, 60) for each in self._services)
-        return (releases or recovered) and not self._open_incidents()
+        spares = any("start allowance" in each["reason"] for each in self.world.get("/updates")["items"])
+        return spares or ((releases or recovered) and not self._open_incidents())
 
     def check_settled(self):
         incidents = self._open_incidents()
@@ -333,7 +334,11 @@ class Oracle:
         """It stays on the build of a member that has never been ready on it, until their restore is approved."""
         runs = (run for each in self.story.application(name) if each != name for run in self.world.runs(each))
         unready = any(run.build.behaviour == "mute" and not run.ready for run in runs)
-        return unready and self._stops_for_snapshot(self.story.shape(name))
+        others = (self.story.shape(each) for each in self.story.application(name) if each != name)
+        failing = {each.name for each in others if not self._is_as_declared(each)}
+        pending = self.world.get("/approvals?state=pending")["items"]
+        restores = any(each["target"] in failing and "snapshot" in each["params"] for each in pending)
+        return (unready or restores) and self._stops_for_snapshot(self.story.shape(name))
 
     def _has_failed_dependant(self, name):
         """A dependant has failed its release, and has not served steadily since."""

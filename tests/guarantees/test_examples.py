@@ -696,6 +696,7 @@ def test_a_revert_after_a_job_keeps_its_incident_until_a_newer_release():
 def test_an_abort_during_a_job_reports_the_old_code_on_the_migrated_data(member):
     result = outcome(application((3, "release", "web", 0, "migrates"), (70, "rollout", member, 0, "abort"), job=True))
     assert [each["severity"] for each in result.messages if "its job may have changed" in each["text"]] == ["error"]
+    assert not [each["text"] for each in result.messages if each["text"].startswith("Resolved")]
 
 
 @pytest.mark.parametrize("member", ["web", "queue"])
@@ -834,7 +835,7 @@ def test_members_that_go_back_to_different_releases_keep_an_incident_until_a_per
         history = History(story, world.start())
         assert history.play() == [], history.oracle.trace()
         [incident] = world.get("/incidents?state=open")["items"]
-        assert "has gone back to a different version than queue" in incident["title"]
+        assert "runs a different version than queue" in incident["title"]
         assert any("a different version than queue" in each["text"] for _, each in world.messages)
         assert world.command("rollout", "accept", "web")[0] == 0
         world.wait(400)
@@ -901,7 +902,8 @@ def test_the_rollback_of_one_member_after_the_watch_names_those_that_stay():
         assert (code, "goes back without web" in " ".join(output.split())) == (0, True), output
 
 
-def test_an_approved_restore_takes_back_a_member_whose_fix_is_waiting():
+@pytest.mark.parametrize("member", ["", "web", "queue"])
+def test_an_approved_restore_takes_back_a_member_whose_fix_is_waiting(member):
     with SimulatedWorld(application(snapshot=True)) as world:
         world.start().begin(Event(0, "release", "web"), Build(2))
         world.wait(120)
@@ -911,12 +913,45 @@ def test_an_approved_restore_takes_back_a_member_whose_fix_is_waiting():
             world.begin(Event(0, "release", "web"), Build(3))
             world.wait(150)
             assert len(world.get("/actions?kind=deploy_service&state=running")["items"]) == 2
-            assert world.command("approvals", "grant", "A-1")[0] == 0
+            assert not member or world.command("rollback", member, "--reason", "a story")[0] == 0
+            assert world.command("approvals", "grant", world.get("/approvals?state=pending")["items"][0]["id"])[0] == 0
             world.end(failure)
             world.wait(200)
         rollbacks = world.get("/actions?kind=rollback_service")["items"]
         assert [each["state"] for each in rollbacks] == ["succeeded"] * 2
         assert [run.build.number for name in ("web", "queue") for run in world.runs(name)] == [1, 1]
+
+
+def test_a_restore_asks_to_stop_a_member_that_has_gone_back_alone():
+    with SimulatedWorld(application(snapshot=True)) as world:
+        world.start().begin(Event(0, "release", "web"), Build(2, "late"))
+        world.wait(200)
+        assert world.command("rollback", "queue", "localhost:5000/web:latest", "--reason", "a story")[0] == 0
+        world.wait(60)
+        assert world.command("approvals", "grant", "A-1")[0] == 0
+        world.wait(120)
+        assert any("shop-queue-1 can write to its data" in each["text"] for _, each in world.messages)
+
+
+def test_a_fix_for_one_member_ends_no_incident_while_another_is_behind_its_job():
+    story = application((3, "release", "web", 0, "crash"), job=True)
+    with SimulatedWorld(story) as world:
+        world.start().begin(story.events[0], Build(2, "crash"))
+        world.wait(200)
+        policy = json.loads((file := world.folder / "policy.yml").read_text())
+        next(rule for rule in policy["rules"] if rule["kind"] == "deploy_service")["rate_limit"]["max"] = 1
+        file.write_text(json.dumps(policy))
+        world.begin(Event(0, "release", "web"), Build(3))
+        world.wait(100)
+        fix = next(each["available"] for each in world.get("/updates")["items"] if each["service"] == "web")
+        code, output = world.command("deploy", "web", fix, "--break-glass", "--reason", "a story")
+        assert code == 0, output
+        for approval in world.get("/approvals?state=pending")["items"]:
+            world.command("approvals", "grant", approval["id"])
+        world.wait(600)
+        assert [run.build.number for name in ("web", "queue") for run in world.runs(name)] == [3, 1]
+        [incident] = world.get("/incidents?state=open")["items"]
+        assert "a different version than queue" in incident["title"]
 
 
 def test_the_rollback_of_a_rollout_that_has_stopped_for_a_snapshot_names_the_way_back():

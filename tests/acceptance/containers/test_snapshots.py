@@ -195,6 +195,8 @@ def test_an_older_snapshot_can_be_removed_to_make_room_for_a_restore(world, rig,
         notes.push(SERVES)
         assert notes.ended("deploy") == ["succeeded"]
         [older] = notes.copies()
+        left_behind = (f"--name=fleetwarden-copy-{older['id']}", f"--volume={older['volume']}:/to", "--network=none")
+        rig.docker("run", *left_behind, IMAGE, "true")
         notes.on_data("rm /data/old")
         notes.push("head -c 60m /dev/zero >/data/large; exit 3", "3")
         wait_for(lambda: "No space left" in str(world.ask("/incidents")), lambda: str(world.ask("/actions")))

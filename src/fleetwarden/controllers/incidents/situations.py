@@ -96,6 +96,7 @@ def situations(
             shared=_shared_approval(tx, release, files.fleet.services),
             application=next((each.application for each in (history.rolling, history.watched) if each), ""),
             split=split_of(tx, history, files.fleet.services) if judged else "",
+            beside_job=release is not None and _runs_job(release, records),
             undeployed=judged and _was_attempted(history, service.version),
             unconfirmed=() if rollout is None else rollout.unconfirmed,
             stopped_for=rollout.waiting if rollout and rollout.release and rollout.stopped and not rollout.halt else "",
@@ -109,6 +110,12 @@ def situations(
             shortage=shortages.get(name),
             first_start=name in shortages and observed is not None and _is_first_start(history, observed),
         )
+
+
+def _runs_job(release: Release, records: Mapping[str, OutboxRecord]) -> bool:
+    parts = (records[name] for name in release.members if name in records)
+    same = (each.rollout for each in parts if (each.request.application or {}).get("id") == release.application)
+    return any(each is not None and each.release and (each.runs_job or each.ran_job) for each in same)
 
 
 def _recently_failed(tx: Tx) -> set[str]:

@@ -13,7 +13,7 @@ from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, Outb
 from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.lifecycles import Phase
 from fleetwarden.domain.rollouts.applications import Application, Member, application_of
-from fleetwarden.domain.rollouts.members import Others, Progress, missed_release, others_of, split_from
+from fleetwarden.domain.rollouts.members import Others, Progress, left_job, missed_release, others_of, split_from
 from fleetwarden.domain.rollouts.releases import FailureCause, History, Release
 from fleetwarden.domain.rollouts.watch import OnFail, WatchStatus, WatchVerdict
 from fleetwarden.ports.stores import Tx
@@ -97,6 +97,11 @@ def others(tx: Tx, request: ActionRequest) -> Others:
     application, rollback = application_of(request), request.kind == Kind.ROLLBACK
     if application is None or (rollback and not application.stops_for_s):
         return Others()
+    for deployed in parts_of(tx, application.id, [request.target]).values() if rollback else ():
+        alone = _gone_back_alone(tx, deployed)  # since its approval was requested
+        application = replace(
+            application, members=tuple(each for each in application.members if each.name not in alone)
+        )
     parts = parts_of(tx, application.id, application.names, rollback=rollback)
     records = {each: record_of(tx, parts.get(each)) for each in application.names}
     progress = {
@@ -107,8 +112,9 @@ def others(tx: Tx, request: ActionRequest) -> Others:
 
 
 def split_of(tx: Tx, history: History, declared: Collection[str]) -> str:
-    """The member that its rollback, or its failure to catch up, has left on a different release. Else ""."""
+    """The member that its rollback, its own fix or its failure to catch up has left on a different release. Else ""."""
     members = history.current.members if history.current is not None and history.current.is_rollback else ()
+    members += () if (left := left_job(history)) is None else left.members
     members += () if (missed := missed_release(history)) is None else missed.catches_up
     names = [name for name in members if name != history.service and name in declared]
     return split_from(history, tx.releases.these(names).values()) if names else ""

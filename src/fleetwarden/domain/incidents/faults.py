@@ -93,7 +93,8 @@ class Situation(Record):
     - `outage`: names a dependency that is down.
     - `shared`: the pending approval of another member's rollback, which covers this one's.
     - `application`: the id of the release of several services that it is being updated or judged in.
-    - `split`: another member of its application, which has gone back to a different release.
+    - `split`: another member of its application, which is left on a different release.
+    - `beside_job`: another member of its failed release still runs a job, whose end decides what is left.
     - `undeployed`: a deploy of its declared version has ended without running it.
     - `unconfirmed`: the risks for which its deploy waits for a person.
     - `stopped_for`: what its deploy waits for, while that keeps it stopped for a snapshot.
@@ -122,6 +123,7 @@ class Situation(Record):
     shared: ActionApproval | None = None
     application: str = ""
     split: str = ""
+    beside_job: bool = False
     undeployed: bool = False
     unconfirmed: tuple[str, ...] = ()
     stopped_for: str = ""
@@ -253,7 +255,7 @@ def _assess_observed(
     application = situation.application or (release and release.application)
     fault = replace(fault, application=application or fault.application)
     lasts = unresolved or _is_undeployed(fault, situation, observed) or _is_on_migrated_data(situation)
-    lasts = lasts or bool(situation.split)
+    lasts = lasts or bool(situation.split) or situation.beside_job
     if is_healthy(observed) and not (lasts or _unrestored(situation, observed)):
         return _recovering(fault, situation, observed, release)
     if fault.title and not (has_failed(observed) or lasts or situation.escalation):  # it starts, and may fail
@@ -478,7 +480,7 @@ def _title(
 def _aftermath(situation: Situation) -> str:
     if _is_on_migrated_data(situation):
         return ", and its earlier revision runs on data that its job may have changed"
-    return situation.split and f", and it has gone back to a different version than {situation.split}"
+    return situation.split and f", and it runs a different version than {situation.split}"
 
 
 def _to_restart(observed: ObservedService, failed: list[ObservedInstance]) -> str:

@@ -14,7 +14,7 @@ from fleetwarden.domain.rollout_state import JobProgress, Rollout, Stage
 from fleetwarden.domain.rollouts.applications import Application, Member
 from fleetwarden.domain.rollouts.releases import History, Release
 
-__all__ = ["Others", "Progress", "missed_release", "others_of", "split_from"]
+__all__ = ["Others", "Progress", "left_job", "missed_release", "others_of", "split_from"]
 
 _TASKS = {Stage.PULL: "pull its image", Stage.BACKUP: "back up", Stage.JOBS: "run its jobs"}
 _TASKS |= {
@@ -128,13 +128,13 @@ def others_of(application: Application, name: str, progress: Mapping[str, Progre
 
 
 def split_from(history: History, others: Iterable[History]) -> str:
-    """Another member that has gone back to a different release, as when the rollback of one has failed. Else ""."""
+    """Another member that is left on a different release, as when the rollback of one has failed. Else ""."""
     if history.current is None or history.current.split_accepted:
         return ""
     missed = missed_release(history)
     for other in others:
         stays = missed is not None and other.current and other.current.revision.version == missed.revision.version
-        if stays or _is_ahead(history, other) or _is_ahead(other, history):
+        if stays or _lacks_fix(history, other) or _is_ahead(history, other) or _is_ahead(other, history):
             return other.service
     return ""
 
@@ -143,6 +143,22 @@ def missed_release(history: History) -> Release | None:
     """Its last deploy, if that was to catch up with other services and has been taken back."""
     last = next((each for each in history.effective if each.is_deploy), None)
     return last if last is not None and last.catches_up and last.has_failed and not last.runs else None
+
+
+def left_job(history: History) -> Release | None:
+    """The failed release of its application whose job has run, if it has since taken a fix by itself."""
+    fix, failed = [*(each for each in history.effective if each.is_deploy), None, None][:2]
+    alone = fix is not None and fix.runs and not fix.application
+    return failed if alone and failed is not None and failed.migrated and failed.failure is not None else None
+
+
+def _lacks_fix(history: History, other: History) -> bool:
+    """Whether the other shares its image, and has not taken the fix."""
+    failed, ours, theirs = left_job(history), history.current, other.current
+    if failed is None or ours is None or theirs is None or theirs.revision.version == ours.revision.version:
+        return False
+    same = (each for each in other.releases if each.application == failed.application)
+    return any(each.revision.version == failed.revision.version for each in same)
 
 
 def _is_ahead(history: History, other: History) -> bool:

@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from fleetwarden.adapters.substrates.docker.actions.followed_images import REMOVE_S, old_image_removals, tag_move
 from fleetwarden.adapters.substrates.docker.actuator import DockerActuator
 from fleetwarden.adapters.substrates.docker.client.engine import EngineError, require_sdk
-from fleetwarden.adapters.substrates.docker.data.snapshot_volumes import snapshots
+from fleetwarden.adapters.substrates.docker.data.snapshot_volumes import removal_paths, snapshots
 from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver
 from fleetwarden.adapters.substrates.docker.spec import CONTAINERS, LOCAL, spec_of
 from fleetwarden.adapters.substrates.docker.stepper import DockerStepper
@@ -73,7 +73,8 @@ class DockerSubstrate:
 
     def remove_snapshot(self, service: Service, snapshot: Snapshot) -> None:
         engine = self.observer.endpoint(spec_of(service)).engine
-        engine.write("DELETE", f"/volumes/{snapshot.volume}", None, {}, REMOVE_S)
+        for path in removal_paths(engine, snapshot):
+            engine.write("DELETE", path, None, {}, REMOVE_S)
 
     def judge(self, record: OutboxRecord, observed: ObservedService) -> Judgement:
         request = record.request

@@ -76,7 +76,9 @@ class Operation:
             return self.engine.write(method, path, body, query, self.left_s + LAST_WRITE_S, headers)
         except EngineError as error:
             # 502 to 504 come from a proxy, and a Swarm manager that times out may still commit the write.
-            if error.status is None or error.status > 500 or "DeadlineExceeded" in str(error):
+            # So may an earlier removal that got no reply.
+            pending = "DeadlineExceeded" in str(error) or (method == "DELETE" and "already in progress" in str(error))
+            if error.status is None or error.status > 500 or pending:
                 raise NoResponse(str(error)) from error
             code = "denied" if error.status in (401, 403) else "engine_error"
             raise Refused(str(error), code="target_changed" if "out of sequence" in str(error) else code) from error

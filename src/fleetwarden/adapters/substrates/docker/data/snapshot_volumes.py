@@ -10,9 +10,10 @@ from fleetwarden.adapters.substrates.docker.client.engine import Engine, Json
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec
 from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.domain.identifiers import Micros
+from fleetwarden.domain.rollout_state import Task
 from fleetwarden.domain.rollouts.snapshots import Snapshot
 
-__all__ = ["description", "snapshots", "volume_name"]
+__all__ = ["description", "removal_paths", "snapshots", "task_name", "volume_name"]
 
 LABEL = "fleetwarden.snapshot"  # its value is the selector of the workload
 DETAILS = f"{LABEL}.details"
@@ -20,6 +21,17 @@ DETAILS = f"{LABEL}.details"
 
 def volume_name(snapshot: str) -> str:
     return f"fleetwarden-snapshot-{snapshot}"
+
+
+def task_name(task: Task, snapshot: str) -> str:
+    return f"fleetwarden-{task}-{snapshot}"
+
+
+def removal_paths(engine: Engine, snapshot: Snapshot) -> list[str]:
+    """What has to be deleted, in order. The container that has filled it may have been left behind."""
+    found = engine.find(f"/containers/{task_name(Task.RESTORE if snapshot.replaced else Task.COPY, snapshot.id)}/json")
+    left = [] if found is None or found["State"]["Running"] else [f"/containers/{found['Id']}"]
+    return [*left, f"/volumes/{snapshot.volume}"]
 
 
 def description(

@@ -21,7 +21,13 @@ from fleetwarden.adapters.substrates.docker.actions.background import Background
 from fleetwarden.adapters.substrates.docker.actions.operation import Operation
 from fleetwarden.adapters.substrates.docker.client.engine import Json
 from fleetwarden.adapters.substrates.docker.data.awaited_jobs import is_one_shot
-from fleetwarden.adapters.substrates.docker.data.snapshot_volumes import description, snapshots, volume_name
+from fleetwarden.adapters.substrates.docker.data.snapshot_volumes import (
+    description,
+    removal_paths,
+    snapshots,
+    task_name,
+    volume_name,
+)
 from fleetwarden.adapters.substrates.docker.observation.evidence import Capture
 from fleetwarden.adapters.substrates.docker.workloads.container import Container, ExitCause
 from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
@@ -153,7 +159,7 @@ class Snapshots:
         return not own.isdisjoint(spec.selector for spec in labels.specs_of(container.name, container.labels))
 
     def _name(self, task: Task) -> str:
-        return f"fleetwarden-{task}-{snapshot_id(self._key, task)}"
+        return task_name(task, snapshot_id(self._key, task))
 
     def _helper(self, task: Task) -> Container | None:
         return self._endpoint.inventory.inspect(self._name(task))
@@ -292,13 +298,13 @@ class Snapshots:
         stored = snapshots(operation.engine, operation.spec)
         for restored in (each for each in stored if each.id == self._source and Task.RESTORE in self._rollout.tasks):
             self._remove_jobs(restored.at)
-        surplus = [each.volume for each in stored if each.volume == self._unfinished]
+        surplus = [each for each in stored if each.volume == self._unfinished]
         needed = {self._source, *self._rollout.spared}
         for task in {Task.COPY, Task.RESTORE}.intersection(self._rollout.tasks):
             same = [each for each in stored if each.replaced == (task is Task.RESTORE)]
-            surplus += [each.volume for each in same[self._block.keep :] if each.id not in needed]
-        for volume in surplus:
-            operation.write(f"/volumes/{volume}", method="DELETE")
+            surplus += [each for each in same[self._block.keep :] if each.id not in needed]
+        for path in (path for each in surplus for path in removal_paths(operation.engine, each)):
+            operation.write(path, method="DELETE")
 
     def _remove_jobs(self, since: Micros) -> None:
         """`docker compose restart` would migrate the restored data again."""
