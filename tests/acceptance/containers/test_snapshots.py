@@ -62,6 +62,12 @@ class Notes:
     def on_data(self, script, volume="shop_data"):
         return self.rig.docker("run", "--rm", "--network=none", f"--volume={volume}:/data", IMAGE, "sh", "-c", script)
 
+    def read(self, script):
+        """A container that could write would hold a snapshot or a restore."""
+        return self.rig.docker(
+            "run", "--rm", "--network=none", "--volume=shop_data:/data:ro", IMAGE, "sh", "-c", script
+        )
+
     def push(self, command, version="2"):
         self.images.push("shop", "latest", version, command)
         check(self.world)
@@ -202,7 +208,7 @@ def test_an_older_snapshot_can_be_removed_to_make_room_for_a_restore(world, rig,
         wait_for(lambda: "No space left" in str(world.ask("/incidents")), lambda: str(world.ask("/actions")))
         for each in (each for each in notes.copies() if each != older):
             assert "needs this snapshot" in world.run("snapshots", "remove", "shop-web", each["id"]).err
-        eventually(lambda: int(notes.on_data("df -Pm /data").split()[-3]) > 30)  # a partial copy does not stay
+        eventually(lambda: int(notes.read("df -Pm /data").split()[-3]) > 30)  # a partial copy does not stay
         assert world.run("snapshots", "remove", "shop-web", older["id"]).code == 0
         assert (sorted(notes.ended("deploy", 2)), notes.running()) == (["failed", "succeeded"], {"shop-web-1": "2"})
 
@@ -233,7 +239,7 @@ def test_a_release_that_has_served_goes_back_with_its_data_after_one_approval(wo
 def test_an_abort_keeps_the_writes_of_a_release_that_was_never_ready_until_its_restore_is_approved(world, notes):
     before = notes.up(worker=True)
     notes.push(f"{CONVERTS}; sleep 600")
-    wait_for(lambda: "converted" in notes.on_data("ls /data"), lambda: world.run("updates").out)
+    wait_for(lambda: "converted" in notes.read("ls /data"), lambda: world.run("updates").out)
     assert world.run("rollout", "abort", "shop-web").code == 0
     assert (notes.ended("deploy", 2), notes.on_data("cat /data/db/rows")) == (["failed"] * 2, "new")
     [approval] = wait_for(lambda: world.ask("/approvals")["items"], lambda: world.run("status").out)
