@@ -198,9 +198,13 @@ def _steps(group: Group, leading: Sequence[Fault]) -> tuple[NextStep, ...]:
 
 def _asks(steps: Sequence[NextStep]) -> str:
     """The identity of what only a person can do, or ""."""
-    return (
-        f"{steps[0].action}:{steps[0].ref}" if steps and (steps[0].action is not Remedy.INSPECT or steps[0].ref) else ""
-    )
+    return _news(steps) if steps and steps[0].action is not Remedy.INSPECT else ""
+
+
+def _news(steps: Sequence[NextStep]) -> str:
+    """The same, also for advice that is worth a notification."""
+    told = steps and (steps[0].action is not Remedy.INSPECT or steps[0].ref)
+    return f"{steps[0].action}:{steps[0].ref}" if told else ""
 
 
 def _logged(incident: Incident, at: Micros, text: str) -> Incident:
@@ -240,7 +244,7 @@ def severity_due(incident: Incident, group: Group, now: Micros) -> str:
         return ERROR if explained else severity
     if now - incident.notified_at >= REMIND_AFTER and (incident.failing or incident.storms):
         return severity
-    news = _asks(incident.steps) not in ("", incident.notified_of)
+    news = _news(incident.steps) not in ("", incident.notified_of)
     unanswered = incident.notified_of.startswith(Remedy.APPROVE) and not any(fault.declined for fault in group.faults)
     expired = news and unanswered and incident.steps[0].action is Remedy.ROLL_BACK and not incident.progress
     news = news and (expired or incident.steps[0].action not in _OWN_CHOICE)
@@ -273,7 +277,7 @@ def _is_being_repaired(group: Group) -> bool:
 
 def notified(incident: Incident, severity: str, now: Micros) -> Incident:
     paged_at = now if severity == CRITICAL else incident.paged_at
-    after = replace(incident, notified_at=now, notified_of=_asks(incident.steps), paged_at=paged_at)
+    after = replace(incident, notified_at=now, notified_of=_news(incident.steps), paged_at=paged_at)
     before = set(incident.announced or ())
     after = replace(after, announced=tuple(each.name for each in after.services if each.failing or each.name in before))
     return _logged(after, now, f"Notified as {severity}")

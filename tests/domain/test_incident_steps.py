@@ -1,0 +1,18 @@
+import pytest
+
+from fleetwarden.domain.incidents import remedies
+from fleetwarden.domain.incidents.grouping import Group
+from fleetwarden.domain.incidents.lifecycle import advanced
+from fleetwarden.domain.incidents.model import Fault, IncidentKind, NextStep, Remedy
+
+APPROVAL = NextStep(action=Remedy.APPROVE, label="Approve the rollback", command="", ref="A-1")
+
+
+@pytest.mark.parametrize("advice", [remedies.confirm("a"), remedies.fix_forward("a"), remedies.reunite("a")[0]])
+@pytest.mark.parametrize("order", [1, -1])
+def test_the_approval_of_one_member_comes_before_advice_on_another(advice, order):
+    faults = tuple(
+        Fault(service=name, since=0, kind=IncidentKind.FAILED_RELEASE, title=name, application="shop", steps=(step,))
+        for name, step in (("a", advice), ("b", APPROVAL))
+    )
+    assert advanced(Group(faults=faults[::order]), 0).steps == (APPROVAL,)
