@@ -59,7 +59,6 @@ def situations(
     troubled = _recently_failed(tx)
     for name in names:
         service, observed, fault, row = services[name], seen.get(name), known.get(name), escalated.get(name)
-        pending = tuple(each for each in approvals.get(name, ()) if each.status is ApprovalState.PENDING)
         granted = next((each.request for each in approvals.get(name, ()) if _is_granted(each)), None)
         record, last, block = records.get(name), executions.get(name), blocks[name]
         running = record.request if record is not None and _in_progress(record, observed) else None
@@ -84,7 +83,7 @@ def situations(
             needs=_needs(service, services),
             outage=outage_among(service, seen, released_at=history.watched.at if history.watched else None),
             block=block,
-            approvals=pending,
+            approvals=tuple(each for each in approvals.get(name, ()) if each.status is ApprovalState.PENDING),
             running=running or (granted if block is None or not block.info.postpones else None),
             changing=(outdated and last is not None and not last.dry_run)
             or (running is not None and (running.is_manual or running.kind != Kind.RESTART)),
