@@ -25,10 +25,11 @@ class History:
         for at, act, event in sorted(moments, key=lambda moment: moment[0]):
             self._wait(began + at - self.world.now())
             act(event)
-        for _ in range(SETTLE_S // 170):
-            self._wait(170)
-            if self.oracle.is_at_rest():
-                break
+        self._settle()
+        if self.oracle.delays_fix():
+            for _ in range(SETTLE_S // 170):
+                self._wait(170 * self.oracle.delays_fix())
+            self._settle()
         for _ in range(SETTLE_S // 170):  # a release that had to wait has an allowance of its own
             self._wait(170 * self.oracle.is_settling())
         self.oracle.check_settled()
@@ -37,6 +38,12 @@ class History:
         self._wait(QUIET_S)
         self.oracle.check_end()
         return self.oracle.findings
+
+    def _settle(self):
+        for _ in range(SETTLE_S // 170):
+            self._wait(170)
+            if self.oracle.is_at_rest():
+                break
 
     def _wait(self, seconds):
         until = self.world.now() + seconds

@@ -262,8 +262,11 @@ class Oracle:
         )
         releases = any(each["kind"] == "deploy_service" and not each.get("paused") for each in running)
         recovered = any(self._is_as_declared(each) and not self._is_as_declared(each, 60) for each in self._services)
-        spares = any("start allowance" in each["reason"] for each in self.world.get("/updates")["items"])
-        return spares or ((releases or recovered) and not self._open_incidents())
+        return (releases or recovered) and not self._open_incidents()
+
+    def delays_fix(self):
+        """Whether an update waits for the start allowance of a replica that it would replace."""
+        return any("start allowance" in each["reason"] for each in self.world.get("/updates")["items"])
 
     def check_settled(self):
         incidents = self._open_incidents()
