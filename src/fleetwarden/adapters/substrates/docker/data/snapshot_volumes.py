@@ -28,7 +28,7 @@ def task_name(task: Task, snapshot: str) -> str:
 
 
 def removal_paths(engine: Engine, snapshot: Snapshot) -> list[str]:
-    """What has to be deleted, in order. The container that has filled it may have been left behind."""
+    """The API paths to delete, in order. The container that has filled it may have been left behind."""
     found = engine.find(f"/containers/{task_name(Task.RESTORE if snapshot.replaced else Task.COPY, snapshot.id)}/json")
     left = [] if found is None or found["State"]["Running"] else [f"/containers/{found['Id']}"]
     return [*left, f"/volumes/{snapshot.volume}"]
