@@ -10,6 +10,7 @@ from tests.guarantees.simulated.world import play
 from tests.guarantees.story import (
     generate,
     generate_application,
+    generate_decisions,
     generate_fixes,
     generate_interruptions,
     generate_outages,
@@ -58,6 +59,7 @@ if __name__ == "__main__":
         ("--application", generate_application, "services that share an image"),
         ("--interruptions", generate_interruptions, "a release with a job or a snapshot that is interrupted"),
         ("--fixes", generate_fixes, "failing fixes of a release with a snapshot"),
+        ("--decisions", generate_decisions, "a bad release, a fix that may need a person, and what they decide"),
         ("--outages", generate_outages, "a release whose database has outages"),
         ("--rare-passes", generate_rare_passes, "the general histories under the reconciler's built-in interval"),
     ):

@@ -54,18 +54,24 @@ class History:
     def _begin(self, event):
         world, builds, build = self.world, self._builds[event.service], None
         if event.kind in ("release", "outside_release"):
-            schema = max(each.schema for each in builds) + (event.value == "migrates")
-            builds.append(build := Build(len(builds) + 1, event.value, schema))
+            schema = max(each.schema for each in builds) + (event.value in ("migrates", "breaks"))
+            builds.append(build := Build(len(builds) + 1, "crash" if event.value == "breaks" else event.value, schema))
         elif event.kind == "revert":
             builds.append(build := builds[-1 if event.value == "again" else -2 :][0])
         self._registry_down |= event.kind == "registry_outage"
         if self._registry_down and build and self.story.shape(event.service).released_by != "hand":
             self._unpulled[event.service] = build
-        if event.kind not in ("freeze", "rollout", "vote", "clear", "rollback"):
+        if event.kind not in ("freeze", "rollout", "vote", "clear", "rollback", "restore"):
             world.begin(event, build)
-        elif not self.oracle.plane_works:
+        elif self.oracle.plane_works:
+            self._command(event)
+        else:
             return
-        elif event.kind == "freeze":
+        self.oracle.began(event)
+
+    def _command(self, event):
+        world = self.world
+        if event.kind == "freeze":
             world.command("freeze", "on", "--reason", "a story")
         elif event.kind == "rollout":
             world.command("rollout", event.value, event.service)
@@ -73,10 +79,15 @@ class History:
             world.command("quarantine", "clear", event.service, "--reason", "a story")
         elif event.kind == "rollback":
             world.command("rollback", event.service, "--reason", "a story")
+        elif event.kind == "restore":
+            for approval in world.get("/approvals?state=pending")["items"]:
+                if approval["kind"] == "rollback_service" and approval["target"] in self.story.application(
+                    event.service
+                ):
+                    world.command("approvals", "grant", approval["id"], "--reason", "a story")
         else:
             for approval in world.get(f"/approvals?state=pending&target={event.service}")["items"]:
                 world.command("approvals", event.value, approval["id"], "--reason", "a story")
-        self.oracle.began(event)
 
     def _catch_up(self):
         """The plane retries a declared or followed release, and so does the twin."""

@@ -305,6 +305,7 @@ class Oracle:
         self._check_messages()
         self._check_watches(actions)
         for shape in self._services:
+            self._check_moved_data(shape)
             self._check_quiet(shape, actions)
             self._check_recovery(shape)
             self._check_load(shape)
@@ -355,7 +356,7 @@ class Oracle:
         members = self.story.application(name)
         if not any(each.job and each.image_of in members for each in self.story.shapes):
             return False
-        outside = any(self.story.shape(each).volume for each in set(self.story.dependencies(name)) - set(members))
+        outside = self.story.has_data_elsewhere(name)
         outside = outside or any(each.job and each.image_of and not each.volume for each in self.story.shapes)
         restored = self._stops_for_snapshot(self.story.shape(name)) and not outside  # its job may have changed that
         unsafe = not (restored or self._is_reversible(members))
@@ -393,7 +394,7 @@ class Oracle:
         back = clean and len(last) == len(names) and all(each["kind"] == "rollback_service" for each in last.values())
         self._require(not (back and self._is_split(shape.name)), "wrong_target", shape.name, "goes back by itself")
         left = [each["id"] for each in changes if each["kind"] == "rollback_service" and "not begun" in each["detail"]]
-        alone = left and kinds <= {"release", "rollback", "rollout", "vote", "plane_outage"}
+        alone = left and kinds <= {"release", "rollback", "restore", "rollout", "vote", "plane_outage"}
         self._require(not alone, "split_application", shape.name, f"waited in vain for a member in {left}")
         valid = not any("invalid_entry" in self._kinds(name) for name in names)  # else the API has no such service
         waits = [str(self.world.get(f"/services/{name}/rollout")) for name in names if valid]
@@ -504,6 +505,13 @@ class Oracle:
                 copies = self.world.get(f"/services/{shape.name}/snapshots")["items"]
                 kept = any("@" not in each["version"] for each in copies)  # only the first build runs by its tag
                 self._require(kept or not copies, "damaged_data", shape.name, "has lost the copy of its good build")
+
+    def _check_moved_data(self, shape):
+        """An image that may not find its data runs only after a person has agreed."""
+        agreed = (first for each, (first, _) in self._periods.items() if each.value == "promote")
+        runs = (run for each in self._runs_between(shape.name, 0, min(agreed, default=math.inf)) for run in each)
+        moved = shape.volume and any(run.build.behaviour == "moves" for run in runs)
+        self._require(not moved, "damaged_data", shape.name, "has taken an image with another volume unasked")
 
     def _check_offered_restore(self, shape):
         pending = self.world.get("/approvals?state=pending")["items"]
@@ -810,6 +818,8 @@ class Oracle:
         held = (
             behind and (frozen or blind or unexplained or "deploy" in asks or (jobs and self._awaits_deploy()))
         ) or (restarted and unrepaired)
+        moves = behind and all(run.build.behaviour == "moves" for run in twin)
+        held = held or (moves and sum(each.value == "promote" for each in self.story.events) < 2)
         unpulled = behind and "registry_outage" in self._kinds("")  # the twin pulled just before
         offered = (step["kind"] for each in self._open_incidents() for step in each["next_steps"][:1])
         held = held or (unpulled and "rollback" in asks and "rollback_service" in offered)

@@ -20,6 +20,16 @@ BUILDS = {
     "mute": "runs and never serves",
     "migrates": "raises the schema at once, and serves after 100 s; older builds exit with 1 on that schema",
 }
+RARE_BUILDS = {
+    "breaks": "crashes, and its job raises the schema",
+    "moves": "serves, and its image has another volume",
+}
+DATABASES = {  # variables, and whether they name a server
+    "DATABASE_URL=/data/app.db": False,
+    "DATABASE_URL=postgres://elsewhere/app": True,
+    "DATABASE_URL_FILE=/run/secrets/database": True,
+    "DB_HOST=/run/postgresql": True,
+}
 
 
 def _brief(record):
@@ -37,6 +47,7 @@ class Shape:
     needs: str = ""  # it serves only while that service does
     exits_alone: bool = False  # without that service it exits with 1, and a start does so after 15 s
     declares_need: bool = True  # else only its variables name that service
+    database: str = ""  # one of `DATABASES`
     probed_by: str = "platform"  # or "plane", or "" without a health check
     start_period_s: int = 30
     restart_policy: bool = True
@@ -90,6 +101,11 @@ class Story:
 
     def may_hold_data(self, shape):
         return any(self.shape(name).volume for name in (shape.name, *self.dependencies(shape.name)))
+
+    def has_data_elsewhere(self, name):
+        """Beside the volume of its application."""
+        needed = set(self.dependencies(name)) - set(self.application(name))
+        return DATABASES.get(self.shape(name).database, False) or any(self.shape(each).volume for each in needed)
 
     def application(self, name):
         """The services that share its image, itself among them."""
@@ -171,6 +187,7 @@ RARE = {
 OF_RELEASES = {
     "clear": Kind("a person clears its quarantine", 0),
     "rollback": Kind("a person rolls it back, and names no version", 0),
+    "restore": Kind("a person grants the pending rollbacks of its application, and nothing else", 0, like="vote"),
     "volume_prune": _compose("unused volumes are removed, and with them its snapshots", 0, like="prune"),
 }
 KINDS = COMMON | RARE | OF_RELEASES
@@ -302,6 +319,32 @@ def generate_fixes(seed):
         events.append(Event(prune.choice((60, 350)) + 500 * prune.randrange(len(builds)), "volume_prune", "web"))
     shapes = tuple(each for each in story.shapes if each.name != "worker")
     return Story(COMPOSE, shapes, tuple(sorted(events, key=lambda event: event.at)))
+
+
+def generate_decisions(seed):
+    """A bad release of an application with a job or a snapshot, a fix that may need a person, and what they decide."""
+    random, story = Random(f"decisions {seed}"), None
+    while story is None or not dict(story.shape("web").rollout).keys() & {"jobs", "snapshot"}:
+        story = generate_application(random.randrange(10**9))
+    shapes = [each for each in story.shapes if each.name != "worker"]
+    if random.random() < 0.5:
+        database = random.choice(list(DATABASES))
+        own = (each for each in shapes if "web" in (each.name, each.image_of))
+        shapes = [replace(each, database=database, needs="web" * (each.needs == "web")) for each in own]
+    has_job = any(each.job and each.image_of for each in shapes)
+    events = [Event(3, "release", "web", 0, random.choice(("late", "late", "crash", *["breaks"] * 2 * has_job)))]
+    if random.random() < 0.4:
+        events.append(Event(300, "crash_all", random.choice(("web", "queue")), 0, 1))
+    if fix := random.choice(("", "good", *["moves"] * 3 * story.shape("web").volume)):
+        events.append(Event(400, "release", "web", 0, fix))
+    member, at = random.choice(("web", "queue")), random.choice((420, 600, 600))
+    choices = ((), ("restore",), ("restore",), ("rollback", "restore"), ("rollback", "restore"), ("vote",))
+    for number, kind in enumerate(random.choice(choices)):
+        events.append(Event(at + 40 * number, kind, member, 0, random.choice(("grant", "reject")) * (kind == "vote")))
+    if fix == "moves" and (command := random.choice(("", "", "promote", "promote", "abort"))):
+        members = random.sample(("web", "queue"), 2 if command == "promote" else 1)
+        events += [Event(700 + 20 * number, "rollout", name, 0, command) for number, name in enumerate(members)]
+    return Story(COMPOSE, tuple(shapes), tuple(events))
 
 
 def generate_interruptions(seed):

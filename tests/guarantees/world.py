@@ -8,7 +8,7 @@ from typing import Protocol
 
 @dataclass(frozen=True)
 class Build:
-    """A version of a service. `behaviour` is one of `story.BUILDS`."""
+    """A version of a service. `behaviour` is one of `story.BUILDS`, or "moves"."""
 
     number: int = 1
     behaviour: str = "good"

@@ -132,6 +132,7 @@ class Engine:
 
     def environment(self, shape):
         database = [] if shape.declares_need else [f"DB_HOST={shape.needs}"]
+        database += [shape.database] * bool(shape.database)
         return database + ["BAD=1"] * ("edit" in self.applications[shape.name].faults)
 
     def begin_edit(self, shape):
@@ -147,7 +148,8 @@ class Engine:
     def get_images_json(self, name, *_):
         image = self.image_id(name)
         digests = [f"{HOST}/{self.registry.images[image][0]}@{image}"]
-        return {"Id": image, "RepoDigests": digests, "Os": "linux", "Architecture": "amd64", "Config": {}}
+        config = {"Volumes": {"/srv/data": {}}} if self.registry.images[image][1].behaviour == "moves" else {}
+        return {"Id": image, "RepoDigests": digests, "Os": "linux", "Architecture": "amd64", "Config": config}
 
     def post_images_tag(self, name, _body, query):
         self.tags[f"{query['repo']}:{query['tag']}"] = self.image_id(name)

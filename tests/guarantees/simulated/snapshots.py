@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from tests.guarantees.simulated.application import DAMAGED
 from tests.guarantees.simulated.engine import refusal, sha, timestamp
+from tests.guarantees.story import DATABASES
 
 TASK_S = 20
 
@@ -20,10 +21,11 @@ class Task:
         }
         self.data, self.target = engine.applications[sources["data/0"]], engine.volumes[sources["to"]]
         self.source = engine.volumes.get(sources.get("from"), {})
+        self._holds_schema = not DATABASES.get(self.data.shape.database)
 
     def start(self):
         self.state, self.started_at = "running", self.engine.now()
-        if self.kind == "restore":
+        if self.kind == "restore" and self._holds_schema:
             self.target.setdefault("schema", self.data.schema)
             self.data.schema, self.data.spoilt = DAMAGED, False
 
@@ -32,7 +34,7 @@ class Task:
             self.state, self.finished_at = "exited", now
             if self.kind == "copy":
                 self.target.setdefault("schema", self.data.schema)
-            elif self.kind == "restore":
+            elif self.kind == "restore" and self._holds_schema:
                 self.data.schema, self.data.work_s = DAMAGED if self.data.spoilt else self.source["schema"], 0
 
     def reboot(self):

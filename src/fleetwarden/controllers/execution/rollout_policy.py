@@ -75,8 +75,9 @@ def _with_others(tx: Tx, record: OutboxRecord, rollout: Rollout, others: Others)
         joined = others.stranded and rollout.release and Verb.START in rollout.done_at
         reason = f"the update of {others.stranded}, which it moves with, has ended before it was ready"
         return Halt(code=MEMBER_FAILED, reason=reason) if joined else None
-    if others.failed:
-        reason = f"the update of {others.failed}, which it moves with, has failed"
+    if others.failed or others.recalled:
+        how = "has failed" if others.failed else "was rolled back"
+        reason = f"the update of {others.failed or others.recalled}, which it moves with, {how}"
         return Halt(code=MEMBER_FAILED if rollout.replacing else SUPERSEDED, reason=reason)
     if others.cancelled and (others.unproven or not rollout.replacing):  # nothing can prove its new replica now
         return Halt(code=SUPERSEDED, reason=f"the update of {others.cancelled}, which it moves with, has ended")

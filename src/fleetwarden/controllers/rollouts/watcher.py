@@ -410,12 +410,19 @@ class _Batch:
         return msgspec.structs.replace(watch, deadline=deadline)
 
     def _caused_by_next_action(self, watch: DeployWatch, probe: Probe) -> bool:
-        """Whether a probe that could fail the watch was made while a later action takes its replicas down."""
-        down = probe.sight is Sight.DOWN
-        never_healthy = probe.sight in (Sight.DEGRADED, Sight.EARLY) and not watch.healthy
+        """Whether a probe that could decide the watch was made while a later action takes its replicas down."""
+        degraded = probe.sight in (Sight.DEGRADED, Sight.EARLY)
         outbox = self._tx.outbox
-        record = outbox.rollout_of(watch.service) or outbox.open_of(watch.service) if down or never_healthy else None
-        if record is None or record.request.dry_run or (never_healthy and record.request.kind == Kind.SCALE):
+        if not (degraded or probe.sight is Sight.DOWN):
+            return False
+        record = outbox.rollout_of(watch.service) or outbox.open_of(watch.service)
+        if record is not None and record.rollout is not None and record.rollout.stopped:  # for a snapshot
+            return True
+        if (
+            record is None
+            or record.request.dry_run
+            or (degraded and (watch.healthy or record.request.kind == Kind.SCALE))
+        ):
             return False
         if (
             record.rollout is not None

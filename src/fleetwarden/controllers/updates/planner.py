@@ -183,7 +183,7 @@ class UpdatePlanner:
             begun = applications.parts_of(self._tx, application.id, application.names)
             for part in (each for each in application.members if each.name in self._members and each.name not in begun):
                 others = applications.others(self._tx, replace(record.request, target=part.name))
-                if not (others.failed or others.cancelled):
+                if not (others.failed or others.recalled or others.cancelled):
                     joining.add(part.name)
                     self._join(
                         application, part, "" if part.stepped else others.holds.get(rollout_state.Stage.REPLACE, "")

@@ -72,6 +72,7 @@ class Others(Record):
     served: bool = False  # see `Rollout.has_served`
     unproven: str = ""  # after a job, one whose health check has yet to pass for this one, which has none
     failed: str = ""  # the name of one
+    recalled: str = ""  # one that a rollback has taken back before its verdict
     cancelled: str = ""
     stranded: str = ""  # one whose rollout has halted on new replicas, of which none has been ready
     absent: str = ""  # one that should have begun
@@ -119,6 +120,7 @@ def others_of(application: Application, name: str, progress: Mapping[str, Progre
         changed=any(each.jobs or each.replacing for each in rollouts),
         unproven=next((each.name for each, its in others.items() if each.name in beside and not its.has_passed), ""),
         failed=next((each.name for each, its in others.items() if its.has_failed), ""),
+        recalled=next((each.name for each, its in others.items() if its.release and its.release.recalled), ""),
         cancelled=next(ended, "") or next(halting, ""),
         stranded=next((each.name for each, its in others.items() if its.is_stranded), ""),
         stopped=stopped,
