@@ -333,6 +333,9 @@ def generate_decisions(seed):
         shapes = [replace(each, database=database, needs="web" * (each.needs == "web")) for each in own]
     has_job = any(each.job and each.image_of for each in shapes)
     events = [Event(3, "release", "web", 0, random.choice(("late", "late", "crash", *["breaks"] * 2 * has_job)))]
+    if (one := Random(f"one member {seed}")).random() < 0.3:  # the other has no fault of its own
+        fails = Event(150, "failing_starts", one.choice(("web", "web", "queue")), one.choice((400, 480)))
+        events = [replace(events[0], value="good"), fails]
     if random.random() < 0.4:
         events.append(Event(300, "crash_all", random.choice(("web", "queue")), 0, 1))
     if fix := random.choice(("", "good", *["moves"] * 3 * story.shape("web").volume)):

@@ -1,22 +1,27 @@
 """The oracle catches each planted fault in a generated history. A seed only saves the search for it."""
 
+import re
 from itertools import chain
 
 import pytest
 from msgspec.structs import replace
 
+from fleetwarden.adapters.substrates.docker.data import snapshots
 from fleetwarden.adapters.substrates.docker.observation import checks
 from fleetwarden.adapters.substrates.docker.workloads import container, swarm
+from fleetwarden.app.actions import proposals
 from fleetwarden.app.monitoring import alert_rules
 from fleetwarden.controllers.incidents import recorder
 from fleetwarden.controllers.observation import allowances
 from fleetwarden.controllers.reconciler import backoff, controller
 from fleetwarden.controllers.rollouts import rollback, watcher
+from fleetwarden.controllers.state import applications
+from fleetwarden.controllers.updates import planner
 from fleetwarden.domain.fleet import Inactive
 from fleetwarden.domain.incidents import faults, lifecycle, remedies
 from fleetwarden.domain.rollouts import steps
 from tests.guarantees.simulated.world import play
-from tests.guarantees.story import generate, generate_outages, generate_rare_passes
+from tests.guarantees.story import generate, generate_decisions, generate_outages, generate_rare_passes
 
 
 def an_outage_needs_a_failed_replica(patch):
@@ -95,7 +100,28 @@ def the_output_of_a_failed_release_is_not_read(patch):
     patch(rollback, "shows_database_outage", lambda _: False)
 
 
+def a_file_names_no_database_server(patch):
+    patch(snapshots, "_INDIRECT", re.compile("$^"))
+
+
+def a_restore_leaves_a_member_whose_fix_waits(patch):
+    running = applications._running
+    patch(applications, "_running", lambda *given, **_: running(*given, restoring=False))
+
+
+def a_rollback_takes_a_waiting_fix_for_the_release(patch):
+    patch(proposals, "_released", lambda history: history.current)
+
+
+def old_code_that_fails_behind_a_job_holds_its_fix(patch):
+    patch(planner.UpdatePlanner, "_fails_behind_job", lambda *_: False)
+
+
 GENERATORS = {
+    a_file_names_no_database_server: generate_decisions,
+    a_restore_leaves_a_member_whose_fix_waits: generate_decisions,
+    a_rollback_takes_a_waiting_fix_for_the_release: generate_decisions,
+    old_code_that_fails_behind_a_job_holds_its_fix: generate_decisions,
     the_output_of_a_failed_release_is_not_read: generate_outages,
     an_outage_pages_on_one_observation: generate_rare_passes,
     a_release_has_no_time_to_reconnect: generate_outages,
