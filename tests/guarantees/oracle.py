@@ -308,6 +308,7 @@ class Oracle:
             self._check_moved_data(shape)
             self._check_quiet(shape, actions)
             self._check_recovery(shape)
+            self._check_fix(shape, actions)
             self._check_load(shape)
             self._check_targets(shape, actions)
             self._check_verdicts(shape, incidents)
@@ -398,6 +399,9 @@ class Oracle:
         self._require(not alone, "split_application", shape.name, f"waited in vain for a member in {left}")
         valid = not any("invalid_entry" in self._kinds(name) for name in names)  # else the API has no such service
         waits = [str(self.world.get(f"/services/{name}/rollout")) for name in names if valid]
+        rollbacks = (each for each in changes if (each["kind"], each["state"]) == ("rollback_service", "running"))
+        stuck = [each["id"] for each in rollbacks if self.world.now() - _time(each["started_at"]) > ALLOWANCE_S]
+        self._require(not stuck or self._is_hindered(names), "unsettled", shape.name, f"still waits in {stuck}")
         deadlock = valid and all(any(f"waiting for {other} to" in each for other in names) for each in waits)
         self._require(not deadlock, "split_application", shape.name, "and its members wait for each other")
         needed = (each for each in self.story.events if each.service not in names and each.value != "good")
@@ -408,6 +412,11 @@ class Oracle:
             slow = [each for each in slow if each.behaviour != "mute"]  # the second awaits the readiness of the first
             outages = any(each.kind == "plane_outage" for each in self.story.events)
             self._require(not slow or outages, "split_application", shape.name, f"takes {slow} apart from {names[0]}")
+
+    def _is_hindered(self, names):
+        """Whether a fault of these services, or of their dependencies, has lasted until the last 15 minutes."""
+        since = self.world.now() - ALLOWANCE_S
+        return any((self._kinds(name, since) | self._kinds_needed(name, since)) - {"plane_outage"} for name in names)
 
     def _went_back_alone(self, names, actions):
         """Whether a person has rolled back a member after the verdict on its last deploy."""
@@ -643,6 +652,18 @@ class Oracle:
                 shape.name,
                 f"is not back in {within_s} s",
             )
+
+    def _check_fix(self, shape, actions):
+        """The fix of a release that has broken the schema begins at the next poll, also if the old code is down."""
+        events = self.story.events_of(shape.name)
+        releases = [each for each in events if each.kind == "release"]
+        if [each.value for each in releases] == ["breaks", "good"] and ("jobs", "run") in shape.rollout:
+            at = self._periods[releases[1]][0]
+            begun = (_time(each["at"]) - at for each in actions if each["kind"] == "deploy_service")
+            taken = any(0 < after_s < 2 * PAGE_S for after_s in begun) or any(
+                each.kind == "rollback" for each in events
+            )
+            self._require(taken, "slow_recovery", shape.name, "has not taken its fix")
 
     def _is_taken_for_job(self, shape):
         return self.story.platform == COMPOSE and not (shape.probed_by or shape.restart_policy)

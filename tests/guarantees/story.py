@@ -338,7 +338,10 @@ def generate_decisions(seed):
         events = [replace(events[0], value="good"), fails]
     if random.random() < 0.4:
         events.append(Event(300, "crash_all", random.choice(("web", "queue")), 0, 1))
-    if fix := random.choice(("", "good", *["moves"] * 3 * story.shape("web").volume)):
+    fix = random.choice(("", "good", *["moves"] * 3 * story.shape("web").volume))
+    if events[0].value == "breaks" and one.random() < 0.5:  # the old code fails only at its next start
+        fix, events[1:] = "good", [Event(300, "crash_all", "web", 0, 1)]
+    if fix:
         events.append(Event(400, "release", "web", 0, fix))
     member, at = random.choice(("web", "queue")), random.choice((420, 600, 600))
     choices = ((), ("restore",), ("restore",), ("rollback", "restore"), ("rollback", "restore"), ("vote",))

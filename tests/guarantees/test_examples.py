@@ -710,6 +710,13 @@ def test_a_rollback_during_a_job_is_not_followed_by_the_same_job(member):
         assert ([run.build.number for run in world.runs("web")], told) == (([2], False), ([1], True))[member == "queue"]
 
 
+def test_a_rollback_of_one_member_halts_the_rollout_of_another():
+    story = application((3, "release", "web", 0, "good"), (100, "rollback", "queue"), (160, "restore", "web"))
+    db, web, queue = story.shapes
+    result = outcome(replace(story, shapes=(db, replace(web, replicas=2, pause_s=120), queue)))
+    assert (result.builds, result.actions) == ([1], ["deploy"] * 2 + ["rollback"] * 2)
+
+
 def test_old_code_that_fails_only_later_on_migrated_data_takes_its_fix_at_once():
     db, web, migrate, _ = application(job=True).shapes
     with SimulatedWorld(Story(COMPOSE, (db, replace(web, replicas=2), migrate), ())) as world:

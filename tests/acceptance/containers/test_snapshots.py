@@ -117,10 +117,26 @@ def test_replicas_that_stop_for_a_snapshot_keep_their_addresses(world, rig, note
     assert addresses() == before
 
 
-def test_a_restore_takes_the_job_of_the_failed_release_away(rig, notes):
-    before = notes.up(job="test $$VERSION = 1 || touch /data/converted")
-    notes.push("exit 3")
-    assert (notes.ended("deploy"), notes.on_data(FILES), rig.names()) == (["failed"], before, ["shop-web-1"])
+@pytest.mark.parametrize("approved", [False, True])
+def test_a_restore_takes_the_job_back_and_keeps_it_for_the_next_release(world, rig, notes, approved):
+    before = notes.up(job="test $$VERSION = 1 || touch /data/converted-$$VERSION")
+    notes.file.unlink()
+    notes.push(f"test ! -e /data/fault || exit 3; {SERVES}" if approved else "exit 3")
+    assert notes.ended("deploy") == ["succeeded" if approved else "failed"]
+    if approved:
+        notes.on_data("touch /data/fault")
+        rig.crash("shop-web-1")
+        [approval] = wait_for(lambda: world.ask("/approvals")["items"], lambda: world.run("status").out)
+        assert world.run("approvals", "grant", approval["id"]).code == 0
+        assert notes.ended("rollback") == ["succeeded"]
+    assert rig.names() == ["shop-migrate-1", "shop-web-1"]
+    assert rig.inspect(".State.Status", "shop-migrate-1") == ["created"]
+    if approved:  # as `docker compose restart` would
+        rig.docker("start", "--attach", "shop-migrate-1")
+    assert notes.on_data(FILES) == before
+    notes.images.push("shop", "latest", "3")
+    wait_for(lambda: check(world) and finished(world, "deploy_service")[1:], lambda: world.run("updates").out)
+    assert (rig.version("shop-web-1"), notes.read("ls /data").split()) == ("3", ["converted-3", "db"])
 
 
 def test_writes_of_an_old_replica_that_somebody_has_started_are_not_set_aside(world, rig, notes):

@@ -20,16 +20,17 @@ from fleetwarden.adapters.substrates.docker.data.awaited_jobs import awaited_job
 from fleetwarden.adapters.substrates.docker.observation.evidence import Capture
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec
 from fleetwarden.adapters.substrates.docker.workloads.container import Container, ExitCause
+from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import NotCalled, Refused
 from fleetwarden.domain.identifiers import SECOND, Micros
-from fleetwarden.domain.images import parse_reference
+from fleetwarden.domain.images import parse_reference, same_repository
 from fleetwarden.domain.redaction import LAST_OUTPUT
 from fleetwarden.domain.rollout_state import JobProgress, Rollout, Verb
 from fleetwarden.domain.rollouts.jobs import Job, JobState
 from fleetwarden.domain.rollouts.report import BYTES_READ, LINES_READ, excerpt
 from fleetwarden.domain.rollouts.versions import JOB_FAILED, JOB_IMAGES, JOB_UNAVAILABLE
 
-__all__ = ["Jobs"]
+__all__ = ["Jobs", "reset_jobs"]
 
 CREATE_S = 600.0  # it may pull the image of a hook
 SHUTDOWN: Micros = 15 * SECOND  # in which an engine stops its containers
@@ -205,5 +206,28 @@ class Jobs:
                 operation, new, next((each for each in others if each.id == new.labels[labels.REPLACES]), None)
             )
             return
-        for container in (*(each for each in others if each.state == "created"), new):
+        unused = (each for each in others if each.state == "created" and not each.is_reset_job)
+        for container in (*unused, new):
             operation.write(f"/containers/{container.id}", method="DELETE", force=1)
+
+
+def reset_jobs(operation: Operation, own: Container, since: Micros) -> None:
+    """Take back the jobs that have run since a snapshot, or `docker compose restart` would migrate its data again.
+
+    A job of the service's image gets an unstarted container of the restored one, since nothing else may define it.
+    """
+    call, undone = operation.call, operation.call.request.kind == Kind.DEPLOY
+    version = own.version if undone else operation.version
+    image_id = own.image_id if undone else images.container_image(operation)
+    request = replace(call.request, kind=Kind.DEPLOY, params={"version": version}, revision=None)
+    reset = Operation(operation.endpoint, replace(call, key=f"{call.key}.reset", request=request))
+    found = [each for containers in operation.endpoint.project_of(own).values() for each in containers]
+    ended = (each for each in found if labels.AWAITED_BY in each.labels and not (each.alive or each.is_reset_job))
+    for job in (each for each in ended if each.created_at > since):
+        operation.wrote = True
+        if not (image_id and same_repository(job.version, version)):
+            operation.write(f"/containers/{job.id}", method="DELETE")
+            continue
+        new = next((each for each in found if each.labels.get(labels.REPLACES) == job.id), None)
+        new = new or recreate.create_replacement(reset, job, version, image_id, hold_aliases=False, job=True)[0]
+        recreate.complete(reset, new, job)

@@ -21,6 +21,7 @@ from fleetwarden.adapters.substrates.docker.actions.background import Background
 from fleetwarden.adapters.substrates.docker.actions.operation import Operation
 from fleetwarden.adapters.substrates.docker.client.engine import Json
 from fleetwarden.adapters.substrates.docker.data.awaited_jobs import is_one_shot
+from fleetwarden.adapters.substrates.docker.data.jobs import reset_jobs
 from fleetwarden.adapters.substrates.docker.data.snapshot_volumes import (
     description,
     removal_paths,
@@ -34,7 +35,6 @@ from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.availability.allowance import names_database
 from fleetwarden.domain.errors import NotCalled, Refused
-from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.rollout_state import Rollout, Task, Verb
 from fleetwarden.domain.rollouts.applications import application_of
 from fleetwarden.domain.rollouts.jobs import JobState
@@ -293,11 +293,11 @@ class Snapshots:
     def _tidy(self) -> None:
         """Old copies go only after a new one is complete, and never one that was just restored or is still needed."""
         operation = self._operation
-        for helper in filter(None, map(self._helper, Task)):
-            operation.write(f"/containers/{helper.id}", method="DELETE", v=1, force=1)
         stored = snapshots(operation.engine, operation.spec)
         for restored in (each for each in stored if each.id == self._source and Task.RESTORE in self._rollout.tasks):
-            self._remove_jobs(restored.at)
+            reset_jobs(operation, self._own, restored.at)
+        for helper in filter(None, map(self._helper, Task)):
+            operation.write(f"/containers/{helper.id}", method="DELETE", v=1, force=1)
         surplus = [each for each in stored if each.volume == self._unfinished]
         needed = {self._source, *self._rollout.spared}
         for task in {Task.COPY, Task.RESTORE}.intersection(self._rollout.tasks):
@@ -305,12 +305,6 @@ class Snapshots:
             surplus += [each for each in same[self._block.keep :] if each.id not in needed]
         for path in (path for each in surplus for path in removal_paths(operation.engine, each)):
             operation.write(path, method="DELETE")
-
-    def _remove_jobs(self, since: Micros) -> None:
-        """`docker compose restart` would migrate the restored data again."""
-        for job in (each for found in self._endpoint.project_of(self._own).values() for each in found):
-            if labels.AWAITED_BY in job.labels and job.created_at > since and not job.alive:
-                self._operation.write(f"/containers/{job.id}", method="DELETE")
 
 
 def _ran_during(writer: Container, task: Container) -> bool:

@@ -314,7 +314,7 @@ class Endpoint:
 
     def _abandoned(self, container: Container) -> bool:
         """Whether `compose up` has created it, and has ended or has nothing left to wait for."""
-        if container.state != "created" or not labels.dependencies(container.labels):
+        if container.state != "created" or container.is_reset_job or not labels.dependencies(container.labels):
             return False
         others, now = list(self._project_of(container)), self.clock.now()
         started = [each for each in others if each.started_at >= container.created_at]

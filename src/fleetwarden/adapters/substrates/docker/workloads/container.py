@@ -205,7 +205,12 @@ class Container(Record):
     @property
     def unstarted(self) -> bool:
         """Whether the plane created it and has not started it."""
-        return self.state == "created" and labels.ACTION in self.labels
+        return self.state == "created" and labels.ACTION in self.labels and not self.is_reset_job
+
+    @property
+    def is_reset_job(self) -> bool:
+        """Whether a restore has put it in the place of a job. Only Compose starts it."""
+        return self.state == "created" and labels.AWAITED_BY in self.labels
 
     @property
     def fails_unproven_check(self) -> bool:
@@ -284,6 +289,8 @@ class Container(Record):
 
     def inactive(self, cause: ExitCause, *, job: bool, declared: bool) -> Inactive | None:
         """Why its status is unknown. None if it is in transition or out of reach."""
+        if self.is_reset_job:
+            return Inactive.COMPLETED
         if self.state != "exited":
             return Inactive.STOPPED if self.state == "paused" else None
         if job and cause in (ExitCause.EXITED, ExitCause.UNKNOWN):
