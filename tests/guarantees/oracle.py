@@ -840,7 +840,10 @@ class Oracle:
             behind and (frozen or blind or unexplained or "deploy" in asks or (jobs and self._awaits_deploy()))
         ) or (restarted and unrepaired)
         moves = behind and all(run.build.behaviour == "moves" for run in twin)
-        held = held or (moves and sum(each.value == "promote" for each in self.story.events) < 2)
+        held = held or (
+            moves
+            and sum(each.value == "promote" for each in self.story.events) < len(self.story.application(shape.name))
+        )
         unpulled = behind and "registry_outage" in self._kinds("")  # the twin pulled just before
         offered = (step["kind"] for each in self._open_incidents() for step in each["next_steps"][:1])
         held = held or (unpulled and "rollback" in asks and "rollback_service" in offered)

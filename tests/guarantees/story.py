@@ -350,6 +350,10 @@ def generate_decisions(seed):
     if fix == "moves" and (command := random.choice(("", "", "promote", "promote", "abort"))):
         members = random.sample(("web", "queue"), 2 if command == "promote" else 1)
         events += [Event(700 + 20 * number, "rollout", name, 0, command) for number, name in enumerate(members)]
+    if events[0].value == "breaks" and one.random() < 0.4:  # no member or replica reveals the failure
+        first = {"replicas": 2, "rollout": (("jobs", "run"), ("order", "start-first"))}
+        shapes = [replace(each, **first) if each.name == "web" else each for each in shapes if each.name != "queue"]
+        events = [each for each in events if each.service != "queue"]
     return Story(COMPOSE, tuple(shapes), tuple(events))
 
 

@@ -12,6 +12,7 @@ from tests.guarantees.story import (
     KINDS,
     generate,
     generate_application,
+    generate_decisions,
     generate_fixes,
     generate_interruptions,
     generate_outages,
@@ -40,6 +41,7 @@ OF_APPLICATIONS = (
     (2081, 2093, 2094, 2159, 2196, 3013, 3034, 3079, 3113, 3314, 3396, 3439, 3445),
 )
 OF_FIXES = (5, 16)
+OF_DECISIONS = (1, 46)
 OF_OUTAGES = (8, 11, 34, 36, 188, 336)
 
 
@@ -135,8 +137,19 @@ def test_the_guarantees_hold_when_a_job_or_a_snapshot_is_interrupted(seeds):
         check(generate_interruptions(seed), f"--interruptions {seed}")
 
 
+@pytest.mark.parametrize(
+    "seeds",
+    [pytest.param(OF_DECISIONS, marks=pytest.mark.slow), pytest.param((*range(60), 101), marks=pytest.mark.deep)],
+    ids=str,
+)
+def test_the_guarantees_hold_when_a_person_decides_between_a_restore_and_a_fix(seeds):
+    for seed in seeds:
+        check(generate_decisions(seed), f"--decisions {seed}")
+
+
 def test_the_fixed_seeds_have_every_kind_of_event():
     stories = (*map(generate, range(IN_CI)), *map(generate_releases, OF_RELEASES), *map(generate_fixes, OF_FIXES))
+    stories += tuple(map(generate_decisions, OF_DECISIONS))
     assert {event.kind for story in stories for event in story.events} == set(KINDS)
 
 
