@@ -353,7 +353,7 @@ def generate_decisions(seed):
     if events[0].value == "breaks" and one.random() < 0.4:  # no member or replica reveals the failure
         first = {"replicas": 2, "rollout": (("jobs", "run"), ("order", "start-first"))}
         shapes = [replace(each, **first) if each.name == "web" else each for each in shapes if each.name != "queue"]
-        events = [each for each in events if each.service != "queue"]
+        events = [replace(each, at=each.at * 2 // 3) for each in events if each.service != "queue"]
     return Story(COMPOSE, tuple(shapes), tuple(events))
 
 
