@@ -24,18 +24,29 @@ _BY_PATH = {  # a test without an engine belongs to the first that names it
     "units": ("tests",),
 }
 DOCKER = ("containerd", "overlay2", "compose2", "podman")  # the configurations of tests/docker_rig.py
-PARTS = (*(f"docker-{name}" for name in DOCKER), "kubernetes", *_BY_PATH)
+GROUPS = (*(f"docker-{name}" for name in DOCKER), "kubernetes", *_BY_PATH)
+SHARDS = {"docker-containerd": 3, "docker-overlay2": 3, "docker-compose2": 3, "crash": 2, "histories": 2, "releases": 3}
+
+
+def parts_of(group: str) -> list[str]:
+    return [f"{group}.{number + 1}" for number in range(SHARDS[group])] if group in SHARDS else [group]
+
+
+PARTS = tuple(part for group in GROUPS for part in parts_of(group))
 
 
 def selection(part: str) -> list[str]:
     """Its arguments for pytest."""
-    if part not in _BY_PATH:
-        return [f"--engine={part.partition('-')[0]}"]
-    earlier = [path for name in list(_BY_PATH)[: list(_BY_PATH).index(part)] for path in _BY_PATH[name]]
+    group, _, number = part.partition(".")
+    shard = [f"--shard={number}/{SHARDS[group]}"] if number else []
+    if group not in _BY_PATH:
+        return [f"--engine={group.partition('-')[0]}", *shard]
+    earlier = [path for name in list(_BY_PATH)[: list(_BY_PATH).index(group)] for path in _BY_PATH[name]]
     return [
         "--engine=none",
+        *shard,
         *(f"--deselect={path}" for path in earlier),
-        *(path.rstrip("[") for path in _BY_PATH[part]),
+        *(path.rstrip("[") for path in _BY_PATH[group]),
     ]
 
 
@@ -48,7 +59,7 @@ def commit() -> str:
 def run(part: str, more: list[str]) -> bool:
     """A run with further arguments may be partial, and is not recorded."""
     began, at = time.monotonic(), commit()
-    docker = part.removeprefix("docker-") if part.startswith("docker-") else ""
+    docker = part.removeprefix("docker-").partition(".")[0] if part.startswith("docker-") else ""
     environment = os.environ | {"FLEETWARDEN_TEST_DEPTH": "full", "FLEETWARDEN_TEST_DOCKER": docker}
     workers = ["--numprocesses", os.environ.get("PYTEST_WORKERS", "3"), "--dist", "worksteal"]
     command = [sys.executable, "-m", "pytest", *workers, *selection(part), *more]
@@ -69,19 +80,20 @@ def summary() -> str:
             if file.exists()
             else ""
         )
-        lines.append(f"  {part:<19}{last or 'not run'}")
+        lines.append(f"  {part:<21}{last or 'not run'}")
     return "\n".join(lines)
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, epilog="Arguments after -- go to pytest.")
-    parser.add_argument("parts", nargs="*", metavar="PART", help=", ".join(PARTS))
+    parser.add_argument("parts", nargs="*", metavar="PART", help=f"{', '.join(GROUPS)}, or a shard such as crash.1")
     parser.add_argument("--summary", action="store_true")
     words = [*sys.argv[1:], "--"]
     options, more = parser.parse_args(words[: words.index("--")]), words[words.index("--") + 1 : -1]
-    if unknown := set(options.parts) - set(PARTS):
+    if unknown := set(options.parts) - {*GROUPS, *PARTS}:
         parser.error(f"unknown part {min(unknown)}; expected one of {', '.join(PARTS)}")
-    passed = [] if options.summary else [run(part, more) for part in options.parts or PARTS]
+    chosen = [part for name in options.parts or GROUPS for part in parts_of(name)]
+    passed = [] if options.summary else [run(part, more) for part in chosen]
     print(summary())
     return 0 if all(passed) else 1
 

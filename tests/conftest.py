@@ -33,6 +33,7 @@ _LACKING = "needs "
 def pytest_addoption(parser):
     parser.addoption("--tier", choices=["fast", "integration"], help="run only this tier (default: both)")
     parser.addoption("--engine", choices=[*ENGINES, "none"], help="run only the tests that need this container engine")
+    parser.addoption("--shard", default="1/1", help="of the selected tests, run every COUNT-th: NUMBER/COUNT")
     parser.addoption("--failures", type=Path, help="a file of earlier failures to repeat, which gets this run's too")
 
 
@@ -62,6 +63,8 @@ def pytest_collection_modifyitems(config, items):
     engine = config.getoption("--engine", None)
     selected = {item for item in items if tier_of(item) in tiers and engine in (None, engine_of(item))}
     selected -= {item for item in selected if on_podman(item) and not item.get_closest_marker("podman")}
+    number, count = map(int, config.getoption("--shard", "1/1").split("/"))
+    selected = set([item for item in items if item in selected][number - 1 :: count])
     config.hook.pytest_deselected(items=[item for item in items if item not in selected])
     items[:] = [item for item in items if item in selected]
 

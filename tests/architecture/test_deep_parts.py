@@ -1,5 +1,10 @@
 """The parts of the deep tier leave no test out, and run none twice."""
 
+import subprocess
+import sys
+
+import pytest
+
 from scripts import deep
 from tests.architecture.test_style import ROOT
 from tests.docker_rig import CONFIGURATIONS
@@ -13,7 +18,19 @@ def selects(arguments, node):
 def test_each_test_without_an_engine_is_in_one_part():
     files = [f"{path.relative_to(ROOT)}::test_it" for path in (ROOT / "tests").rglob("test_*.py")]
     for node in (*files, f"{deep.HISTORIES}::{deep.GENERAL}0]"):
-        assert sum(selects(deep.selection(part), node) for part in deep.PARTS) == 1, node
+        assert sum(selects(deep.selection(group), node) for group in deep.GROUPS) == 1, node
+
+
+@pytest.mark.slow
+def test_the_shards_of_a_part_have_each_of_its_tests_once():
+    def collected(*shard):
+        command = [sys.executable, "-m", "pytest", "--collect-only", "-q", *shard, __file__]
+        output = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=True).stdout
+        return [line for line in output.splitlines() if "::" in line]
+
+    shards = [collected(each) for part in deep.parts_of("crash") for each in deep.selection(part) if "--shard" in each]
+    assert all(shards)
+    assert sorted(node for shard in shards for node in shard) == sorted(collected())
 
 
 def test_each_docker_configuration_is_a_part():
