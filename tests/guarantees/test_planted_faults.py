@@ -9,7 +9,6 @@ from msgspec.structs import replace
 from fleetwarden.adapters.substrates.docker.data import snapshots
 from fleetwarden.adapters.substrates.docker.observation import checks
 from fleetwarden.adapters.substrates.docker.workloads import container, swarm
-from fleetwarden.app.actions import proposals
 from fleetwarden.app.monitoring import alert_rules
 from fleetwarden.controllers.incidents import recorder
 from fleetwarden.controllers.observation import allowances
@@ -20,6 +19,7 @@ from fleetwarden.controllers.updates import planner
 from fleetwarden.domain.fleet import Inactive
 from fleetwarden.domain.incidents import faults, lifecycle, remedies
 from fleetwarden.domain.rollouts import steps
+from fleetwarden.domain.rollouts.releases import History
 from tests.guarantees.simulated.world import play
 from tests.guarantees.story import generate, generate_decisions, generate_outages, generate_rare_passes
 
@@ -110,7 +110,7 @@ def a_restore_leaves_a_member_whose_fix_waits(patch):
 
 
 def a_rollback_takes_a_waiting_fix_for_the_release(patch):
-    patch(proposals, "_released", lambda history: history.current)
+    patch(History, "released", History.current)
 
 
 def old_code_that_fails_behind_a_job_holds_its_fix(patch):

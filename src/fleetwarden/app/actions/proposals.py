@@ -203,7 +203,7 @@ class ProposalOperations:
         if current is not None and current.origin is Origin.ROLLBACK:
             target = NoRollback(reason=f"{service.name} was rolled back, and a rollback is not rolled back")
         elif current is not None and copied is not None and isinstance(target, Target):
-            removed = self._store.read(lambda tx: removed_snapshot(tx, history, _released(history) or current))
+            removed = self._store.read(lambda tx: removed_snapshot(tx, history, history.released or current))
             target = NoRollback(reason=removed, outlook=Outlook.UNRESTORABLE) if removed else target
         if isinstance(target, NoRollback) and target.outlook is Outlook.UNRESTORABLE:
             raise Refused(f"nothing was proposed: {target.reason}", code="not_served")
@@ -333,14 +333,9 @@ def _names_revision(params: Mapping[str, JsonValue]) -> bool:
     return bool(params.keys() & {"version", revisions.DEFINITION})
 
 
-def _released(history: History) -> Release | None:
-    """The release that runs, and not a fix that has yet to stop it for a snapshot."""
-    return next((each for each in history.releases if each.runs and each is not history.rolling), None)
-
-
 def _copy_to_restore(tx: Tx, history: History, seen: ObservedService) -> Release | None:
     """The release before which its application was copied, if the running one is failing on any member."""
-    if (current := _released(history)) is None or not (copied := history.copied_before(current)).stopped_at:
+    if (current := history.released) is None or not (copied := history.copied_before(current)).stopped_at:
         return None
     parts = parts_of(tx, current.application, current.members).values()
     elsewhere = any(each.runs and each.has_failed for each in parts)
@@ -350,7 +345,7 @@ def _copy_to_restore(tx: Tx, history: History, seen: ObservedService) -> Release
 def _as_restore(tx: Tx, request: ActionRequest, service: Service, seen: ObservedService) -> ActionRequest:
     """A failing release goes back as in its automatic rollback: with its application, and under one approval."""
     history = as_observed(tx.releases.of(service.name), service, seen)
-    current, copied = _released(history), _copy_to_restore(tx, history, seen)
+    current, copied = history.released, _copy_to_restore(tx, history, seen)
     if current is None or copied is None or copied.snapshot != request.params.get(SNAPSHOT, ""):
         return request
     why = writes_at_stake(copied, seen.observed_at)

@@ -78,7 +78,10 @@ class ReleaseDetector:
         due = []
         for name, before in histories.items():
             self._recorded.pop(name, None)
-            if name not in seen or name not in services or before.rolling or seen[name].observed_at <= before.at:
+            if name not in seen or name not in services or seen[name].observed_at <= before.at:
+                continue
+            if before.rolling:
+                due += [services[name]] * _recovers_beside_fix(tx, before, seen[name])
                 continue
             after = as_observed(before, services[name], seen[name])
             if after is not before or _need(tx, after, services[name], seen):
@@ -90,7 +93,12 @@ class ReleaseDetector:
     def _record(self, due: Sequence[Service], seen: Mapping[str, ObservedService], fence: LeaseFence, tx: Tx) -> None:
         tx.lock_admission(exclusive=True)
         tx.leases.check(fence)
-        for service in (each for each in due if is_settled(tx, each.name)):
+        for service in due:
+            if not is_settled(tx, service.name):
+                history, observed = tx.releases.of(service.name), seen[service.name]
+                if history.released is not None and _recovers_beside_fix(tx, history, observed):
+                    self._watch(tx, history, history.released, _Need.RECOVERY, observed)
+                continue
             history = releases.observed(tx, service, seen[service.name])
             take_back_others(tx, history)
             if seen[service.name].observed_at >= history.at and (found := _need(tx, history, service, seen)):
@@ -155,8 +163,7 @@ def _need(
         unreported = tx.now() > release.failure.at + REPORTED_WITHIN and not tx.faults.assigned([service.name])
         return (release, _Need.INCIDENT) if unreported else None
     if release.may_be_kept:
-        ready = running.complete and is_healthy(observed) and tx.now() >= release.recheck_at
-        return (release, _Need.RECOVERY) if ready and tx.watches.running(service.name) is None else None
+        return (release, _Need.RECOVERY) if _recovers(tx, service.name, release, observed) else None
     if release.phase is Phase.WATCHING:
         watch = tx.watches.running(service.name)
         return None if watch is not None and watch.changes_version else (release, _Need.VERDICT)
@@ -171,6 +178,19 @@ def _need(
     fails_alone = has_failed(observed) and (observed.ready or not mixed)
     visible = (is_healthy(observed) or fails_alone) and not outage
     return (release, _Need.VERDICT) if new or visible else None
+
+
+def _recovers(tx: Tx, name: str, release: Release, observed: ObservedService) -> bool:
+    ready = Running.of(observed).complete and is_healthy(observed) and tx.now() >= release.recheck_at
+    return release.may_be_kept and ready and tx.watches.running(name) is None
+
+
+def _recovers_beside_fix(tx: Tx, history: History, observed: ObservedService) -> bool:
+    """A deploy that awaits approval and has changed nothing leaves the failed release its chance to be kept."""
+    if history.released is None or not _recovers(tx, history.service, history.released, observed):
+        return False
+    rollout = None if (record := tx.outbox.rollout_of(history.service)) is None else record.rollout
+    return rollout is not None and rollout.unapproved and not (rollout.replacing or rollout.jobs or rollout.stopped)
 
 
 def _has_lost_rollback(tx: Tx, name: str, release: Release) -> bool:

@@ -221,7 +221,7 @@ def _returns(tx: Tx, request: ActionRequest, service: Service) -> bool:
     if request.revision is None or not releases.is_release(request) or not service.rollout.pause_s:
         return False
     history = tx.releases.of(service.name)
-    left = next((each for each in history.releases if each.runs and each is not history.rolling), None)
+    left = history.released
     if left is None or (not request.revision.definition and left.revision.version == request.revision.version):
         return False
     target = stable(history, left.revision, service, restorable(tx, service, history, request.evidence.facts))

@@ -25,7 +25,7 @@ from fleetwarden.domain.rollouts.releases import (
     Rollback,
     running_revisions,
 )
-from fleetwarden.domain.rollouts.watch import DeployWatch, Sight, WatchStatus, WatchVerdict
+from fleetwarden.domain.rollouts.watch import RECOVERY, DeployWatch, Sight, WatchStatus, WatchVerdict
 
 __all__ = [
     "ATTEMPTS_MAX",
@@ -229,7 +229,7 @@ def watch_began(history: History, watch: DeployWatch, replaced: DeployWatch | No
     """Link a watch to the release that it judges. One that a program has started reports a release."""
     revision = Revision(version=watch.version, definition=watch.definition)
     if not watch.changes_version:
-        failed = history.current
+        failed = history.released
         return history if failed is None else _with(history, replace(failed, recheck_at=watch.deadline))
     release = history.rolling if history.rolling and history.rolling.action_seq == watch.action_seq else None
     if release is None and replaced is not None and replaced.version == watch.version and watch.action_seq:
@@ -301,9 +301,9 @@ def _seen_ready(history: History, watch: DeployWatch) -> History:
 def _passed_again(history: History, watch: DeployWatch) -> History:
     """A watch of the whole service after a start, a repair or a recovery verifies what runs."""
     now, revision = watch.ended_at or 0, Revision(version=watch.version, definition=watch.definition)
-    if history.rolling is not None:
-        return history
     release = next((each for each in history.releases if each.runs and each.revision.matches(revision)), None)
+    if history.rolling is not None and not (watch.kind == RECOVERY and release is not None and release.may_be_kept):
+        return history
     if release is None:
         history = _closed(_each(history, lambda each: replace(each, runs=False)))
         history = _added(history, release := _next(history, revision, Origin.FOUND, Phase.UNVERIFIED, now))

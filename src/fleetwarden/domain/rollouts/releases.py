@@ -216,6 +216,11 @@ class History(Record, omit_defaults=True):
         return next((each for each in self.releases if each.runs), None)
 
     @property
+    def released(self) -> Release | None:
+        """The newest that runs, without one that is still rolling out."""
+        return next((each for each in self.releases if each.runs and each.phase is not Phase.ROLLING), None)
+
+    @property
     def rolling(self) -> Release | None:
         return next((each for each in self.releases if each.phase is Phase.ROLLING), None)
 
