@@ -350,7 +350,8 @@ def generate_decisions(seed):
     if fix == "moves" and (command := random.choice(("", "", "promote", "promote", "abort"))):
         members = random.sample(("web", "queue"), 2 if command == "promote" else 1)
         events += [Event(700 + 20 * number, "rollout", name, 0, command) for number, name in enumerate(members)]
-    if events[0].value == "breaks" and one.random() < 0.4:  # no member or replica reveals the failure
+    lone = events[0].value == "breaks" and one.random() < 0.4 and not story.shape("web").volume
+    if lone:  # no member or replica reveals the failure
         first = {"replicas": 2, "rollout": (("jobs", "run"), ("order", "start-first"))}
         shapes = [replace(each, **first) if each.name == "web" else each for each in shapes if each.name != "queue"]
         events = [replace(each, at=each.at * 2 // 3) for each in events if each.service != "queue"]
