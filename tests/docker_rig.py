@@ -195,6 +195,7 @@ class Rig:
             docker ps -aq | xargs -r timeout 30 docker rm -f
             docker volume ls -q | xargs -r docker volume rm
             docker network prune -f --filter label=com.docker.compose.project
+            docker network prune -f --filter label=com.docker.stack.namespace
         """  # Swarm removes its tasks concurrently, so single steps may fail
         eventually(lambda: not self.script("run", "sh", "-c", f"({script}) >/dev/null; docker ps -aq"))
 

@@ -139,7 +139,7 @@ def test_the_guarantees_hold_when_a_job_or_a_snapshot_is_interrupted(seeds):
 
 @pytest.mark.parametrize(
     "seeds",
-    [pytest.param(OF_DECISIONS, marks=pytest.mark.slow), pytest.param((*range(60), 101), marks=pytest.mark.deep)],
+    [pytest.param(OF_DECISIONS, marks=pytest.mark.slow), pytest.param((*range(60), 91, 101), marks=pytest.mark.deep)],
     ids=str,
 )
 def test_the_guarantees_hold_when_a_person_decides_between_a_restore_and_a_fix(seeds):

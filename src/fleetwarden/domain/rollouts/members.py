@@ -143,8 +143,10 @@ def split_from(history: History, others: Iterable[History]) -> str:
 
 def missed_release(history: History) -> Release | None:
     """Its last deploy, if that was to catch up with other services and has been taken back."""
-    last = next((each for each in history.effective if each.is_deploy), None)
-    return last if last is not None and last.catches_up and last.has_failed and not last.runs else None
+    tried = (each for each in history.releases if each.phase is not Phase.CANCELLED or each.recalled)
+    last = next((each for each in tried if each.is_deploy), None)
+    ended = last is not None and last.catches_up and (last.has_failed or last.recalled) and not last.runs
+    return last if ended else None
 
 
 def left_job(history: History) -> Release | None:
