@@ -395,7 +395,7 @@ class Oracle:
         back = clean and len(last) == len(names) and all(each["kind"] == "rollback_service" for each in last.values())
         self._require(not (back and self._is_split(shape.name)), "wrong_target", shape.name, "goes back by itself")
         left = [each["id"] for each in changes if each["kind"] == "rollback_service" and "not begun" in each["detail"]]
-        alone = left and kinds <= {"release", "rollback", "restore", "rollout", "vote", "plane_outage"}
+        alone = left and ("restore" in kinds or kinds <= {"release", "rollback", "rollout", "vote", "plane_outage"})
         self._require(not alone, "split_application", shape.name, f"waited in vain for a member in {left}")
         valid = not any("invalid_entry" in self._kinds(name) for name in names)  # else the API has no such service
         waits = [str(self.world.get(f"/services/{name}/rollout")) for name in names if valid]

@@ -145,7 +145,7 @@ PLANTED = [
     (a_release_has_no_time_to_reconnect, "false_failure", 34),
     (the_output_of_a_failed_release_is_not_read, "false_failure", 24),
     (a_file_names_no_database_server, "wrong_migration", 55),
-    (a_restore_leaves_a_member_whose_fix_waits, "stale_incident", 46),
+    (a_restore_leaves_a_member_whose_fix_waits, "split_application", 46),
     (a_rollback_takes_a_waiting_fix_for_the_release, "unsettled", 49),
     (old_code_that_fails_behind_a_job_holds_its_fix, "slow_recovery", 101),
 ]
