@@ -523,6 +523,8 @@ class Oracle:
         self._require(not moved, "damaged_data", shape.name, "has taken an image with another volume unasked")
 
     def _check_offered_restore(self, shape):
+        if "invalid_entry" in self._kinds(shape.name):  # the API has no such service
+            return
         pending = self.world.get("/approvals?state=pending")["items"]
         own = (each for each in pending if each["target"] in self.story.application(shape.name))
         if restores := [each for each in own if "restores the snapshot" in str(each)]:

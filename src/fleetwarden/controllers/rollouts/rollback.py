@@ -309,7 +309,7 @@ class WatchFollowUp:
         description = f"{watch.service} back to {count} replicas"
         if put.answer in (WriteStatus.ACCEPTED, WriteStatus.PROPOSED, WriteStatus.SAME):
             waits = f", waits for approval {put.approval.id}" if put.approval is not None else ""
-            row = "" if put.row is None else f" ({put.row.id})"
+            row = "" if put.row is None else f" as {put.row.id}"
             return self._result_with_notice(watch, "warning", f"{description} is requested{row}{waits}")
         if put.answer in (WriteStatus.DENIED, WriteStatus.REPEATED, WriteStatus.UNIT, WriteStatus.SUSPENDED):
             return self._escalated(watch, f"{description}: {put.reason}")
