@@ -87,8 +87,8 @@ def test_the_output_names_file_line_limits_and_other_rules(shell: Shell, folder:
     assert lines[1].startswith("waits for approval: outside the maintenance window 02:00-05:00 UTC")
     assert any(re.match(r"1\. .*policy\.yml:3  restart_service web-\*, auto", line) for line in lines)
     assert "   rate_limit max 2, window_s 1800 (fleet/policy.yml:3)" in lines
-    assert "   decides: the strongest source, and its most specific rule" in lines
-    assert any(line.startswith("   stricter: would decide deny, denied by fleet/policy.yml:5") for line in lines)
+    assert "   decides: the most specific rule in the policy file that matches" in lines
+    assert any(line.startswith("   as the only rule: stricter, denied by fleet/policy.yml:5") for line in lines)
     assert lines[-1].startswith("Files only:")
 
 
@@ -242,6 +242,31 @@ def test_a_case_that_is_denied_only_as_malformed_draws_a_warning(shell, folder, 
     (folder / "cases.yml").write_text(f"now: 2026-12-02T12:00:00Z\ncases: [{case}]\n")
     ran = shell("policy", "test", "fleet/cases.yml")
     assert (ran.code, "no rule was tested" in ran.out) == (0, warns)
+
+
+@pytest.mark.parametrize(
+    ("request_keys", "code", "output"),
+    [
+        ("kind: restart_service, caller: bot", 1, "got verdict allow"),
+        ("kind: restart_service, teams: [bots]", 1, "got verdict allow"),
+        ("kind: restart_service", 0, "a real caller would get allow"),
+        ("kind: restart_service, caller: bot, source: api", 0, "a real caller would get allow"),
+        ("kind: purge_cache, caller: bot", 0, "1 case passed"),
+    ],
+)
+def test_a_prohibition_that_no_plane_applies_never_passes_silently(shell, folder, request_keys, code, output):
+    (folder / "policy.yml").write_text("defaults: {tier: auto}\nrules: [{source: api, tier: forbidden}]")
+    case = f"{{request: {{{request_keys}, target: web}}, expect: {{verdict: deny}}}}"
+    (folder / "cases.yml").write_text(f"now: 2026-12-02T12:00:00Z\ncases: [{case}]\n")
+    ran = shell("policy", "test", "fleet/cases.yml")
+    assert (ran.code, output in " ".join(ran.out.split())) == (code, True)
+
+
+@pytest.mark.parametrize(("kind", "warns"), [("*", True), ("deploy_service", True), ("purge_*", False)])
+def test_a_rule_for_built_in_kinds_from_the_source_api_draws_a_warning(shell, folder, kind, warns):
+    (folder / "policy.yml").write_text(f"rules: [{{kind: '{kind}', source: api, tier: forbidden}}]")
+    ran = shell("policy", "check", "--config", "fleet")
+    assert (ran.code, "matches only custom kinds" in " ".join(ran.out.split())) == (0, warns)
 
 
 def test_the_manual_predicts_the_rules_per_caller(shell: Shell, folder: Path) -> None:

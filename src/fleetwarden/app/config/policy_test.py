@@ -117,7 +117,7 @@ def try_cases(path: Path, *, policy: Path | None, folder: Path) -> Tried:
         policy=used.source,
         passed=tuple(_name(case) for case, _, problem in results if problem is None),
         failed=tuple(problem for _, _, problem in results if problem is not None),
-        warnings=tuple(doubt for case, ruling, _ in results if (doubt := cases.doubt(case, ruling))),
+        warnings=tuple(doubt for case, ruling, _ in results if (doubt := cases.doubt(used, case, ruling))),
     )
 
 

@@ -14,8 +14,6 @@ if TYPE_CHECKING:
 
 __all__ = ["show_explained", "show_tried"]
 
-_COMPARED = {"same": "would decide the same", "looser": "looser: would decide", "stricter": "stricter: would decide"}
-
 
 def show_explained(call: Call, explained: Explained, body: dict[str, Any]) -> None:
     """The ruling first, then every rule that matches, the deciding one first."""
@@ -68,13 +66,8 @@ def _show_rule(call: Call, place: int, considered: Considered) -> None:
     for name, limit in considered.limits.items():
         screen.line(f"   {name} {_value(limit)}", indent=5)
     if considered.role != "decides":
-        comparison = _COMPARED[considered.compared]
-        screen.line(
-            f"   {comparison} {considered.verdict.value}, {considered.reason}"
-            if considered.compared != "same"
-            else f"   {comparison}",
-            indent=5,
-        )
+        result = "the same result" if considered.compared == "same" else f"{considered.compared}, {considered.reason}"
+        screen.line(f"   as the only rule: {result}", indent=5)
 
 
 def _value(limit: Any) -> str:

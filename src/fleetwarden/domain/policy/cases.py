@@ -9,7 +9,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from fleetwarden.domain.actions import ActionRequest, Verdict
+from msgspec.structs import replace
+
+from fleetwarden.domain.actions import ACTUATED_KINDS, ActionRequest, Source, Verdict
 from fleetwarden.domain.errors import FleetError, Problem
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, moment
 from fleetwarden.domain.parsing.nodes import Findings, Node
@@ -31,6 +33,7 @@ _CASE_KEYS = ("name", "request", "ledger", "now", "freeze", "storm", "min_health
 _ROW_KEYS = ("kind", "target", "verdict", "at", "ago_s", "dry_run", "caller")
 _EXPECT_KEYS = ("verdict", "code", "rule", "source")
 _CODES = ("structure", "freeze", "tier", "rate", "storm", "min_healthy", "blast", "window", "pending", "ok", "error")
+_CALLER_KEYS = ("caller", "requested_by", "token", "teams")
 _FLEET_KEYS = ("group", "substrate", "replicas")
 Fleet = Mapping[str, Mapping[str, JsonValue]]
 
@@ -81,12 +84,17 @@ def judge(policy: Policy, case: Case) -> tuple[Ruling, Problem | None]:
     return ruling, Problem(case.file, case.line, reason)
 
 
-def doubt(case: Case, ruling: Ruling) -> Problem | None:
-    """A warning about a case that expects only a denial, and gets it because its request is malformed."""
-    if ruling.code != "structure" or case.expect != {"verdict": Verdict.DENY.value}:
-        return None
-    remedy = "correct the request, or expect code: structure"
-    return Problem(case.file, case.line, f"{case.name}: no rule was tested: {ruling.reason}; {remedy}")
+def doubt(policy: Policy, case: Case, ruling: Ruling) -> Problem | None:
+    """A warning about a case that owes its verdict to a malformed request, or to a source that no plane uses for it."""
+    if ruling.code == "structure":
+        reason = f"{case.name}: no rule was tested: {ruling.reason}; correct the request, or expect code: structure"
+        return Problem(case.file, case.line, reason) if case.expect == {"verdict": Verdict.DENY.value} else None
+    if case.request.source == Source.API and case.request.kind in ACTUATED_KINDS:
+        real, _ = judge(policy, replace(case, request=replace(case.request, source=Source.OPERATOR)))
+        if real.verdict is not ruling.verdict:
+            reason = f"a real caller would get {real.verdict.value} ({real.rule_source}); set the request's source"
+            return Problem(case.file, case.line, f"{case.name}: {reason} to operator or a controller")
+    return None
 
 
 def _meets(name: str, wanted: str, got: str) -> bool:
@@ -204,7 +212,8 @@ def _request(node: Node | None, case: Node, fleet: Fleet, findings: Findings) ->
         findings.problem(node, f"request: {problem}")
         return None
     try:
-        return request_of(value, fleet)
+        of_caller = value.keys() & _CALLER_KEYS and str(value["kind"]) in ACTUATED_KINDS
+        return request_of({"source": Source.OPERATOR.value, **value} if of_caller else value, fleet)
     except (TypeError, ValueError) as error:
         findings.problem(node, f"request: cannot be read ({error})")
         return None

@@ -22,10 +22,11 @@ from fleetwarden.domain.records import Record
 __all__ = ["Considered", "Explained", "explain"]
 
 OVERRIDES, FILE, SHIPPED_RULES = "override", "file", "shipped"
+_LEVELS = {OVERRIDES: "runtime override", FILE: "rule in the policy file", SHIPPED_RULES: "built-in rule"}
 _STEPS = (
-    "a pattern for the target, the rule above names it exactly",
+    "its target is a pattern, and the rule above has the exact name",
     "fewer literal characters in its target",
-    "a pattern for the kind, the rule above names it exactly",
+    "its kind is a pattern, and the rule above has the exact name",
     "fewer literal characters in its kind",
     "fewer selectors",
     "a less exact caller",
@@ -162,7 +163,7 @@ def _role(level: str, rule: Rule | None, winner: Rule | None, before: tuple[str,
     if rule is winner and rule is not None and rule.per_caller:
         return "decides", "the strictest rule that applies to this caller"
     if rule is winner:
-        return "decides", "no rule matches" if rule is None else "the strongest source, and its most specific rule"
+        return "decides", "no rule matches" if rule is None else f"the most specific {_LEVELS[level]} that matches"
     if rule is not None and rule.final:
         return "binds", "final: its tier and limits also apply, whichever rule decides"
     if rule is not None and winner is not None and rule.per_caller != winner.per_caller:
@@ -173,8 +174,10 @@ def _role(level: str, rule: Rule | None, winner: Rule | None, before: tuple[str,
         return "outranked", "an override or a more specific rule for this caller matches"
     if before is not None and rule is not None and before[1].per_caller != rule.per_caller and winner is not None:
         before = (before[0], winner)
-    if before is None or before[0] != level or rule is None:
-        return "outranked", "a weaker source" if rule is not None else "a rule matches"
+    if rule is None:
+        return "outranked", "the default tier applies only if no rule matches"
+    if before is None or before[0] != level:
+        return "outranked", "overrides come first, then the policy file, then the built-in rules"
     above = before[1]
     for own, others, criterion in zip(rule.specificity, above.specificity, _STEPS, strict=True):
         if own != others:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from difflib import get_close_matches
+from fnmatch import fnmatchcase
 from math import inf
 
 from fleetwarden.domain.actions import ACTUATED_KINDS, KNOWN_KINDS, ActionRequest, Kind, Source, Tier
@@ -53,6 +54,9 @@ def warn(rules: Sequence[tuple[Node, Rule]], findings: Findings) -> None:
             findings.warn(node, f"this rule never decides: {first.where} selects the same and {reason}")
         if rule.per_caller and rule.source not in ("", Source.OPERATOR, Source.API):
             findings.warn(node, f"this rule never matches: requests of the {rule.source} have no caller or team")
+        if rule.source == Source.API and any(fnmatchcase(kind, rule.kind) for kind in ACTUATED_KINDS):
+            remedy = "use source: operator for the CLI, console and HTTP API, or name the custom kinds"
+            findings.warn(node, f"source: api matches only custom kinds, never a restart, scale or deploy; {remedy}")
         if doubt := rule.caller_glob.doubt():
             findings.warn(node, f"caller: {doubt}")
         _warn_kind(node, rule, findings)
