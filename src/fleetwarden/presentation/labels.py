@@ -6,6 +6,8 @@ from collections import Counter
 from collections.abc import Callable, Mapping
 from typing import Any
 
+from fleetwarden.domain.rollouts.names import short
+
 __all__ = [
     "TONES",
     "UPDATE_TONES",
@@ -137,9 +139,15 @@ def state_of(service: Mapping[str, Any]) -> str:
 
 
 def running_versions(service: Mapping[str, Any]) -> str:
-    """A service's observed version, or those of its replicas while they differ; "" if none is known."""
-    versions = dict.fromkeys(replica.get("version") for replica in service.get("instances") or ())
-    return (service.get("observed") or {}).get("version") or ", ".join(filter(None, versions))
+    """The versions of a service's replicas, failed ones included, and the declared one if no replica has it."""
+    replicas, names = service.get("instances") or (), service.get("version_names", {})
+    found = [each["version"] for each in replicas if each.get("version")]
+    found = found or list(filter(None, [(service.get("observed") or {}).get("version")]))
+    shown = dict.fromkeys(short(version, names) for version in found)
+    declared = short(service["desired"]["version"] or "", names)
+    if declared and declared not in shown and (shown or replicas):
+        return f"{', '.join(shown) or 'unknown'} (declared {declared})"
+    return ", ".join(shown) or declared
 
 
 def state_counts(status: Mapping[str, Any]) -> Mapping[str, int]:

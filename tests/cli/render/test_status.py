@@ -54,6 +54,14 @@ def test_a_row_says_state_count_version_writer_and_why() -> None:
     assert row_of(service()) == "web up 2/2 1.0 fixed – as declared"
 
 
+@pytest.mark.parametrize(("running", "shown"), [(None, "unknown"), ("0.9", "0.9")])
+def test_a_declared_version_is_not_shown_as_running(running, shown):
+    item = service()
+    item["observed"] = item["observed"] | {"version": running}
+    item["instances"] = [each | {"version": running} for each in item["instances"]]
+    assert row_of(item).startswith(f"web up 2/2 {shown} (declared 1.0) ")
+
+
 def test_an_unobserved_service_has_no_count() -> None:
     unseen = service(observed=None, status="unknown", ready=0, instances=[], reason="no observation")
     assert row_of(unseen) == "web unknown – 1.0 fixed – no observation"

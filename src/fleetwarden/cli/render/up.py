@@ -13,8 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 from fleetwarden.cli.invocation import from_here
 from fleetwarden.cli.terminal import Screen
-from fleetwarden.domain.rollouts.names import short
-from fleetwarden.presentation.labels import act, acting_on, counted, status_word
+from fleetwarden.presentation.labels import act, acting_on, counted, running_versions, status_word
 from fleetwarden.presentation.times import localised, parsed
 
 if TYPE_CHECKING:
@@ -89,9 +88,7 @@ def outcome_of(item: core.Service, command: Command, *, began: object = None) ->
     now = parsed(item.get("at"))
     stopped = desired["state"] == "stopped"
     wanted = 0 if stopped else int(desired["replicas"])
-    version = short(
-        (observed["version"] if observed else None) or desired["version"] or "", item.get("version_names", {})
-    )
+    version = running_versions(item)
     ready = f"{item['ready']} of {wanted} ready" if observed else "not observed"
     waiting = item.get("approval")
     if observed and item["ready"] >= wanted and not (stopped and observed["existing"]):

@@ -45,13 +45,13 @@ __all__ = [
     "outcome_in_words",
     "policy_approvers",
     "ready",
+    "running_versions",
     "seen_in_words",
     "service_state",
     "short",
     "state_label",
     "status_facts",
     "tone",
-    "versions",
 ]
 
 Item = Mapping[str, Any]
@@ -253,15 +253,6 @@ def _marked(found: re.Match[str], root: str | None) -> str:
 
 def megabytes(size_bytes: float) -> str:
     return f"{size_bytes / 1e6:,.{0 if size_bytes >= 1e7 else 1}f} MB"
-
-
-def versions(service: core.Service) -> str:
-    """The versions of a service's replicas, failed ones included, and the declared one if no replica has it."""
-    found = dict.fromkeys(filter(None, (replica["version"] for replica in service["instances"])))
-    shown, declared = ", ".join(found) or running_versions(service), service["desired"]["version"]
-    if shown and declared and declared not in (*found, shown):
-        return short(f"{shown} (declared {declared})", service.get("version_names", {}))
-    return short(shown or declared or "", service.get("version_names", {}))
 
 
 def tone(state: str) -> str:
