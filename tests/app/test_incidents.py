@@ -286,7 +286,7 @@ def test_a_storm_that_ends_in_a_lost_engine_names_it_as_the_cause(fleet):
     fleet.substrate.observe = fail
     fleet.run(10)
     [page] = fleet.notices()
-    assert (page.detail["type"], "gives no observation" in page.detail["cause"]) == ("storm", True)
+    assert (page.detail["type"], "cannot reach Docker" in page.detail["cause"]) == ("storm", True)
 
 
 def test_failures_one_after_another_stop_paging_after_the_fourth(fleet):
@@ -550,6 +550,16 @@ def test_a_page_has_the_last_line_of_output_without_its_secret(fleet):
     fleet.deliver(sent, 10)
     [(_, page)], line = sent, "FATAL: no column tax in postgres://app:***@db/shop"
     assert (f"Last output: {line}" in page.body.splitlines(), page.fields["output"]) == (True, line)
+
+
+def test_a_storm_quotes_no_output_beside_the_cause_of_another_service(fleet):
+    fleet.start(**{name: {} for name in DEPENDANTS})
+    fleet.substrate.said[DEPENDANTS[-1], 0] = ["clean stop"]
+    for name in DEPENDANTS:
+        fleet.substrate.crash(name, 0)
+    fleet.run(20)
+    [page] = fleet.notices()
+    assert (DEPENDANTS[-1] in page.detail["cause"], page.detail["output"]) == (False, "")
 
 
 def test_a_rollback_that_a_person_requests_sends_no_further_message(fleet):

@@ -9,6 +9,8 @@ _FLAWS = {
     "a whole digest": r"[0-9a-f]{64}",
     "a chain of reasons": r"(; (?!\S*\d ).*){3}",  # other than the states of replicas
     "a repeated clause": r"[.;] ([^.;]{30,})[.;].* \1",
+    "an internal code": r"\b(stopped_by_other|restart_service \S+ failed)|observer:\w+ is unavailable:",
+    "a singular verb for several replicas": r"#\d+, #\d+ is ",
     "two lists of ids": r"[A-Z]-\d+\) \((watch )?[A-Z]-\d",
 }
 

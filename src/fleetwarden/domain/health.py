@@ -101,17 +101,18 @@ def trouble(evidence: FleetHealthEvidence) -> str:
     """Describe why the plane is unhealthy, or return "" if it is healthy."""
     if evidence.status is HealthStatus.HEALTHY:
         return ""
-    bad = [
-        f"{name} is {dependency.status.value}{_observer_error(name, dependency)}"
-        for name, dependency in evidence.dependencies.items()
-        if not _is_healthy(dependency)
-    ]
+    unhealthy = {name: each for name, each in evidence.dependencies.items() if not _is_healthy(each)}
+    errors = {name: _observer_error(name, each) for name, each in unhealthy.items()}
+    bad = [errors[name] or f"{name} is {each.status.value}" for name, each in unhealthy.items()]
+    if len(bad) == 1 and all(errors.values()):
+        return bad[0]
     return f"the plane's health is {evidence.status.value}" + (f" ({', '.join(bad[:3])})" if bad else "")
 
 
 def _observer_error(name: str, dependency: DependencyEvidence) -> str:
-    failed = name.startswith("observer:") and dependency.status is HealthStatus.UNAVAILABLE
-    return f": {redact(dependency.diagnostics[0])}" if failed and dependency.diagnostics else ""
+    if not (name.startswith("observer:") and dependency.status is HealthStatus.UNAVAILABLE and dependency.diagnostics):
+        return ""
+    return f"{name.removeprefix('observer:')} cannot be observed: {redact(dependency.diagnostics[0])}"
 
 
 def _is_healthy(dependency: DependencyEvidence) -> bool:

@@ -161,4 +161,7 @@ def describe_replicas(states: Iterable[tuple[str, str]]) -> str:
     names: dict[str, list[str]] = {}
     for replica, state in states:
         names.setdefault(state, []).append(show_replica(replica))
-    return "; ".join(f"{', '.join(replicas)} {state}" for state, replicas in names.items())
+    return "; ".join(
+        f"{', '.join(replicas)} {re.sub('^is ', 'are ', state) if replicas[1:] else state}"
+        for state, replicas in names.items()
+    )

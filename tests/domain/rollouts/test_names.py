@@ -5,7 +5,7 @@ import pytest
 from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.images import abbreviated
 from fleetwarden.domain.lifecycles import Phase
-from fleetwarden.domain.rollouts.names import named, names_of
+from fleetwarden.domain.rollouts.names import named, names_among, names_of
 from fleetwarden.domain.rollouts.releases import History, Origin, Release
 
 SHOP = "registry.example.com:5000/team/shop"
@@ -60,3 +60,9 @@ def test_commands_and_longer_references_keep_their_versions():
     text = f"{LATEST} failed ({LATEST}), not {LATEST}-slim: fleetwarden rollback shop {LATEST}; or {LATEST}."
     expected = f"3.4.0 failed (3.4.0), not {LATEST}-slim: fleetwarden rollback shop {LATEST}; or 3.4.0."
     assert named(text, {LATEST: "3.4.0"}) == expected
+
+
+@pytest.mark.parametrize(("subject", "tag"), [("", LATEST), ("web", "1.0")])
+def test_a_text_about_several_services_has_only_the_names_that_are_certain(subject, tag):
+    names = {"web": {LATEST: "1.0"}, "queue": {LATEST: "0.9", LATEST + A: "2.0"}, "cron": {LATEST: "1.0"}}
+    assert named(f"{LATEST} → {LATEST}{A}", names_among(subject, names, names)) == f"{tag} → 2.0"

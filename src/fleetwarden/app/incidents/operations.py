@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 
 from msgspec import to_builtins
 from msgspec.structs import replace
@@ -11,13 +11,13 @@ from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.responses import incidents as responses
 from fleetwarden.app.responses.core import PageOf
 from fleetwarden.controllers.incidents.timeline import with_ledger
-from fleetwarden.controllers.state.names import version_names
+from fleetwarden.controllers.state.names import incident_names
 from fleetwarden.domain.identifiers import parse_id, rfc3339, show_id
 from fleetwarden.domain.incidents import wording
 from fleetwarden.domain.incidents.faults import is_repair
 from fleetwarden.domain.incidents.model import PREFIX, Entry, Incident
 from fleetwarden.domain.lifecycles import ApprovalState
-from fleetwarden.domain.rollouts.names import Names, is_image, named
+from fleetwarden.domain.rollouts.names import Names, named
 from fleetwarden.ports.pages import Page
 from fleetwarden.ports.stores import Store, Tx
 
@@ -36,8 +36,8 @@ class IncidentViews:
 
         def read(tx: Tx) -> PageOf[responses.Incident]:
             found = tx.incidents.list(page)
-            names = _names(tx, found)
-            items = [_item(each, names.get(each.subject, {})) for each in found]
+            names = incident_names(tx, found)
+            items = [_item(each, names[each.seq]) for each in found]
             return {"items": items, "next": found[-1].seq if len(found) == page.limit else None}
 
         return self._store.read(read)
@@ -56,14 +56,9 @@ class IncidentViews:
             if not (seq := tx.faults.assigned([name]).get(name)):
                 return None
             incident = tx.incidents.get(seq)
-            return _item(incident, _names(tx, [incident]).get(incident.subject, {}))
+            return _item(incident, incident_names(tx, [incident])[incident.seq])
 
         return self._store.read(read)
-
-
-def _names(tx: Tx, incidents: Sequence[Incident]) -> Mapping[str, Names]:
-    on_images = (each for each in incidents if any(is_image(service.version) for service in each.services[:1]))
-    return version_names(tx, {each.subject for each in on_images} - {""})
 
 
 def _item(incident: Incident, names: Names) -> responses.Incident:
@@ -95,7 +90,7 @@ def _detail(tx: Tx, incident: Incident) -> responses.IncidentDetail:
         incident, members = with_ledger(tx, incident), tx.faults.assigned()
         approvals = (each for each in tx.approvals.in_state(ApprovalState.PENDING) if is_repair(each.request))
         pending = [each.id for each in approvals if members.get(each.request.target) == incident.seq]
-    output, names = to_builtins(incident.output), _names(tx, [incident]).get(incident.subject, {})
+    output, names = to_builtins(incident.output), incident_names(tx, [incident])[incident.seq]
     if output is not None:
         output["lines"] = list(output["lines"])
     return {

@@ -12,12 +12,14 @@ from functools import partial
 
 from fleetwarden.controllers.incidents.timeline import with_ledger
 from fleetwarden.controllers.observation.circuit_breaker import known_storms
+from fleetwarden.controllers.state.names import incident_names
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.incidents import lifecycle
 from fleetwarden.domain.incidents.grouping import Group, grouped
 from fleetwarden.domain.incidents.model import Incident, Remedy
 from fleetwarden.domain.redaction import split_output
+from fleetwarden.domain.rollouts.names import named
 from fleetwarden.domain.sentences import listed, sentence
 from fleetwarden.ports.stores import Store, Tx
 
@@ -92,7 +94,8 @@ def _write(fence: LeaseFence | None, tx: Tx) -> int:
         tx.faults.assign(joined, incident.seq)
         for other in group.incidents[1:]:
             after = tx.incidents.put(lifecycle.merged(other, incident, now))
-            _notify(tx, after, "info", f"{other.subject or 'This'} is now part of a wider incident: {incident.title}")
+            title = named(incident.title, incident_names(tx, [incident])[incident.seq])
+            _notify(tx, after, "info", f"{other.subject or other.id} is now part of a wider incident: {title}")
     return len(changes)
 
 

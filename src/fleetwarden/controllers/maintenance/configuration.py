@@ -115,7 +115,7 @@ def _rejections(configuration: Configuration) -> set[tuple[str, str, str]]:
         found.add(("error", "registry", f"using the last good registry: {fleet.problems[0]}"))
     elif fleet.problems:
         effect = f". Not repaired or scaled until corrected: {', '.join(fleet.rejected[:20])}" if fleet.rejected else ""
-        found.add(("error", "registry", f"entries of the registry are rejected, first: {fleet.problems[0]}{effect}"))
+        found.add(("error", "registry", f"invalid entry at {fleet.problems[0]}{effect}"))
     if invalid := sorted(name for name, service in fleet.services.items() if service.scaling_error is not None):
         found.add(("error", "registry", f"invalid scaling block, so no autoscaling (see status): {', '.join(invalid)}"))
     return found

@@ -21,7 +21,7 @@ from fleetwarden.domain.incidents.model import Incident
 from fleetwarden.domain.notifications.grouping import CRITICAL, WINDOW, Fields, RoutedNotice, fold
 from fleetwarden.domain.notifications.kinds import ABOUT_HEALTH, UNCOVERED, NoticeKind, kind_of
 from fleetwarden.domain.notifications.parser import SEVERITIES
-from fleetwarden.domain.rollouts.names import Names, is_image, named
+from fleetwarden.domain.rollouts.names import Names, is_image, named, names_among
 from fleetwarden.ports.notices import NotifySource
 from fleetwarden.ports.stores import JournalEntry, Store, Tx
 
@@ -64,9 +64,11 @@ class NotificationRouter:
         paging = {entry.subject for entry in entries if entry.subject and entry.severity in PAGING}
         covered = tx.incidents.covering(sorted(paging)) if paging and document.routes else ()
         alerted: dict[str, set[str]] = {}  # by key: the targets with an open alert, this batch included
-        versions = version_names(tx, {each.subject for each in entries if document.routes and _may_name_image(each)})
+        about = {each.seq: _services_of(each) for each in entries if document.routes and _may_name_image(each)}
+        versions = version_names(tx, set[str]().union(*about.values()))
         for entry in entries:
-            notice, paged = _routed_notice(entry, covered, versions.get(entry.subject, {})), set[str]()
+            own = names_among(entry.subject, about.get(entry.seq, ()), versions)
+            notice, paged = _routed_notice(entry, covered, own), set[str]()
             if (incident := _incident_of_break_glass(tx, notice)) is not None:
                 notice = replace(notice, key=incident.key)
             if notice.key and notice.key not in alerted:
@@ -120,7 +122,12 @@ def _incident_of_break_glass(tx: Tx, notice: RoutedNotice) -> Incident | None:
 
 def _may_name_image(entry: JournalEntry) -> bool:
     words = (word.partition("@")[0].strip(".,:;()") for word in entry.summary.split())  # a digest may be abbreviated
-    return bool(entry.subject) and any(map(is_image, words))
+    return any(map(is_image, words))
+
+
+def _services_of(entry: JournalEntry) -> set[str]:
+    others = entry.detail.get("services")
+    return {entry.subject, *map(str, others if isinstance(others, list) else ())} - {""}
 
 
 def _routed_notice(entry: JournalEntry, covered: Collection[str], names: Names) -> RoutedNotice:

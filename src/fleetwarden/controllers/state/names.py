@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping, Sequence
 
 from fleetwarden.domain.actions import Kind
+from fleetwarden.domain.incidents.model import Incident
 from fleetwarden.domain.lifecycles import OPEN_APPROVALS
-from fleetwarden.domain.rollouts.names import Names, names_of
+from fleetwarden.domain.rollouts.names import Names, is_image, names_among, names_of
 from fleetwarden.ports.stores import Tx
 
-__all__ = ["version_names"]
+__all__ = ["incident_names", "version_names"]
+
+NAMED_MAX = 10  # of the services of an incident, whose versions get short names
 
 
 def version_names(tx: Tx, services: Collection[str]) -> dict[str, Names]:
@@ -25,3 +28,14 @@ def version_names(tx: Tx, services: Collection[str]) -> dict[str, Names]:
         name: names_of(history, updates[name].labels if name in updates else {}, requested.get(name, ()))
         for name, history in histories.items()
     }
+
+
+def incident_names(tx: Tx, incidents: Sequence[Incident]) -> Mapping[int, Names]:
+    """By incident."""
+    about = {
+        each.seq: {each.subject, *(service.name for service in each.services[:NAMED_MAX])} - {""}
+        for each in incidents
+        if any(is_image(service.version) for service in each.services[:NAMED_MAX])
+    }
+    names = version_names(tx, set[str]().union(*about.values()))
+    return {each.seq: names_among(each.subject, about.get(each.seq, ()), names) for each in incidents}

@@ -344,7 +344,7 @@ def _unobserved(known: Fault | None, situation: Situation, delays: Delays) -> Fa
         managed=service.mode is not Mode.OBSERVE,
         total=service.replicas,
         observer=f"{service.substrate}@{service.host or ''}",
-        cause=clipped(f"{service.substrate or 'its observer'} gives no observation: {block.reason}", TEXT_MAX),
+        cause=clipped(block.reason or f"{service.substrate or 'its observer'} gives no observation", TEXT_MAX),
         critical=observed is None or observed.status is not ServiceStatus.UNKNOWN or situation.shortage is not None,
         steps=(remedies.for_block(replace(block, cause=Cause.UNOBSERVED), ""),),
     )

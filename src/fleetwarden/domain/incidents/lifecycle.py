@@ -126,12 +126,15 @@ def _with_cause(incident: Incident, group: Group) -> Incident:
     failing = [fault for fault in roots if fault.healthy_since is None]
     if failing and any(fault.observer for fault in roots) and not any(fault.observer for fault in failing):
         root, cause = failing[0], ""  # the engine is back
+    cause = cause or (root.cause if root.observer or not root.cause else f"{root.service}: {root.cause}")
+    outputs = (fault.output for fault in roots if fault.output and cause.startswith(f"{fault.service}: "))
+    same = cause == incident.cause or cause.startswith(f"{incident.subject}: ")
     return replace(
         incident,
         subject=awaited.pop() if len(awaited) == 1 and not stormy else "",
         kind=IncidentKind.STORM if stormy else IncidentKind.DOWN if root.was_down else root.kind,
-        cause=cause or (root.cause if root.observer or not root.cause else f"{root.service}: {root.cause}"),
-        output=incident.output or next((fault.output for fault in roots if fault.output), None),
+        cause=cause,
+        output=(incident.output if same else None) or next(outputs, None),  # that of the service in its cause
     )
 
 

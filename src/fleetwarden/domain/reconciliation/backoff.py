@@ -85,8 +85,8 @@ def held_reason(streak: Streak, interval_s: float, rationed: Micros = 0) -> str:
     until = f"{rfc3339(rationed)}, so that its rate limit lasts" if rationed > at else rfc3339(at)
     times = "once" if streak.count == 1 else f"{streak.count} times in a row"
     return (
-        f"{streak.kind} {streak.target} failed {times}: backing off until {until}; sooner if its declaration "
-        f"changes or an action on {streak.target} succeeds"
+        f"its {streak.kind.removesuffix('_service')} failed {times}: backing off until {until}; sooner if its "
+        f"declaration changes or an action on {streak.target} succeeds"
     )
 
 

@@ -267,7 +267,7 @@ def _unavailable_reason(
         }
         return next(filter(reasons.get, reasons), None)
     if availability is Availability.STOPPED:
-        return f"which is declared stopped ({service.source})" if service.source else "which is declared stopped"
+        return f"which is declared stopped by {service.source}" if service.source else "which is declared stopped"
     if service.replicas == 0:  # deliberately scaled to zero
         return None
     if found is Availability.NOT_STARTED:

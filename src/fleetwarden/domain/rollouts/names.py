@@ -6,12 +6,12 @@ Records keep whole image references. A name replaces one only where a text is sh
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 
 from fleetwarden.domain.images import Reference, abbreviated, digest_in, parse_reference
 from fleetwarden.domain.rollouts.releases import History, Origin
 
-__all__ = ["Names", "is_image", "named", "names_of", "short"]
+__all__ = ["Names", "is_image", "named", "names_among", "names_of", "short"]
 
 Names = Mapping[str, str]  # by version, also with an abbreviated digest
 LABEL_MAX = 32
@@ -63,6 +63,14 @@ def _name(reference: Reference, label: str, digest: str) -> str:
         return reference.tag
     tagged = ":".join(filter(None, (reference.path.rpartition("/")[2], reference.tag)))
     return abbreviated(f"{tagged}@{digest}") if digest else tagged
+
+
+def names_among(subject: str, services: Iterable[str], names: Mapping[str, Names]) -> Names:
+    """For a text about several services. A tag that has different names among them takes its subject's, or none."""
+    merged: dict[str, str] = {}
+    for version, name in (item for service in services for item in names.get(service, {}).items()):
+        merged[version] = name if merged.get(version, name) == name else version
+    return {**merged, **names.get(subject, {})}
 
 
 def named(text: str, names: Names) -> str:

@@ -239,7 +239,7 @@ class WatchVerdict(Record):
 def probe_observation(watch: DeployWatch, observed: ObservedService | None, at: Micros) -> Probe:
     """Convert an observation made at `at` into a probe of this watch."""
     if observed is None:
-        return Probe(at=at, sight=Sight.BLIND, detail="no observation")
+        return Probe(at=at, sight=Sight.BLIND, detail="it cannot be observed")
     if observed.observed_at <= watch.settled:
         return Probe(at=at, sight=Sight.BLIND, detail="observed before the action finished")
     result, detail = _classify(watch, observed)
@@ -261,7 +261,7 @@ def _classify(watch: DeployWatch, observed: ObservedService) -> tuple[Sight, str
     if not (availability := judge(None, observed)).is_known:
         return Sight.BLIND, observed.detail or "its state is unknown"
     if availability is Availability.NOT_STARTED:
-        return Sight.AWAY, f"not running ({observed.presence.value})"
+        return Sight.AWAY, "it is not running"
     if watch.changes_version and observed.rollout_paused:
         return Sight.AWAY, "its rollout is paused"
     if watch.replica:
@@ -288,7 +288,7 @@ def _of_service(watch: DeployWatch, observed: ObservedService, availability: Ava
     if availability is Availability.DOWN and observed.total > 0:
         if any(each.status in (InstanceStatus.STARTING, InstanceStatus.UNKNOWN) for each in observed.instances):
             return Sight.DEGRADED, observed.detail or "still starting"
-        return Sight.DOWN, _because(observed.instances) or observed.detail or "down"
+        return Sight.DOWN, _because(observed.instances) or observed.detail or "it is down"
     mixed = watch.changes_version and watch.version and len(running(observed)) > 1
     if is_healthy(observed) and (watch.findings.partial or not mixed):
         return Sight.HEALTHY, ""
@@ -435,8 +435,7 @@ def verdict(watch: DeployWatch, now: Micros, checks: Sequence[SignalCheck] = ())
     if now < watch.deadline:
         return None
     if watch.usable == 0:
-        detail = f" ({watch.probes[-1].detail})" if watch.probes and watch.probes[-1].detail else ""
-        return _interrupted(f"no usable observation{detail}")
+        return _interrupted((watch.probes[-1].detail if watch.probes else "") or "no usable observation")
     if watch.last is Sight.AWAY:
         return _interrupted(f"it could not be evaluated when the watch ended ({watch.probes[-1].detail})")
     if watch.healthy == 0:
