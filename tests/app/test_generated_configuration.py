@@ -3,10 +3,11 @@
 import ssl
 
 import pytest
+import yaml
 
 from fleetwarden.adapters.files.certificate import ensure_certificate
 from fleetwarden.app.config.generated import generate
-from fleetwarden.app.config.predecessors import leftover_variables
+from fleetwarden.app.config.predecessors import CarriedOver
 from fleetwarden.app.diagnostics.doctor import examine_files
 from fleetwarden.app.settings import load_settings
 from fleetwarden.domain.errors import Misconfigured
@@ -19,6 +20,11 @@ EVERYTHING = {
     "FLEET_UPDATE_INTERVAL": "1d",
     "FLEET_UPDATE_HOURS": "04:00-06:00",
     "TZ": "Europe/Berlin",
+    "FLEET_UPDATE_ONLY": "web-.* db",
+    "WATCHTOWER_DISABLE_CONTAINERS": "a,\n b",
+    "WATCHTOWER_SCOPE": "1",
+    "WATCHTOWER_NO_PULL": "true",
+    "AUTOHEAL_CONTAINER_LABEL": "heal-me",
 }
 
 
@@ -49,6 +55,8 @@ def test_without_variables_everything_asks(tmp_path):
         ({"FLEET_NOTIFY": "https://h.example/a nosuch://hunter2secret@h"}, "entry 2 of FLEET_NOTIFY"),
         ({"FLEET_NOTIFY": "smtp://h:hunter2secret/"}, "entry 1 of FLEET_NOTIFY"),
         ({"FLEET_NOTIFY": "hunter2secret"}, "entry 1 of FLEET_NOTIFY"),
+        ({"WATCHTOWER_DISABLE_CONTAINERS": "*db"}, "invalid WATCHTOWER_DISABLE_CONTAINERS"),
+        ({"WATCHTOWER_LABEL_ENABLE": "1", "FLEET_UNLABELLED": "update"}, "remove one of them"),
         ({"FLEET_UPDATE_HOURS": "04:00-06:00"}, "add update to FLEET_AUTO"),
         ({**EVERYTHING, "FLEET_UPDATE_HOURS": "0 0 4 * * *"}, "FLEET_UPDATE_HOURS or TZ is invalid"),
         ({**EVERYTHING, "TZ": "Mars/Olympus"}, "FLEET_UPDATE_HOURS or TZ is invalid"),
@@ -71,12 +79,53 @@ def test_commands_find_the_generated_folder_only_while_there_are_no_files(tmp_pa
     assert (settings.generated, "FLEET_AUTO has no effect" in str(settings.warnings)) == (False, True)
 
 
-def test_the_variables_of_watchtower_and_autoheal_are_named_without_their_values():
-    names = ("WATCHTOWER_NOTIFICATION_URL", "WEBHOOK_URL", "WATCHTOWER_DEBUG", "PATH")
-    assert list(leftover_variables(dict.fromkeys(names, "secret"))) == [
+def test_the_variables_of_watchtower_and_autoheal_are_named_without_their_values(tmp_path):
+    names = ("WATCHTOWER_NOTIFICATION_URL", "WEBHOOK_URL", "WATCHTOWER_DEBUG", "WATCHTOWER_LABEL_ENABLE", "PATH")
+    carried = CarriedOver(load_settings(None, {}, working_dir=tmp_path), dict.fromkeys(names, "secret"))
+    assert list(carried.warnings()) == [
         "WATCHTOWER_DEBUG has no effect",
         "WATCHTOWER_NOTIFICATION_URL, WEBHOOK_URL have no effect: put its URL into FLEET_NOTIFY",
     ]
+
+
+def update_rules(tmp_path, **watchtower):
+    variables = {f"WATCHTOWER_{name}": value for name, value in watchtower.items()}
+    rules = yaml.safe_load(generated(tmp_path, FLEET_AUTO="update", **variables)["policy.yml"])["rules"]
+    return [rule for rule in rules if rule.get("source") == "follow"]
+
+
+@pytest.mark.parametrize(
+    ("schedule", "window"),
+    [
+        ('"0 0 4 * * *"', {"hours": "04:00-06:00"}),
+        ("0 30 23 ? * MON-WED,6", {"hours": "23:30-01:30", "days": ["mon", "tue", "wed", "sat"]}),
+        ("@weekly", {"hours": "00:00-02:00", "days": ["sun"]}),
+        ("0 0 22 * * *", {"hours": "22:00-00:00"}),
+        ("0 */5 * * * *", None),
+        ("@every 6h", None),
+    ],
+)
+def test_the_schedule_of_watchtower_becomes_a_window(tmp_path, schedule, window):
+    [rule] = update_rules(tmp_path, SCHEDULE=schedule)
+    assert rule.get("maintenance_window") == (window and window | {"zone": "UTC"})
+
+
+@pytest.mark.parametrize(
+    ("variables", "automatic"),
+    [
+        ({"SCHEDULE": "0 0 4 1 * *"}, False),
+        ({"SCHEDULE": "0 0 4 * * 5-1"}, False),
+        ({"SCHEDULE": "nightly"}, False),
+        ({"TIMEOUT": "2m"}, False),
+        ({"TIMEOUT": "10s"}, True),
+        ({"RUN_ONCE": "true"}, False),
+        ({"RUN_ONCE": "false"}, True),
+        ({"HTTP_API_UPDATE": "true"}, False),
+        ({"HTTP_API_UPDATE": "true", "HTTP_API_PERIODIC_POLLS": "true"}, True),
+    ],
+)
+def test_a_restriction_that_is_not_honoured_makes_updates_require_approval(tmp_path, variables, automatic):
+    assert bool(update_rules(tmp_path, **variables)) == automatic
 
 
 def test_the_certificate_is_kept_until_it_lacks_a_host_or_is_about_to_expire(tmp_path):

@@ -37,9 +37,10 @@ def test_only_what_is_labelled_for_it_is_healed_and_files_continue_the_history(b
     rig.compose("c", replicas=1, probe=False, labels={"fleetwarden.follow": "off"})
     assert "cannot reach Docker" in bare.run("up", "--from", "docker", DOCKER_HOST=f"unix://{rig.folder}/x").err
     with serving(Webhook()) as webhook:
-        variables = {"FLEET_AUTO": "heal", "FLEET_NOTIFY": webhook.url, "WATCHTOWER_SCHEDULE": "0 0 4 * * *"}
+        variables = {"FLEET_AUTO": "heal", "FLEET_NOTIFY": webhook.url, "WATCHTOWER_SCHEDULE": "0 0 4 1 * *"}
         plane = bare.up("--from", "docker", until="FLEET_UPDATE_HOURS", **variables)
         assert "Heals unasked: a-web\n" in plane.text
+        eventually(lambda: webhook.accepted)
         assert (names(bare), [body["kind"] for _, body in webhook.accepted]) == ({"a-web", "b-web"}, ["test"])
         assert "holds" in bare.run("up", "--from", "docker").err
         before = rig.started(followed)
@@ -106,6 +107,33 @@ def test_each_cautious_label_keeps_its_container_from_an_update(bare, rig, tmp_p
         eventually(lambda: "the plane has no login" in " ".join(bare.run("doctor").out.split()))
 
 
+def test_the_variables_of_watchtower_and_autoheal_choose_the_same_containers(bare, rig):
+    scope = f"{WATCHTOWER}scope"
+    labels = {"app": f"{scope}=shop", "redis": f"{scope}=shop", "wiki": f"{scope}=other", "db": "heal-me=true"}
+    for name, label in labels.items():
+        rig.docker("run", "--detach", "--network=none", "--restart=always", f"--name={name}", f"--label={label}", IMAGE)
+    bare.env |= {"FLEET_AUTO": "heal,update", "DOCKER_TLS_VERIFY": "1", "DOCKER_HOST": rig.address}
+    scoped = {"WATCHTOWER_SCOPE": "shop", "WATCHTOWER_DISABLE_CONTAINERS": "x, red.*"}
+    named = {"FLEET_UPDATE_ONLY": "db wiki", "WATCHTOWER_MONITOR_ONLY": "true"}
+    for variables, lines in (
+        (scoped | {"AUTOHEAL_CONTAINER_LABEL": "heal-me"}, ["Heals unasked: db", "Updates unasked: app"]),
+        (named | {"AUTOHEAL_CONTAINER_LABEL": "all"}, ["Heals unasked: app, db, redis, wiki", "of updates: db, wiki"]),
+    ):
+        plane = bare.up("--from", "docker", until="FLEET_NOTIFY", **variables)
+        for text in (plane.text, bare.run("doctor", **variables).out):
+            assert all(f"{line}\n" in text for line in lines), text
+        assert plane.ends(signal.SIGTERM) == 0
+
+
+def test_an_unlabelled_container_gets_its_network_back_after_the_repair_of_its_owner(bare, rig):
+    _, [gate] = rig.compose("a", replicas=1, labels={"autoheal": "true"})
+    shared = {"network_mode": f"container:{gate}", "command": ["sleep", "600"], "stop_grace_period": "1s"}
+    _, [behind] = rig.compose("b", replicas=1, probe=False, **shared)
+    assert "Heals unasked: a-web\n" in bare.up("--from", "docker", until="Updates", FLEET_AUTO="heal").text
+    rig.make_unhealthy(gate)
+    eventually(lambda: rig.answers(behind))
+
+
 def test_dependencies_are_observed_and_mistyped_labels_are_named(bare, rig):
     def service(labels=(), **more):
         return {"image": IMAGE, "network_mode": "none", "labels": labels, **more}
@@ -119,7 +147,7 @@ def test_dependencies_are_observed_and_mistyped_labels_are_named(bare, rig):
         "other": service(),
     }
     rig.docker("compose", "-p", "a", "-f", "-", "up", "--detach", stdin=json.dumps({"services": services}))
-    text = " ".join(bare.up("--from", "docker", until="FLEET_NOTIFY", FLEET_AUTO="heal").text.split())
+    text = " ".join(bare.up("--from", "docker", until="Without a health check", FLEET_AUTO="heal").text.split())
     assert names(bare) == {f"a-{name}" for name in services.keys() - {"other"}}
     for part in ("did you mean", "a-yes: label autoheal is not", "Heals unasked: none", "Without a health check"):
         assert part in text

@@ -11,6 +11,7 @@ from fleetwarden.adapters.files.yaml_tree import parse
 from fleetwarden.adapters.notifications.channel import destination
 from fleetwarden.adapters.notifications.shoutrrr import translated
 from fleetwarden.app.config.discover import opt_in_providers
+from fleetwarden.app.config.predecessors import CarriedOver
 from fleetwarden.app.settings import CLIENT_VARIABLES, ENV_FILE, Settings
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.notifications.parser import Target
@@ -35,12 +36,13 @@ def generate(source: str, settings: Settings, environment: Mapping[str, str]) ->
     flags = getattr(provider, "selector_flags", {}).get(source, ())
     if settings.fleet_trust_clone and _TRUST_CLONE not in flags:
         raise Misconfigured(f"FLEET_TRUST_CLONE does not apply to {source}", hint="remove it")
+    carried = CarriedOver(settings, environment)
     urls = {f"notify-{number}": url for number, url in enumerate(notify_urls(settings), 1)}
     targets = "".join(f"  {name}: {{url_file: {name}.url}}\n" for name in urls)
     notify = f"version: 1\n\ntargets:\n{targets}\nroutes:\n  - {{to: [{', '.join(urls)}]}}\n"
     return {
-        "fleet.yml": _registry(source, flags, settings),
-        "policy.yml": _policy(settings, environment.get("TZ", "").removeprefix(":") or "UTC"),
+        "fleet.yml": _registry(source, flags, settings, carried),
+        "policy.yml": _policy(settings, carried, environment.get("TZ", "").removeprefix(":") or "UTC"),
         ENV_FILE: _settings(provider.name, settings, environment),
         **({"notify.yml": notify} if urls else {}),
         **{f"{name}.url": f"{url}\n" for name, url in urls.items()},
@@ -62,29 +64,29 @@ def notify_urls(settings: Settings) -> Iterator[str]:
         yield url
 
 
-def _registry(source: str, flags: Sequence[str], settings: Settings) -> str:
-    opt_in = ", ".join(each for each in (HEAL, UPDATE) if each not in settings.fleet_unlabelled)
+def _registry(source: str, flags: Sequence[str], settings: Settings, carried: CarriedOver) -> str:
+    opt_in = ", ".join(each for each in (HEAL, UPDATE) if each not in carried.unlabelled)
+    follow = f"interval_s: {settings.fleet_update_interval:.12g}" + ", notify_only: true" * carried.notify_only
     lines = [
         f"from: {source}",
         f"opt_in: [{opt_in}]  # these need a label",
-        f"follow: {{track: digest, interval_s: {settings.fleet_update_interval:.12g}}}  # unless a label names a track",
+        f"follow: {{track: digest, {follow}}}  # unless a label names a track",
+        *(f"{key}: {json.dumps(value)}" for key, value in carried.narrowing.items()),
     ]
     lines += [f"{flag}: {str(flag != _TRUST_CLONE or settings.fleet_trust_clone).lower()}" for flag in flags]
     return "version: 1\n\ndiscover:\n  - " + "\n    ".join(lines) + "\n"
 
 
-def _policy(settings: Settings, zone: str) -> str:
+def _policy(settings: Settings, carried: CarriedOver, zone: str) -> str:
     rules = ['{kind: "*_service", target: "*", tier: approval_required, ' + _TWENTY + "}"]
     automatic = 'target: "*", tier: auto_notify'
     if HEAL in settings.fleet_auto:
         rules += [f"{{kind: restart_service, {automatic}, {_TWENTY}}}", f"{{kind: start_service, {automatic}, {_ALL}}}"]
     if UPDATE in settings.fleet_auto:
-        hours = json.dumps({"hours": settings.fleet_update_hours, "zone": zone})
-        window = f",\n     maintenance_window: {hours}" if settings.fleet_update_hours else ""
-        rules += [
-            f"{{kind: deploy_service, source: follow, {automatic}, {_ALL}{window}}}",
-            f"{{kind: rollback_service, {automatic}, {_ALL}}}",
-        ]
+        hours = json.dumps(carried.window | {"zone": zone})
+        window = f",\n     maintenance_window: {hours}" if carried.window else ""
+        rules += [f"{{kind: deploy_service, source: follow, {automatic}, {_ALL}{window}}}"] * (not carried.guards)
+        rules += [f"{{kind: rollback_service, {automatic}, {_ALL}}}"]
     elif settings.fleet_update_hours:
         raise Misconfigured(
             "FLEET_UPDATE_HOURS limits automatic updates", hint="add update to FLEET_AUTO, or remove it"

@@ -21,6 +21,7 @@ from fleetwarden.app.config.scaling_advice import scaling_advice
 from fleetwarden.app.config.selection import SelectedConfiguration
 from fleetwarden.app.diagnostics import sso
 from fleetwarden.app.diagnostics.checks import Finding, Level, examine_store, store_unreachable
+from fleetwarden.app.diagnostics.generated import examine_generated
 from fleetwarden.app.events.playbooks import with_installed
 from fleetwarden.app.offline import configuration_of
 from fleetwarden.app.plugins.substrates import providers
@@ -83,7 +84,9 @@ def examine_here(config_dir: Path | None, environ: Mapping[str, str]) -> LocalEx
         found.append(Finding(check="plane", level="error", told=error.message, hint=error.hint))
     found += [_plane(running), *_store(settings, running)]
     # A running plane reports the errors of its observers itself, from its own environment.
-    substrates = examine_substrates(settings, environ, _selected(settings).current().fleet)
+    substrates = examine_substrates(settings, environ, fleet := _selected(settings).current().fleet)
+    if settings.generated and "FLEET_AUTO" in environ:  # another shell does not have the plane's variables
+        found += examine_generated(settings, environ, fleet)
     found += [each for each in substrates if running is None or each.level == "warning"]
     found += sso.examine_issuers(system_clock(), settings) if running is None else []
     return LocalExamination(found, settings, running)
@@ -104,7 +107,7 @@ def examine_substrates(settings: Settings, environ: Mapping[str, str], fleet: Fl
             problems += provider.diagnose(used, {**environ, **settings.client_variables, "FLEET_ACTUATOR": acting})
     hint = "until this is fixed, nothing acts on the services concerned"
     return [
-        Finding(check="substrate", level="warning", told=str(problem), hint="actions go ahead meanwhile")
+        Finding(check="substrate", level="warning", told=str(problem), hint="nothing else is blocked by this")
         if isinstance(problem, Advice)
         else Finding(check="substrate", level="error", told=problem, hint=hint)
         for problem in problems

@@ -230,6 +230,12 @@ class LabelSettings(BaseModel):
         alias="FLEET_UPDATE_INTERVAL",
         description="With `up --from`: the time between polls of a registry.",
     )
+    fleet_update_only: str = Field(
+        default="",
+        alias="FLEET_UPDATE_ONLY",
+        description="With `up --from`: the names of the containers to update, with commas. Those need no label, "
+        "and any other needs `fleetwarden.follow`.",
+    )
     fleet_update_hours: str = Field(
         default="",
         alias="FLEET_UPDATE_HOURS",

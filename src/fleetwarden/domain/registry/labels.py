@@ -16,7 +16,16 @@ from fleetwarden.domain.parsing.nodes import Node
 from fleetwarden.domain.parsing.values import close
 from fleetwarden.domain.records import Record
 
-__all__ = ["HEAL", "OF_SERVICE", "UPDATE", "LabelRequests", "ParseYaml", "settings_among", "settings_from"]
+__all__ = [
+    "HEAL",
+    "OF_SERVICE",
+    "UPDATE",
+    "LabelRequests",
+    "ParseYaml",
+    "name_patterns",
+    "settings_among",
+    "settings_from",
+]
 
 HEAL, UPDATE = "heal", "update"  # what a selector's `opt_in` can leave to labels
 
@@ -38,6 +47,11 @@ class LabelRequests(Record, omit_defaults=True):
     unhonoured: Mapping[str, str] = {}  # by label: why, or its substitute
     guards: tuple[str, ...] = ()  # those of them that may guard an update
     hook: str = ""  # the label of a command that runs only where hooks are allowed
+
+
+def name_patterns(text: str) -> list[re.Pattern[str]]:
+    """Names or regular expressions, with commas or spaces between them. Raises re.error."""
+    return [re.compile(each.strip("\"'").removeprefix("/")) for each in re.split(r"[,\s]+", text) if each]
 
 
 def settings_among(labels: Mapping[str, str], reserved: frozenset[str]) -> dict[str, str]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
 import msgspec
@@ -14,19 +15,29 @@ from fleetwarden.domain.parsing.values import text, word
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.registry.caution import cautious_follow, cautious_watch, overruled
 from fleetwarden.domain.registry.contract import contract_of
-from fleetwarden.domain.registry.labels import HEAL, OF_SERVICE, UPDATE, LabelRequests, ParseYaml, settings_from
+from fleetwarden.domain.registry.labels import (
+    HEAL,
+    OF_SERVICE,
+    UPDATE,
+    LabelRequests,
+    ParseYaml,
+    name_patterns,
+    settings_from,
+)
 from fleetwarden.domain.registry.service import Entry, Group, build_service, read_entry
 from fleetwarden.domain.registry.substrates import SubstrateParser
 from fleetwarden.domain.specs.follow import Track, is_off, read_follow
 from fleetwarden.domain.specs.watch import read_watch
 
-__all__ = ["LABELS", "OPT_IN", "REQUESTS", "Selected", "read_selectors", "with_selected"]
+__all__ = ["LABELS", "NARROWING", "OPT_IN", "REQUESTS", "Selected", "read_selectors", "with_selected"]
 
 LABELS = "labels"  # in the entry of a workload: the settings among its labels, as text
 REQUESTS = "requests"  # in the same: its `LabelRequests`
 OPT_IN = "opt_in"
 NAMED_MAX = 10  # services in one warning
-_OPTIONS = ("selector", "endpoint", "context", "namespace")
+_NAMES = ("update_only", "update_except")
+NARROWING = ("heal_label", "update_scope", *_NAMES)  # of what `opt_in` chooses
+_OPTIONS = ("selector", "endpoint", "context", "namespace", *NARROWING)
 _INHERITED = ("group", "mode", "owner")
 _BLOCKS = {"follow": read_follow, "watch": read_watch}
 _EXPECTED = "discover: expected a list such as [{from: docker, selector: autoheal=true}]"
@@ -67,6 +78,7 @@ def read_selectors(
         options = {key: text(own, key, keys[key]) or "" for key in ("prefix", *_OPTIONS) if key in keys}
         entry = Entry(options.pop("prefix", ""), item, {key: keys[key] for key in _INHERITED if key in keys}, own)
         settings = _settings(own, keys, source, flags)
+        _check_narrowing(own, keys, options)
         if OPT_IN in keys:
             options[OPT_IN] = _opt_in(own, keys[OPT_IN], source, parsers)
             settings = {"follow": Track.DIGEST.value, **settings}
@@ -78,6 +90,16 @@ def read_selectors(
             )
         found.problems += own.problems
     return tuple(selectors)
+
+
+def _check_narrowing(findings: Findings, keys: Mapping[str, Node], options: Mapping[str, str]) -> None:
+    for key in filter(keys.__contains__, NARROWING):
+        if OPT_IN not in keys:
+            findings.problem(keys[key], f"{key} applies only with {OPT_IN}; add {OPT_IN}: [{HEAL}, {UPDATE}] or []")
+        try:
+            name_patterns(options[key] * (key in _NAMES))
+        except re.error as error:
+            findings.problem(keys[key], f"invalid {key}: {error}; expected names or regular expressions, with commas")
 
 
 def _opt_in(findings: Findings, node: Node, source: str | None, parsers: Mapping[str, SubstrateParser]) -> str:

@@ -26,6 +26,7 @@ def selected(watchtower, selector="selector: a, follow: digest", own=None, other
     [
         ("no-pull", "True"),
         ("lifecycle.post-update", "/migrate.sh"),
+        ("lifecycle.pre-check", "/dump.sh"),
         ("stop-signal", "SIGHUP"),
         ("monitor_only", "true"),
         ("monitor-only", "yes"),
@@ -38,7 +39,7 @@ def test_a_label_that_may_guard_an_update_holds_it(label, value):
     assert f"web: label {WATCHTOWER}{label} is not honoured, and holds its updates" in warnings
 
 
-@pytest.mark.parametrize("label", ["depends-on", "scope", "lifecycle.pre-check"])
+@pytest.mark.parametrize("label", ["depends-on", "scope", "lifecycle.post-check"])
 def test_another_label_without_effect_is_only_named(label):
     web, warnings = selected({label: "db"})
     assert (web.follow.held, f"{label} is not honoured:" in warnings) == ("", True)
@@ -103,3 +104,15 @@ def test_a_request_that_the_selector_does_not_meet_is_named(watchtower, other, s
 )
 def test_which_containers_are_healed(labels, opt_in, healed):
     assert heals(labels, opt_in) == healed
+
+
+@pytest.mark.parametrize(
+    ("keys", "problem"),
+    [
+        ("selector: a, update_scope: b", "only with opt_in"),
+        ("opt_in: [], update_except: '*db'", "invalid update_except"),
+    ],
+)
+def test_a_selector_that_cannot_narrow_its_updates_is_rejected(keys, problem):
+    fleet = read(f"discover: [{{from: docker, {keys}}}]")
+    assert (fleet.selectors, problem in str(fleet.problems)) == ((), True)

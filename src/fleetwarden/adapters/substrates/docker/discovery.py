@@ -13,7 +13,13 @@ from time import monotonic
 from fleetwarden.adapters.substrates.docker import labels
 from fleetwarden.adapters.substrates.docker.client.engine import Engine, EngineError, Json
 from fleetwarden.adapters.substrates.docker.client.own_container import own_container_id
-from fleetwarden.adapters.substrates.docker.label_requests import WATCHTOWER, as_boolean, heals, requests_of
+from fleetwarden.adapters.substrates.docker.label_requests import (
+    WATCHTOWER,
+    as_boolean,
+    as_selected,
+    heals,
+    requests_of,
+)
 from fleetwarden.adapters.substrates.docker.spec import LOCAL, DockerSpec, endpoint_problem
 from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.adapters.substrates.docker.workloads.followers import owner_among
@@ -23,7 +29,7 @@ from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.identifiers import SECOND, Micros, digest, name_problem
 from fleetwarden.domain.reconciliation.dependencies import DEPENDENCIES_MAX, refuse_cycles
 from fleetwarden.domain.registry.labels import LabelRequests, settings_among
-from fleetwarden.domain.registry.selectors import OPT_IN
+from fleetwarden.domain.registry.selectors import NARROWING, OPT_IN
 from fleetwarden.ports.substrates import Discovery
 
 __all__ = ["discover"]
@@ -36,7 +42,7 @@ _Candidate = tuple[DockerSpec, Mapping[str, str], str]  # with its labels, and t
 
 
 def discover(source: str, environment: Mapping[str, str], options: Mapping[str, str]) -> Discovery:
-    if unknown := sorted(options.keys() - {"endpoint", "selector", OPT_IN}):
+    if unknown := sorted(options.keys() - {"endpoint", "selector", OPT_IN, *NARROWING}):
         raise Misconfigured(f"{unknown[0]} does not apply to {source}; expected endpoint or selector")
     terms = [term.strip() for term in options["selector"].split(",")] if "selector" in options else []
     if not all(map(_TERM.fullmatch, terms)):
@@ -52,11 +58,11 @@ def discover(source: str, environment: Mapping[str, str], options: Mapping[str, 
         candidates = list(_swarm(services) if source == "swarm" else _containers(listed, stopped_too=repeated))
         matching = [each for each in candidates if all(_matches(term, each[1]) for term in terms)]
         settings = _settings(engine, listed, matching)
-        newest = {spec: found for spec, found, reason in reversed(matching) if not reason}
+        newest = _newest_labels(matching, listed, options)
         required = [term.partition("=")[0] for term in terms if "!=" not in term]
         requests = {spec: requests_of(found, opt_in, required) for spec, found in newest.items()}
         chosen, unlabelled = _opted_in(newest, requests, settings, opt_in)
-        behind = set() if opt_in is None else (_needed_by(listed, chosen) & newest.keys()) - chosen
+        behind = set() if opt_in is None else (_related(listed, chosen) & newest.keys()) - chosen
         chosen, dormant = chosen | behind, _dormant(engine, listed, unlabelled | behind)
         ended = _ended(engine, listed, patient=repeated)
         origin = _origin(engine) if source == "docker" and endpoint.startswith((LOCAL, "unix:")) else ""
@@ -93,6 +99,18 @@ def discover(source: str, environment: Mapping[str, str], options: Mapping[str, 
     )
 
 
+def _newest_labels(
+    matching: Sequence[_Candidate], listed: Sequence[Listed], options: Mapping[str, str]
+) -> dict[DockerSpec, Mapping[str, str]]:
+    newest = {spec: found for spec, found, reason in reversed(matching) if not reason}
+    if options.keys().isdisjoint(NARROWING):
+        return newest
+    names: dict[DockerSpec, list[str]] = {}
+    for entry in listed:
+        names.setdefault(entry.spec, []).append(labels.replica_name(entry.name))
+    return {spec: as_selected(found, names.get(spec, [spec.swarm]), options) for spec, found in newest.items()}
+
+
 def _opted_in(
     found: Mapping[DockerSpec, Mapping[str, str]],
     requests: Mapping[DockerSpec, LabelRequests],
@@ -112,9 +130,16 @@ def _opted_in(
     return labelled | unlabelled, unlabelled
 
 
+def _related(listed: Sequence[Listed], specs: Collection[DockerSpec]) -> set[DockerSpec]:
+    """Their dependencies, and the workloads in their network namespaces, which lose their network at a restart."""
+    owners = ((each, owner_among(listed, each.network_owner)) for each in listed if each.network_owner)
+    sharers = {each.spec for each, owner in owners if owner is not None and owner.spec in specs}
+    return _needed_by(listed, {*specs, *sharers})
+
+
 def _needed_by(listed: Sequence[Listed], specs: Collection[DockerSpec]) -> set[DockerSpec]:
     """Their dependencies, also indirect ones. Unless those are observed, their outage would count against a release."""
-    needs = [(labels.specs_of(each.name, each.labels or {})[-1], _declared_by(each, listed)) for each in listed]
+    needs = [(each.spec, _declared_by(each, listed)) for each in listed]
     found = set(specs)
     while more := {each for spec, declared in needs if spec in found for each in declared} - found:
         found |= more
@@ -125,13 +150,13 @@ def _declared_by(entry: Listed, listed: Sequence[Listed]) -> dict[DockerSpec, st
     """Its dependencies, with their conditions."""
     declared = labels.dependencies(entry.labels or {})
     if entry.network_owner and (owner := owner_among(listed, entry.network_owner)):
-        declared.setdefault(labels.specs_of(owner.name, owner.labels or {})[-1], "")
+        declared.setdefault(owner.spec, "")
     return declared
 
 
 def _dormant(engine: Engine, listed: Sequence[Listed], specs: Collection[DockerSpec]) -> set[DockerSpec]:
     """Those that do not run, and plain containers with neither a restart policy nor a health check, such as a shell."""
-    alive = [(labels.specs_of(each.name, each.labels or {})[-1], each) for each in listed if each.state in _ALIVE]
+    alive = [(each.spec, each) for each in listed if each.state in _ALIVE]
     lasting = {
         spec
         for spec, each in alive
@@ -162,7 +187,7 @@ def _inspected(lookup: _Lookup) -> Container | None:
 def _images(listed: Sequence[Listed], services: Sequence[Json]) -> Iterator[tuple[DockerSpec, str]]:
     for entry in listed:
         if entry.state == "running" and entry.image != entry.image_id:  # it is listed by id once its tag has moved
-            yield labels.specs_of(entry.name, entry.labels or {})[-1], entry.image
+            yield entry.spec, entry.image
     for service in (SwarmService(body, ()) for body in services):
         yield DockerSpec(swarm=service.spec["Name"]), service.version(service.image)
 
@@ -172,7 +197,7 @@ def _settings(
 ) -> dict[DockerSpec, dict[str, str]]:
     """Those of each workload's newest container. A label that it has from its image was not set by the user."""
     newest = {spec: settings_among(own, labels.RESERVED) for spec, own, reason in reversed(found) if not reason}
-    images = {labels.specs_of(entry.name, entry.labels or {})[-1]: entry.image_id for entry in reversed(listed)}
+    images = {entry.spec: entry.image_id for entry in reversed(listed)}
     inherited: dict[str, dict[str, str]] = {"": {}}
     for image in {images.get(spec, "") for spec, own in newest.items() if own} - {""}:
         try:
@@ -193,14 +218,14 @@ def _has_container_labels(spec: Json) -> bool:
 
 def _unchecked(entry: Listed) -> DockerSpec | None:
     running = entry.state == "running" and "health" not in entry.status
-    return labels.specs_of(entry.name, entry.labels or {})[-1] if running else None
+    return entry.spec if running else None
 
 
 def _dependencies(
     listed: Sequence[Listed], names: Mapping[DockerSpec, str], ended: Collection[str]
 ) -> dict[str, list[str]]:
     """Compose's `depends_on` and shared networks, among the named workloads. Those that end are omitted."""
-    specs = [(labels.specs_of(entry.name, entry.labels or {})[-1], entry) for entry in listed]
+    specs = [(entry.spec, entry) for entry in listed]
     lasting = {spec for spec, entry in specs if entry.id not in ended} - jobs_among(listed)
     needs: dict[str, list[str]] = {}
     for spec, entry in specs:
@@ -222,7 +247,7 @@ def _ended(engine: Engine, listed: Sequence[Listed], *, patient: bool) -> set[st
     return {
         each.id
         for each in exited
-        if labels.specs_of(each.name, each.labels or {})[-1] in needed and not (patient and _JUST_NOW in each.status)
+        if each.spec in needed and not (patient and _JUST_NOW in each.status)
         if (found := _inspected(_Lookup(each.id, each.state, engine))) is None
         or not (found.has_volume and _has_served(found))
     }

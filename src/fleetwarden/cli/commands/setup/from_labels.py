@@ -13,20 +13,16 @@ from typing import TYPE_CHECKING
 from fleetwarden.cli.context import Call
 from fleetwarden.domain.errors import FleetError, Misconfigured
 from fleetwarden.domain.identifiers import digest
-from fleetwarden.domain.registry.labels import HEAL, UPDATE
 
 if TYPE_CHECKING:
     from fleetwarden.app.bootstrap import Plane
-    from fleetwarden.app.settings import Settings
-    from fleetwarden.domain.fleet import Fleet
 
 __all__ = ["prepare", "report"]
 
-NAMED_MAX, NOTES_MAX = 30, 10
+NOTES_MAX = 10
 _PATHS = ("FLEET_REGISTRY_PATH", "ACTION_POLICY_PATH")
 _HEADER = "# Regenerated at each start. For files that you can edit: fleetwarden init --from SOURCE --by-label\n"
 _TESTED, TESTED_MAX = "notify.tested", 64  # in the data folder: the digests of URLs
-WATCHTOWER_LOGINS = Path("/config.json")
 
 
 def prepare(call: Call, source: str) -> None:
@@ -68,39 +64,19 @@ def prepare(call: Call, source: str) -> None:
 def report(call: Call, plane: Plane) -> None:
     """It resolves Compose files, which may take a while."""
     from fleetwarden.app.config.discover import discover
-    from fleetwarden.app.config.predecessors import leftover_variables
     from fleetwarden.app.diagnostics.doctor import examine_substrates
+    from fleetwarden.app.diagnostics.generated import examine_generated
 
     settings, fleet = plane.settings, plane.configuration.current().fleet
-    for line in _managed(settings, fleet):
-        call.progress(line)
+    for finding in examine_generated(settings, os.environ, fleet):
+        fine = finding.level == "ok"
+        call.progress(finding.told if fine else f"! {finding.told}", tone="" if fine else "warn")
     with suppress(FleetError):  # the warnings above have it
         for source, options in (each.query for each in fleet.selectors):
             for note in discover(source, os.environ, **dict(options)).found.notes[-NOTES_MAX:]:
                 call.progress(note)
-    warnings = [*_unset(settings), *_unreached(plane), *leftover_variables(os.environ)]
-    for warning in (*warnings, *(each.told for each in examine_substrates(settings, os.environ, fleet))):
+    for warning in (*_unreached(plane), *(each.told for each in examine_substrates(settings, os.environ, fleet))):
         call.progress(f"! {warning}", tone="warn")
-
-
-def _managed(settings: Settings, fleet: Fleet) -> Iterator[str]:
-    services = sorted(fleet.services.items())
-    followed = [(name, each.follow) for name, each in services if each.follow]
-    groups = {
-        HEAL: [name for name, each in services if getattr(each.spec, "heal", False)],
-        UPDATE: [name for name, follow in followed if not (follow.notify_only or follow.held)],
-    }
-    labels = {HEAL: "fleetwarden.heal=true", UPDATE: "fleetwarden.follow=digest"}
-    for kind, names in groups.items():
-        how = "unasked" if kind in settings.fleet_auto else f"after an approval, since FLEET_AUTO lacks {kind}"
-        none = f"none yet; label a container {labels[kind]}, or add {kind} to FLEET_UNLABELLED"
-        yield f"{kind.title()}s {how}: {_listed(names) or none}"
-    if notified := [name for name, follow in followed if follow.notify_only]:
-        yield f"Only notifies of updates: {_listed(notified)}"
-
-
-def _listed(names: list[str]) -> str:
-    return ", ".join(names[:NAMED_MAX]) + f" and {len(names) - NAMED_MAX} more" * (len(names) > NAMED_MAX)
 
 
 def _unreached(plane: Plane) -> Iterator[str]:
@@ -120,13 +96,3 @@ def _unreached(plane: Plane) -> Iterator[str]:
             error = failure.message
         if error:
             yield f"nobody is notified through FLEET_NOTIFY: {error}; reach a container by its published port"
-
-
-def _unset(settings: Settings) -> Iterator[str]:
-    if settings.fleet_notify is None:
-        yield "nobody is notified of an outage or an approval: set FLEET_NOTIFY"
-    elif settings.fleet_public_url is None:
-        yield "messages have no link to the console: set FLEET_PUBLIC_URL"
-    used = Path(os.environ.get("DOCKER_CONFIG") or "~/.docker", "config.json")
-    if WATCHTOWER_LOGINS.is_file() and used != WATCHTOWER_LOGINS:
-        yield f"the logins in {WATCHTOWER_LOGINS} are not used: mount that file at {used}"

@@ -36,8 +36,8 @@ def resolve(environment: Mapping[str, str], endpoint: str, tls: str) -> Connecti
     if context not in ("", DEFAULT_CONTEXT):
         return _of_context(config.parent / "contexts", context)
     folder, verify = environment.get("DOCKER_CERT_PATH"), bool(environment.get("DOCKER_TLS_VERIFY"))
-    if folder or verify:
-        return _with_folder(host or DEFAULT_ADDRESS, Path(folder or config.parent), verify=verify)
+    if (folder or verify) and host and not host.startswith("unix:"):
+        return _with_folder(host, Path(folder or config.parent), verify=verify)
     return Connection(address=host or DEFAULT_ADDRESS, context=context)
 
 

@@ -54,6 +54,15 @@ class Listed(msgspec.Struct, rename="pascal"):
         return next((name[1:] for name in self.names or () if name.count("/") == 1), self.id)
 
     @property
+    def spec(self) -> DockerSpec:
+        """That of its workload."""
+        return labels.specs_of(self.name, self.labels or {})[-1]
+
+    @property
+    def linked_from(self) -> list[str]:
+        return [name.split("/")[1] for name in self.names or () if name.count("/") == 2]
+
+    @property
     def addresses(self) -> set[str]:
         networks = self.network_settings.networks if self.network_settings else None
         return {network.address for network in (networks or {}).values()}
@@ -96,18 +105,23 @@ class Inventory:
         self._caching = False
         # Invalidation drops the inner dict, so an inspection that raced with an event is stored where nobody reads.
         self._cache: dict[str, dict[str, tuple[object, Container]]] = {}
-        self._host_configs: dict[str, _HostConfig] = {}  # by id, where the list omits them; they never change
+        self._omitted: dict[str, tuple[_HostConfig, bool]] = {}  # by id; they never change
 
     def list(self) -> list[Listed]:
+        """Newest first."""
         listed, inspected = _LIST.decode(self._engine.read("/containers/json", all=1)), {}
         for entry in (entry for entry in listed if entry.host_config is None):
-            entry.host_config = inspected[entry.id] = self._host_configs.get(entry.id) or self._host_config(entry.id)
-        self._host_configs = inspected
-        return listed
+            inspected[entry.id] = self._omitted.get(entry.id) or self._omitted_by_podman(entry.id)
+            entry.host_config, checked = inspected[entry.id]
+            entry.status += " (health check)" * (checked and entry.state == "running")
+        self._omitted = inspected
+        return listed[::-1] if self._engine.is_podman else listed
 
-    def _host_config(self, container_id: str) -> _HostConfig:
+    def _omitted_by_podman(self, container_id: str) -> tuple[_HostConfig, bool]:
+        """Its network mode, and whether it has a health check."""
         body = self._engine.find(f"/containers/{container_id}/json") or {}
-        return msgspec.convert(body.get("HostConfig", {}), _HostConfig)
+        test = (body.get("Config", {}).get("Healthcheck") or {}).get("Test")
+        return msgspec.convert(body.get("HostConfig", {}), _HostConfig), test not in (None, [], ["NONE"])
 
     def inspect(self, container_id: str) -> Container | None:
         """A fresh inspection, or None if the container has been removed."""

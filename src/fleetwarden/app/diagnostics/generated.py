@@ -1,0 +1,68 @@
+"""What a plane without files manages, and what its variables leave out: for its first log lines and `doctor`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+
+from fleetwarden.app.config.predecessors import CarriedOver
+from fleetwarden.app.diagnostics.checks import Finding
+from fleetwarden.app.settings import Settings
+from fleetwarden.domain.fleet import Fleet
+from fleetwarden.domain.registry.labels import HEAL, UPDATE
+
+__all__ = ["examine_generated"]
+
+NAMED_MAX = 30
+WATCHTOWER_LOGINS = Path("/config.json")
+
+
+def examine_generated(settings: Settings, environment: Mapping[str, str], fleet: Fleet) -> list[Finding]:
+    carried = CarriedOver(settings, environment)
+    warnings = [
+        *["no container is managed"] * (not fleet.services),
+        *_unset(settings, environment),
+        *carried.warnings(),
+    ]
+    return [
+        *(Finding(check="managed", level="ok", told=line) for line in _managed(settings, carried, fleet)),
+        *(Finding(check="managed", level="warning", told=warning) for warning in warnings),
+    ]
+
+
+def _managed(settings: Settings, carried: CarriedOver, fleet: Fleet) -> Iterator[str]:
+    services = sorted(fleet.services.items())
+    followed = [(name, each.follow) for name, each in services if each.follow]
+    groups = {
+        HEAL: [name for name, each in services if getattr(each.spec, "heal", False)],
+        UPDATE: [name for name, follow in followed if not (follow.notify_only or follow.held)],
+    }
+    labels = {HEAL: "fleetwarden.heal=true", UPDATE: "fleetwarden.follow=digest"}
+    for kind, names in groups.items():
+        none = f"none yet; label a container {labels[kind]}, or add {kind} to FLEET_UNLABELLED"
+        yield f"{kind.title()}s {_how(kind, settings, carried)}: {_listed(names) or none}"
+    if notified := [name for name, follow in followed if follow.notify_only]:
+        yield f"Only notifies of updates: {_listed(notified)}"
+
+
+def _how(kind: str, settings: Settings, carried: CarriedOver) -> str:
+    if kind not in settings.fleet_auto:
+        return f"after an approval, since FLEET_AUTO lacks {kind}"
+    if kind == UPDATE and carried.guards:
+        return f"after an approval, since {carried.guards[0]} is set"
+    window = carried.window if kind == UPDATE else {}
+    return f"unasked ({' '.join([*window.get('days', ()), window['hours']])})" if window else "unasked"
+
+
+def _listed(names: list[str]) -> str:
+    return ", ".join(names[:NAMED_MAX]) + f" and {len(names) - NAMED_MAX} more" * (len(names) > NAMED_MAX)
+
+
+def _unset(settings: Settings, environment: Mapping[str, str]) -> Iterator[str]:
+    if settings.fleet_notify is None:
+        yield "nobody is notified of an outage or an approval: set FLEET_NOTIFY"
+    elif settings.fleet_public_url is None:
+        yield "messages have no link to the console: set FLEET_PUBLIC_URL"
+    used = Path(environment.get("DOCKER_CONFIG") or "~/.docker", "config.json")
+    if WATCHTOWER_LOGINS.is_file() and used != WATCHTOWER_LOGINS:
+        yield f"the logins in {WATCHTOWER_LOGINS} are not used: mount that file at {used}"
