@@ -62,7 +62,6 @@ def pytest_collection_modifyitems(config, items):
     tiers = {chosen} if chosen else {"fast", "integration", *(["deep"] if DEPTH == "full" else [])}
     engine = config.getoption("--engine", None)
     selected = {item for item in items if tier_of(item) in tiers and engine in (None, engine_of(item))}
-    selected -= {item for item in selected if on_podman(item) and not item.get_closest_marker("podman")}
     number, count = map(int, config.getoption("--shard", "1/1").split("/"))
     selected = set([item for item in items if item in selected][number - 1 :: count])
     config.hook.pytest_deselected(items=[item for item in items if item not in selected])
@@ -93,6 +92,12 @@ def postgresql() -> Iterator[Cluster]:
 
     with cluster() as running:
         yield running
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _mountable_temporary_folders(tmp_path_factory):
+    """Podman's rig has a root file system of its own."""
+    os.environ["RIG_SHARE"] = str(tmp_path_factory.getbasetemp())
 
 
 @pytest.fixture(scope="session")

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import subprocess
 import sys
 import tempfile
@@ -9,6 +10,8 @@ import uuid
 from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple
+
+import pytest
 
 from tests.acceptance.cli.world import eventually
 
@@ -51,6 +54,12 @@ IMAGE, NEXT_IMAGE = "localhost/busybox:1", "localhost/busybox:2"
 # /tmp/broken survives a restart.
 PROBE = "test ! -e /tmp/broken && timeout 20 wget -qO- http://127.0.0.1:8080/"
 
+_NOT_IN_PODMAN = {"Swarm": r"docker (service|stack|swarm|node|secret|config) ", "daemon to stop": "^stop-engine"}
+
+
+def not_on_podman(reason):
+    return pytest.mark.skipif(PODMAN, reason=f"Podman {reason}")
+
 
 def code_blocks(page):
     """The indented blocks of a Markdown page, as lists of lines."""
@@ -65,6 +74,9 @@ class Rig:
         self.client = {"DOCKER_CONFIG": f"{folder}/state/client"}  # where the docker CLI finds Compose
 
     def script(self, verb, *words, stdin="", script=SCRIPT):
+        for feature, pattern in _NOT_IN_PODMAN.items():
+            if PODMAN and re.search(pattern, " ".join(map(str, (verb, *words)))):
+                pytest.skip(f"Podman has no {feature}")
         settings = {f"RIG_{name.upper()}": value for name, value in CONFIGURATION._asdict().items()}
         env = {**os.environ, "RIG_TOOLS": TOOLS, **settings}
         command = [script, verb, self.folder, *words]

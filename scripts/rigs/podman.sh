@@ -80,7 +80,7 @@ up() {
   put etc/systemd/system/sockets.target.d/rig.conf '[Unit]' 'Wants=podman.socket'
   # Its containers keep within the caller's limits.
   put etc/containers/containers.conf '[containers]' 'pids_limit = 0' 'default_ulimits = ["nofile=1024:1024", "nproc=4096:4096"]'
-  put etc/containers/registries.conf.d/rig.conf '[[registry]]' 'location = "127.0.0.1"' 'insecure = true'
+  put etc/containers/registries.conf.d/rig.conf '[[registry]]' 'location = "127.0.0.1"' 'insecure = true' '[[registry]]' 'location = "localhost"' 'insecure = true'
   boot
   ln -s sockets/engine.sock "$S/docker.sock"; ln -s /usr/bin/docker "$S/bin/"; ln -s "$plugin" "$S/client/cli-plugins/"
   cat >"$D/env" <<END

@@ -15,7 +15,7 @@ from tests.acceptance.containers.test_updates import (
     registry,  # noqa: F401 (a fixture)
 )
 from tests.acceptance.storm.senders import receiver
-from tests.docker_rig import IMAGE
+from tests.docker_rig import CONFIGURATION, IMAGE
 from tests.registries import SERVES
 from tests.trial.waiting import wait_for
 
@@ -251,6 +251,7 @@ def test_an_override_file_names_the_image_of_the_job_too(world, shop, tmp_path):
 
 
 @pytest.mark.deep
+@pytest.mark.skipif(CONFIGURATION.compose.startswith("2"), reason="Compose 2 has no pre_start")
 def test_a_pre_start_hook_runs_from_the_new_image_with_the_services_volumes_and_variables(world, rig, shop):
     hook = {"command": ["sh", "-c", "echo $$WHAT $$VERSION >>/data/log"]}
     shop.up(job=False, pre_start=[hook], environment={"WHAT": "hook"})

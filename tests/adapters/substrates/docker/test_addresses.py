@@ -6,7 +6,7 @@ import pytest
 
 from fleetwarden.domain.actions import Kind
 from tests.acceptance.cli.world import eventually
-from tests.docker_rig import IMAGE, NEXT_IMAGE, PROBE
+from tests.docker_rig import IMAGE, NEXT_IMAGE, PROBE, not_on_podman
 
 pytestmark = pytest.mark.needs("docker")
 WEB, MOVED = "shop-web-1", "shop-proxy-1 may have cached the old one"
@@ -38,6 +38,7 @@ def attachments(rig, name=WEB):
     return {name: (each["IPAddress"], each["IPAMConfig"] or None) for name, each in networks.items()}
 
 
+@not_on_podman("assigns addresses in turn")
 def test_a_deploy_keeps_the_address(bench, rig):
     service, _ = shop(bench, rig)
     before = attachments(rig)
@@ -47,6 +48,7 @@ def test_a_deploy_keeps_the_address(bench, rig):
 
 
 @pytest.mark.deep
+@not_on_podman("assigns addresses in turn")
 def test_a_revert_and_a_rollback_keep_the_addresses_and_the_revision_and_fix_none(bench, rig):
     service, compose = shop(bench, rig, networks=("front", "back"))
     before, [stable] = attachments(rig), bench.see(service).instances
@@ -65,6 +67,7 @@ def test_a_revert_and_a_rollback_keep_the_addresses_and_the_revision_and_fix_non
 
 
 @pytest.mark.deep
+@not_on_podman("assigns addresses in turn")
 def test_replicas_keep_their_addresses_when_they_get_their_aliases(bench, rig):
     service, _ = shop(bench, rig, scale=2, healthcheck={"test": PROBE, "interval": "500ms"})
     before = [attachments(rig, name) for name in (WEB, "shop-web-2")]
@@ -73,6 +76,7 @@ def test_replicas_keep_their_addresses_when_they_get_their_aliases(bench, rig):
 
 
 @pytest.mark.deep
+@not_on_podman("assigns addresses in turn")
 def test_an_image_without_sleep_keeps_its_address_with_that_of_a_neighbour(bench, rig):
     service, _ = shop(bench, rig)
     before, image = attachments(rig), rig.build("localhost/minimal:1", "RUN rm /bin/sleep")

@@ -2,17 +2,19 @@
 
 import json
 import os
+import re
 from collections import Counter
 
 import pytest
 from msgspec.structs import replace
 
-from fleetwarden.domain.actions import Kind, Revision
+from fleetwarden.adapters.substrates.docker.compose import compose_files
+from fleetwarden.domain.actions import Evidence, Kind, Revision, Source
 from fleetwarden.domain.fleet import ServiceStatus
 from tests.acceptance.cli.world import eventually
 from tests.adapters.substrates.docker.test_containers import succeeds
 from tests.adapters.substrates.docker.test_revisions import act
-from tests.docker_rig import IMAGE, NEXT_IMAGE, PROBE
+from tests.docker_rig import IMAGE, NEXT_IMAGE, PODMAN, PROBE, not_on_podman
 from tests.trial.waiting import wait_for
 
 pytestmark = pytest.mark.needs("docker")
@@ -85,7 +87,39 @@ def test_only_the_declared_fields_of_a_health_check_are_kept(bench, rig, tmp_pat
     up(rig, tmp_path, {"image": old, "healthcheck": {"interval": "1s"}})
     succeeds(bench.act(Kind.DEPLOY, bench.service(), version=new))
     found = json.loads(rig.docker("inspect", "--format={{json .Config.Healthcheck}}", "web-web-1"))
-    assert found == {"Test": ["CMD-SHELL", "echo 2"], "Interval": 10**9, "Retries": 2}
+    timing = {"Interval": 2 * 10**9, "Timeout": 30 * 10**9} if PODMAN else {"Interval": 10**9}  # it merges no fields
+    assert found == {"Test": ["CMD-SHELL", "echo 2"], "Retries": 2, **timing}
+
+
+def test_an_update_that_was_planned_before_compose_answered_is_not_proposed(bench, rig, tmp_path, monkeypatch):
+    up(rig, tmp_path, {})
+    with monkeypatch.context() as slow:
+        slow.setattr(compose_files.ComposeFiles, "declared", lambda *_: compose_files._PENDING)
+        early = bench.see(service := bench.service()).unconfirmed
+    eventually(lambda: bench.see(service).unconfirmed == "")  # as by a pass of the reconciler
+    request = replace(bench.call(Kind.DEPLOY, service, version=NEXT_IMAGE).request, source=Source.FOLLOW)
+    assert bench.actuator.refusal(request, service) is None
+    stale = replace(request, evidence=Evidence(facts={"unconfirmed": early}))
+    assert bench.actuator.refusal(stale, service).startswith("not_ready")
+
+
+def test_a_fixed_address_survives_a_deploy_and_a_rollback(bench, rig, tmp_path):
+    web = {"network_mode": None, "networks": {"lan": {"ipv4_address": "10.98.0.77"}}}
+    up(rig, tmp_path, web, networks={"lan": {"ipam": {"config": [{"subnet": "10.98.0.0/24"}]}}})
+    for kind, version in ((Kind.DEPLOY, NEXT_IMAGE), (Kind.ROLLBACK, IMAGE)):
+        succeeds(act(bench, kind, bench.service(), version=version))
+        assert rig.inspect(".NetworkSettings.Networks.web_lan.IPAddress", "web-web-1") == ["10.98.0.77"]
+
+
+def test_a_plane_in_a_container_resolves_the_home_folder_of_the_host(bench, rig, tmp_path, monkeypatch):
+    monkeypatch.setattr(compose_files, "own_container_id", lambda: "a" * 64)
+    monkeypatch.setattr(compose_files, "_HOME", re.compile(f"{tmp_path}/home/[^/]+"))
+    (tmp_path / "home/ann/data").mkdir(parents=True)
+    with monkeypatch.context() as user:
+        user.setenv("HOME", f"{tmp_path}/home/ann")
+        up(rig, tmp_path, {"volumes": ["~/data:/a", "${HOME}/data:/b"], **HOOKED})
+    succeeds(bench.act(Kind.DEPLOY, bench.service(), version=NEXT_IMAGE))
+    assert read(rig, "web-web-1", "/tmp/hooked") == ["2"]
 
 
 @pytest.mark.deep
@@ -193,6 +227,7 @@ def test_a_migration_that_was_pruned_is_found_in_the_files_or_else_in_the_labels
 
 
 @pytest.mark.deep
+@not_on_podman("does not show which volumes an image has added")
 def test_a_rollback_leaves_out_only_the_volume_that_the_release_added(bench, rig, tmp_path):
     old, new = rig.build("localhost/data:1", "VOLUME /kept"), rig.build("localhost/data:2", "VOLUME /added")
     up(rig, tmp_path, {"image": old})

@@ -11,7 +11,7 @@ from fleetwarden.domain.reconciliation.planner import converge
 from fleetwarden.domain.rollouts.versions import not_up
 from tests.acceptance.cli.world import eventually
 from tests.adapters.substrates.docker.benches import container
-from tests.docker_rig import IMAGE, NEXT_IMAGE
+from tests.docker_rig import IMAGE, NEXT_IMAGE, PODMAN, not_on_podman
 
 pytestmark = pytest.mark.needs("docker")
 HEALTHY = {"test": "true", "interval": "300ms"}
@@ -41,7 +41,8 @@ def test_a_recreate_keeps_volumes_networks_and_settings_but_not_the_defaults_of_
     volumes, hostname = rig.volumes(), rig.inspect(".Config.Hostname", "web-web-1")
     succeeds(bench.act(Kind.DEPLOY, bench.service(), version=NEXT_IMAGE))
     assert (rig.names(), rig.volumes()) == (["web-web-1"], volumes)
-    script = "cat /own/f /shared/f; echo $A; for h in shop web web-web-1 10.99.0.77; do wget -qO- $h:8080; done"
+    address = "localhost" if PODMAN else "10.99.0.77"  # only readable files show a fixed one there
+    script = f"cat /own/f /shared/f; echo $A; for h in shop web web-web-1 {address}; do wget -qO- $h:8080; done"
     assert rig.docker("exec", "web-web-1", "sh", "-c", script).split() == ["1", "2", "b", "2", "2", "2", "2"]
     assert rig.script("run", "busybox", "wget", "-Y", "off", "-qO-", "127.0.0.1:8099") == "2"
     assert rig.inspect(".Config.Labels.team}} {{.HostConfig.RestartPolicy.Name", "web-web-1") == ["x", "always"]
@@ -50,6 +51,7 @@ def test_a_recreate_keeps_volumes_networks_and_settings_but_not_the_defaults_of_
 
 @pytest.mark.parametrize("mac", ["02:00:00:00:00:07", ""])
 @pytest.mark.deep
+@not_on_podman("ignores the --mac-address of this CLI")
 def test_a_recreate_keeps_a_declared_mac_address_and_does_not_pin_a_generated_one(bench, rig, mac):
     service = container(bench, "--network=bridge", "--volume=/data", f"--mac-address={mac}")
     volumes = rig.volumes()
@@ -102,7 +104,7 @@ def test_new_containers_get_the_secrets_that_compose_copied_and_those_that_it_mo
     succeeds(bench.act(Kind.SCALE, bench.service(), replicas=2))
     for name in ("web-web-1", "web-web-2"):
         found = rig.docker("exec", name, "sh", "-c", "cd /run/secrets; stat -c %u:%a copied; cat mounted copied")
-        assert found.split() == ["7:444", "from-file", "from-environment"]
+        assert found.split() == [f"{0 if PODMAN else 7}:444", "from-file", "from-environment"]
 
 
 def test_volumes_from_follows_an_owner_that_was_recreated(bench, rig):
@@ -111,10 +113,45 @@ def test_volumes_from_follows_an_owner_that_was_recreated(bench, rig):
     container(bench, f"--volumes-from={rig.inspect('.Id', 'app')[0]}:ro", *FIRST_REPLICA, name="web-web-1")
     for version in (NEXT_IMAGE, IMAGE):
         succeeds(bench.act(Kind.DEPLOY, owner, version=version))
-    succeeds(bench.act(Kind.SCALE, bench.service(), replicas=2))
+    scaled = bench.act(Kind.SCALE, bench.service(), replicas=2)
+    assert scaled.code == "not_scalable" if PODMAN else scaled.ok
     succeeds(bench.act(Kind.DEPLOY, bench.service(), version=NEXT_IMAGE))
-    assert {rig.docker("exec", f"web-web-{number}", "ls", "/data") for number in (1, 2)} == {"kept"}
-    assert rig.inspect("(index .Mounts 0).RW", "web-web-1", "web-web-2") == ["false", "false"]
+    for name in ("web-web-1",) if PODMAN else ("web-web-1", "web-web-2"):
+        assert (rig.docker("exec", name, "ls", "/data"), rig.inspect("(index .Mounts 0).RW", name)) == (
+            "kept",
+            ["false"],
+        )
+
+
+@pytest.mark.parametrize("network", ["container:vpn", "host"])
+def test_a_container_with_data_in_a_shared_network_is_deployed(bench, rig, network):
+    container(bench, name="vpn", script="sleep 600")
+    service = container(bench, f"--network={network}", "--volume=data:/data")
+    succeeds(bench.act(Kind.DEPLOY, service, version=NEXT_IMAGE))
+    assert (rig.names(), rig.version("app")) == (["app", "vpn"], "2")
+
+
+@not_on_podman("has no links")
+def test_a_legacy_link_outlasts_deploys(bench, rig):
+    db = container(bench, "--network=bridge", name="db")
+    rig.docker("run", "--detach", "--name=app", "--link=db:store", IMAGE)
+    succeeds(bench.act(Kind.DEPLOY, bench.service(docker={"container": "app"}), version=NEXT_IMAGE))
+    outcome = bench.act(Kind.DEPLOY, db, version=NEXT_IMAGE)
+    assert (outcome.code, "app has a legacy link to db" in outcome.detail) == ("unsupported", True)
+    assert rig.docker("exec", "app", "wget", "-qO-", "store:8080") == "1"
+
+
+def test_the_stop_timeout_of_autoheal_shortens_only_a_repair(bench, rig):
+    script = "rm -f /tmp/hung; trap 'sleep 2; echo flushed >>/data/log; exit' TERM; sleep 600 & wait"
+    probe = ["--health-cmd=test ! -e /tmp/hung", "--health-interval=500ms", "--health-retries=2"]
+    timeouts = ["--stop-timeout=60", "--label=autoheal.stop.timeout=0"]
+    service = container(bench, "--volume=data:/data", *probe, *timeouts, script=script)
+    eventually(lambda: bench.see(service).ready)
+    succeeds(bench.act(Kind.DEPLOY, service, version=NEXT_IMAGE, left_s=600))
+    rig.docker("exec", "app", "touch", "/tmp/hung")
+    eventually(lambda: bench.see(service).status == "down")
+    succeeds(bench.act(Kind.RESTART, service, replica="app"))
+    assert rig.docker("exec", "app", "cat", "/data/log") == "flushed"
 
 
 def test_a_cleared_entrypoint_stays_cleared(bench, rig):

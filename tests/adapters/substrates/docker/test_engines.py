@@ -21,7 +21,7 @@ from tests.adapters.substrates.docker.test_images import assert_record_dropped
 from tests.docker_rig import CONFIGURATION, NEXT_IMAGE
 from tests.registries import login_file, real_registry
 
-pytestmark = [pytest.mark.needs("docker"), pytest.mark.podman]
+pytestmark = pytest.mark.needs("docker")
 APP = "localhost/app:latest"
 
 

@@ -10,7 +10,7 @@ from fleetwarden.domain.fleet import Presence
 from fleetwarden.domain.reconciliation.planner import converge
 from tests.acceptance.cli.world import eventually
 from tests.adapters.substrates.docker.benches import container, repair
-from tests.docker_rig import IMAGE, NEXT_IMAGE
+from tests.docker_rig import IMAGE, NEXT_IMAGE, not_on_podman
 
 pytestmark = pytest.mark.needs("docker")
 
@@ -106,7 +106,7 @@ def test_a_custom_stop_signal_is_a_manual_stop(bench, rig):
     eventually(lambda: bench.see(service).presence is Presence.STOPPED_BY_OTHER)
 
 
-@pytest.mark.parametrize("owner", ["recreated", "stopped"])
+@pytest.mark.parametrize("owner", [pytest.param("recreated", marks=not_on_podman("refuses that")), "stopped"])
 def test_a_container_that_could_not_join_its_network_again_is_left_running(bench, rig, proxy, owner):
     user = {"network_mode": "service:vpn", "command": ["sleep", "600"], "stop_grace_period": "1s"}
     stack(rig, "up", "--detach", vpn={}, web=user)

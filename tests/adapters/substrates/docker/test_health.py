@@ -10,7 +10,7 @@ from fleetwarden.adapters.substrates.docker.diagnosis import diagnose
 from fleetwarden.domain.actions import Kind
 from tests.acceptance.cli.world import eventually
 from tests.adapters.substrates.docker.benches import DockerBench, repair
-from tests.docker_rig import IMAGE, NEXT_IMAGE
+from tests.docker_rig import IMAGE, NEXT_IMAGE, PODMAN
 from tests.trial.network import enter
 
 pytestmark = pytest.mark.needs("docker")
@@ -105,11 +105,12 @@ def test_a_container_that_the_plane_can_no_longer_reach_is_unknown_and_its_netwo
     _, [name] = rig.compose("web", replicas=1, probe=False, network_mode="bridge", stop_grace_period="1s")
     service = checked(bench, **HTTP)
     wait_until(inside, bench, service, "up")
-    [address] = rig.inspect(".NetworkSettings.Networks.bridge.IPAddress", name)
+    [address] = rig.inspect("range .NetworkSettings.Networks}}{{.IPAddress}}{{end", name)
+    network = "the network podman" if PODMAN else "the network bridge"
     rig.script("run", "ip", "route", "add", "unreachable", address)
     try:
-        assert "the network bridge" in wait_until(inside, bench, service, "unknown").detail
-        assert "the network bridge" in inside(lambda: diagnose([service], bench.environment))[0]
+        assert network in wait_until(inside, bench, service, "unknown").detail
+        assert network in inside(lambda: diagnose([service], bench.environment))[0]
     finally:
         rig.script("run", "ip", "route", "del", "unreachable", address)
     wait_until(inside, bench, service, "up")

@@ -108,7 +108,7 @@ def test_a_local_build_that_is_gone_cannot_be_restored(bench, rig):
     service, good = bench.service("built"), built(bench, "removed")
     built(bench, "successor")
     assert obstacle(bench, service, TAG, good) == ""
-    rig.docker("rmi", "--force", good.partition("+")[0])
+    rig.docker("rmi", "--force", good.partition("+")[0].removeprefix("sha256:"))
     eventually(lambda: "load or pull that image again" in obstacle(bench, service, TAG, good))
     assert "was removed" in obstacle(bench, service, TAG, "")
 
@@ -121,7 +121,7 @@ def test_a_removed_image_that_its_registry_has_can_be_restored(bench, rig):
         rig.docker("push", tag)
         [first] = definitions(bench, service)
         rig.docker("rm", "--force", "app")
-        rig.docker("rmi", "--force", first.partition("+")[0])
+        rig.docker("rmi", "--force", first.partition("+")[0].removeprefix("sha256:"))
         container(bench)
         assert obstacle(bench, service, tag, first) == ""
         succeeds(act(bench, Kind.ROLLBACK, service, version=tag, definition=first))

@@ -16,7 +16,7 @@ from fleetwarden.domain.rollouts.revisions import to_run
 from tests.acceptance.cli.world import eventually
 from tests.adapters.substrates.docker.benches import DockerBench, container
 from tests.adapters.substrates.docker.test_containers import compose, succeeds
-from tests.docker_rig import IMAGE, NEXT_IMAGE
+from tests.docker_rig import IMAGE, NEXT_IMAGE, PODMAN
 
 pytestmark = pytest.mark.needs("docker")
 TAG = "localhost/app:release"
@@ -51,7 +51,8 @@ def releases(rig):
 
 def test_replicas_and_clones_have_one_digest_through_a_rollback_and_an_engine_restart(bench, rig, tmp_path):
     fields = {"environment": {"PASSWORD": "plum-orchard", "B": "2", "C": "3"}, "ports": ["8080"], "tmpfs": ["/scratch"]}
-    fields |= {"extra_hosts": ["a:127.0.0.2", "b:127.0.0.3"], "mem_limit": "64m", "labels": {"team": "x"}}
+    fields |= {"extra_hosts": ["a:127.0.0.2", "b:127.0.0.3"], "labels": {"team": "x"}}
+    fields |= {} if PODMAN else {"mem_limit": "64m"}
     compose(rig, "up", "--detach", "--wait", scale=2, **fields)
     service = bench.service()
     [first] = set(definitions(bench, service))
@@ -109,7 +110,7 @@ def test_a_rollback_to_a_removed_image_is_refused_before_anything_stops(bench, r
     service = container(bench, image=rig.build(TAG, "ENV VERSION=pruned"))
     succeeds(act(bench, Kind.DEPLOY, service, version=NEXT_IMAGE))
     kept = rig.docker("images", "--format={{.Repository}}:{{.Tag}}", "0.localhost/fleetwarden-rollback").split()
-    rig.docker("rmi", TAG, *kept)
+    rig.docker("rmi", TAG, *(name for name in kept if name.startswith("0.")))  # Podman lists their other tags too
     rig.docker("tag", IMAGE, TAG)
     proxy.requests.clear()
     outcome = act(bench, Kind.ROLLBACK, service, version=TAG)

@@ -12,7 +12,7 @@ from fleetwarden.domain.fleet import Presence, ServiceStatus
 from fleetwarden.domain.reconciliation.planner import converge, still_needed
 from tests.acceptance.cli.world import eventually
 from tests.adapters.substrates.docker.benches import DockerBench, container
-from tests.docker_rig import NEXT_IMAGE
+from tests.docker_rig import NEXT_IMAGE, not_on_podman
 
 pytestmark = pytest.mark.needs("docker")
 
@@ -142,6 +142,7 @@ def test_the_store_and_the_socket_proxy_are_protected(bench, rig, proxy):
     assert "socket proxy" in bench.act(Kind.RESTART, relay).detail
 
 
+@not_on_podman("has no cgroup controllers in its rig")
 def test_out_of_memory_is_named(bench):
     service = container(
         bench, "--memory=8m", "--memory-swap=8m", script="sleep 1; exec dd if=/dev/zero of=/dev/null bs=64M count=1"
@@ -157,6 +158,7 @@ def test_a_container_that_turns_unhealthy_while_it_shuts_down_is_left_alone(benc
     eventually(lambda: "stopping" in converge(service, bench.see(service)).reason)
 
 
+@not_on_podman("has no cgroup controllers in its rig")
 def test_usage_tells_a_busy_container_from_an_idle_one(bench):
     container(bench, name="idle")
     services = [

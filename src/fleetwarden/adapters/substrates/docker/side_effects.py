@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Collection, Mapping, Sequence
 
 from fleetwarden.adapters.substrates.docker.actions import addresses
@@ -24,6 +25,7 @@ __all__ = ["outdated_file", "side_effects", "unconfirmed"]
 
 _LOST = "files outside volumes are lost"
 _FOLLOWS = "a command, entrypoint, user or working directory that equals the old image's follows the new image"
+_FIXED = "a fixed IP or MAC address would be lost, since Podman shows none (if it has none, set trust_clone: true)"
 _KEPT = (
     "the engine does not show the defaults of its image, so a new container would keep the old image's command and "
     "variables (to avoid that, recreate it yourself)"
@@ -81,7 +83,13 @@ def unconfirmed(service: Service, replicas: Sequence[Replica], declared: Declare
         "" if service.rollout.runs_jobs else jobs and f"it runs {jobs} (to do that unasked, set rollout.jobs: run)"
     )
     skipped = (unasked, other_job, skipped_backup(service, first))
-    return "; and ".join(filter(None, (*skipped, _lost_in_clone(service, replicas, declared), kept)))
+    unresolved = endpoint.engine.is_podman and declared and declared.problem and not spec_of(service).trust_clone
+    hidden = _FIXED if unresolved and _has_own_network(first) else ""
+    return "; and ".join(filter(None, (*skipped, _lost_in_clone(service, replicas, declared), hidden, kept)))
+
+
+def _has_own_network(container: Container) -> bool:
+    return bool(addresses.assigned(json.loads(container.inspection)).keys() - {"podman"})
 
 
 def outdated_file(service: Service, container: Container, declared: Declared) -> str:

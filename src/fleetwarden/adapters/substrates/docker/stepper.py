@@ -19,6 +19,7 @@ from fleetwarden.adapters.substrates.docker.actions.operation import NoResponse,
 from fleetwarden.adapters.substrates.docker.actions.override_file import record_images
 from fleetwarden.adapters.substrates.docker.actions.self_target import check_not_self
 from fleetwarden.adapters.substrates.docker.client.engine import READ_TIMEOUT_S, EngineError
+from fleetwarden.adapters.substrates.docker.compose.compose_files import UNANSWERED
 from fleetwarden.adapters.substrates.docker.data.backup import Backups
 from fleetwarden.adapters.substrates.docker.data.data_paths import moved_data
 from fleetwarden.adapters.substrates.docker.data.jobs import Jobs
@@ -156,7 +157,7 @@ class _Steps:
         """A plane that has just started does not know the jobs and hooks of a deploy yet."""
         unchecked = not self._rollout.steps and self._endpoint.resolving.get(self._spec.selector)
         if self._kind == Kind.DEPLOY and (self._endpoint.compose.declared(container).pending or unchecked):
-            raise Retryable("docker compose config has not answered yet")
+            raise Retryable(UNANSWERED)
 
     def _moved_data(self, old: Container, image_id: str) -> str:
         endpoint = self._endpoint
@@ -444,7 +445,7 @@ class _Steps:
             elif container.restart_policy == "unless-stopped":  # only `always` outlasts a stop and a reboot
                 with suppress(Refused):  # the deploy does not depend on it
                     recreate.set_restart_policy(self.operation, container, "always")
-        ending = replace(container, stop_timeout_s=0) if at_once else container
+        ending = replace(container, stop_timeout_s=0, repair_timeout_s=0) if at_once else container
         verb = "restart" if in_place else "stop"
         self._in_background(container.id, lambda operation: operation.end_run(ending, ExitCause.INTERRUPTED, verb))
 

@@ -38,6 +38,7 @@ def replacement(
     If those are unknown, it keeps what the Compose files declare, and without them everything.
     A rollback, to an image with the defaults `back_to`, leaves out the volumes that the release's image has added.
     """
+    source = _with_addresses(source, declared) if podman.is_podman(source) else source
     body = _copy(source, same_replica=True, macs=declared.macs, hold_aliases=hold_aliases)
     if defaults is None and not declared.problem:
         defaults = defaults_of(source["Config"] | {"Labels": {}})
@@ -60,6 +61,12 @@ def replacement(
     former = [source["Id"][:12], *(source["Config"].get("Labels") or {}).get(labels.FORMER_IDS, "").split()]
     body["Labels"] |= {labels.REPLACES: source["Id"], labels.FORMER_IDS: " ".join(former[:_FORMER_IDS_MAX])}
     return body
+
+
+def _with_addresses(source: Json, declared: Declared) -> Json:
+    attached = source["NetworkSettings"]["Networks"] or {}
+    fixed = {name: each | {"IPAMConfig": declared.addresses.get(name)} for name, each in attached.items()}
+    return source | {"NetworkSettings": source["NetworkSettings"] | {"Networks": fixed}}
 
 
 def anonymous_volumes(source: Json) -> dict[str, str]:

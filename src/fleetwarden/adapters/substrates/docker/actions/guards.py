@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 
 from fleetwarden.adapters.substrates.docker.actions import images, order
 from fleetwarden.adapters.substrates.docker.client.engine import Engine, EngineError
-from fleetwarden.adapters.substrates.docker.compose.compose_files import Declared, may_declare_extras
+from fleetwarden.adapters.substrates.docker.compose.compose_files import UNANSWERED, Declared, may_declare_extras
 from fleetwarden.adapters.substrates.docker.labels import NUMBER, replica_name
 from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec, spec_of
@@ -27,6 +27,7 @@ from fleetwarden.domain.rollouts.versions import ROLLOUTS
 
 __all__ = [
     "check_containers",
+    "check_evidence",
     "check_other_healer",
     "check_scalable",
     "check_swarm",
@@ -83,9 +84,15 @@ def check_containers(request: ActionRequest, service: Service, endpoint: Endpoin
         check_other_healer(endpoint, [replica for replica in unhealthy if not replica.container.probed_by_plane])
 
 
+def check_evidence(request: ActionRequest) -> None:
+    """An update that was planned before its Compose files were resolved would require approval for that alone."""
+    if request.source == Source.FOLLOW and UNANSWERED in str(request.evidence.facts.get("unconfirmed", "")):
+        raise Refused(UNANSWERED, code="not_ready")
+
+
 def _check_start_hook(spec: DockerSpec, template: Container, declared: Declared | None) -> None:
     if declared is not None and declared.pending and may_declare_extras(template):
-        raise Refused("docker compose config has not answered yet", code="not_ready")
+        raise Refused(UNANSWERED, code="not_ready")
     if declared is not None and declared.skips_start_hook:
         reason = f"a new replica would miss its start hook, because {declared.problem}"
         raise Refused(f"cannot scale {spec.selector}: {reason}; use docker compose up", code="not_scalable")
@@ -107,14 +114,12 @@ def _check_replaceable(
     optional = request.kind == Kind.ROLLBACK or (request.kind == Kind.RESTART and not request.is_manual)
     if service.rollout.spare and not optional and (reason := order.why_no_second_copy(service, first, declared)):
         raise Refused(f"cannot start a new container of {spec.selector} first: {reason}", code="start_first_unsafe")
-    users = (entry.name for entry in endpoint.listed for each in replicas if entry.uses_network_of(each.container))
-    sharer = next(users, endpoint.sharers.get(spec.selector, ""))
     resolving = endpoint.resolving.get(spec.selector) or (declared is not None and declared.pending)
     if request.source == Source.FOLLOW and resolving:  # it need not ask for approval
-        raise Refused("docker compose config has not answered yet", code="not_ready")
-    if sharer and (request.kind in ROLLOUTS or order.starts_first(service, first, declared)):
-        reason = f"{sharer} shares a namespace of {replicas[0].name}; {_by_hand(request, first)}"
-        raise Refused(reason, code="unsupported")
+        raise Refused(UNANSWERED, code="not_ready")
+    replaces = request.kind in ROLLOUTS or order.starts_first(service, first, declared)
+    if replaces and (tie := _tied_to(spec, replicas, endpoint)):
+        raise Refused(f"{tie} {replicas[0].name}; {_by_hand(request, first)}", code="unsupported")
     if request.kind == Kind.ROLLBACK and (wanted := revision or _named(request)).definition:
         image = configuration.image_in(wanted.definition)
         if image in endpoint.pruned.get(spec.selector, ()) and not endpoint.state.source(image):
@@ -127,8 +132,18 @@ def _check_replaceable(
             raise Refused(f"only the image can be rolled back, and {reason}", code="configuration_changed")
 
 
+def _tied_to(spec: DockerSpec, replicas: Sequence[Replica], endpoint: Endpoint) -> str:
+    """Name a container that would not outlast their replacement, with how it is tied to them, or return ""."""
+    users = (entry.name for entry in endpoint.listed for each in replicas if entry.uses_network_of(each.container))
+    if sharer := next(users, endpoint.sharers.get(spec.selector, "")):
+        return f"{sharer} shares a namespace of"
+    own = {each.container.id for each in replicas}
+    linkers = (name for entry in endpoint.listed if entry.id in own for name in entry.linked_from)
+    return next((f"{replica_name(name)} has a legacy link to" for name in linkers), "")
+
+
 def _by_hand(request: ActionRequest, owner: Container) -> str:
-    """How to replace containers that share a namespace. An update names no digest, which would pin the image."""
+    """How to replace containers that are tied together. An update names no digest, which would pin the image."""
     version = str(request.params.get("version", "")) if request.kind in ROLLOUTS else ""
     version = unpinned(version) if request.source == Source.FOLLOW else version
     if NUMBER not in owner.labels:
@@ -157,7 +172,7 @@ def removed_part(spec: DockerSpec, earlier: Container, exists: Callable[[str], b
     """Name a removed network or volume of this container, or return "". The engine would create an empty volume."""
     body = json.loads(earlier.inspection)
     for network in body["NetworkSettings"]["Networks"] or ():
-        if not exists(f"/networks/{network}"):
+        if network not in ("none", "host") and not exists(f"/networks/{network}"):
             remedy = "create it again" if spec.container else "undo the edit and run docker compose up -d"
             return f"the network {network} of that revision was removed; {remedy}"
     for volume in (each["Name"] for each in body["Mounts"] or () if each["Type"] == "volume"):

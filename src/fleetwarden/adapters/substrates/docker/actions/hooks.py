@@ -25,7 +25,7 @@ def post_start(operation: Operation, container: Container) -> str:
 def pre_stop(operation: Operation, container: Container, *, may_refuse: bool = False) -> str:
     """Returns why a hook failed, or "". With `may_refuse`, one that exits with an error raises Refused."""
     hooks = _declared(operation, container).pre_stop if container.state == "running" else ()
-    within_s = HOOK_S if container.health != "unhealthy" else max(1, container.stop_timeout_s)
+    within_s = HOOK_S if container.health != "unhealthy" else max(1, container.repair_timeout_s)
     return _run(operation, container, "pre_stop", hooks, within_s, may_refuse=may_refuse)
 
 

@@ -91,8 +91,10 @@ class Operation:
         self.unlock(container)
         state, now = self.endpoint.state, self.endpoint.clock.now()
         state.update(container.id, own_run=container.started_at, own_cause=cause, own_key=self.call.key, own_at=now)
+        repairs = verb == "restart" and container.health == "unhealthy"
+        timeout_s = container.repair_timeout_s if repairs else container.stop_timeout_s
         try:
-            self.write(f"/containers/{container.id}/{verb}", t=container.stop_timeout_s)
+            self.write(f"/containers/{container.id}/{verb}", t=timeout_s)
         except Refused as error:
             if error.code == "denied":
                 state.update(container.id, own_run=-1)
@@ -100,7 +102,7 @@ class Operation:
 
     def lock(self, container: Container) -> None:
         """Keep a stopped container from starting, unless a proxy would deny its unlocking. See `start_lock`."""
-        if container.locked or self.engine.is_podman:
+        if container.locked or self.engine.is_podman or "network" in container.namespaces:
             return
         try:
             self._set_lock(container, "disconnect")

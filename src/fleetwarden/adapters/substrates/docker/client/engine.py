@@ -82,6 +82,8 @@ class Engine:
 
     def get(self, path: str, **query: object) -> Any:
         body = msgspec.json.decode(self.read(path, **query))
+        if self.is_podman and re.fullmatch("/images/.+/json", path):
+            return podman.image(body, self._native(podman.path(path)))
         return podman.inspection(body) if self.is_podman and re.fullmatch("/containers/[^/]+/json", path) else body
 
     def changes(self, container_id: str, timeout_s: float) -> list[Json]:
@@ -119,7 +121,7 @@ class Engine:
         content = {"data" if isinstance(body, bytes) else "json": body}
         with self._client() as client:
             response = _request(client, method, path, params=query, timeout=timeout_s, headers=headers, **content)
-            reply = response.json() if response.content.strip() else {}
+            reply = {} if response.content.strip() in (b"", b"OK") else response.json()  # Podman may send that word
             return reply if isinstance(reply, dict) else {}  # the removal of an image returns a list
 
     def attach(self, path: str, timeout_s: float) -> bytes:
@@ -185,13 +187,17 @@ class Engine:
             self._last_event_s = event["timeNano"] // 10**9
 
     def _podman_state(self, container_id: str) -> Json | None:
-        """Only this tells a stop from a crash. None if a proxy hides that, or the container has been removed."""
+        """Only this tells a stop from a crash."""
+        return self._native(f"/containers/{container_id}/json").get("State")
+
+    def _native(self, path: str) -> Json:
+        """An object in Podman's own API. Empty if a proxy hides that, or the object has been removed."""
         try:
-            return dict(self.get(f"/libpod/containers/{container_id}/json")["State"])
+            return dict(self.get(f"/libpod{path}"))
         except EngineError as error:
             if error.status not in (401, 403, 404):
                 raise
-        return None
+        return {}
 
     def remembers(self, event: Json) -> bool:
         """Whether the engine process that sent this event still accepts connections.  Its successor has no events."""

@@ -7,11 +7,16 @@ import signal
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 
-__all__ = ["CLEANUP", "IMPLIED", "events", "inspection", "is_podman", "path"]
+__all__ = ["CLEANUP", "IMPLIED", "events", "image", "inspection", "is_podman", "path"]
 
 CLEANUP = "cleanup"  # an event
 IMPLIED = {"StopSignal": "SIGTERM", "WorkingDir": "/"}  # shown where neither the image nor the request sets them
-_ADDED_AT_START = ("io.container.manager", "org.opencontainers.image.stopSignal", "org.systemd.property.")
+_OWN_ANNOTATIONS = (
+    "io.container.manager",
+    "io.podman.annotations.volumes-from",
+    "org.opencontainers.image.stopSignal",
+    "org.systemd.property.",
+)
 _SIGNALS = {str(each.value): each.name for each in signal.Signals}
 
 
@@ -25,6 +30,12 @@ def path(of_docker: str) -> str:
     return re.sub(r"^/images/sha256:(?=[0-9a-f]{12}/)", "/images/", of_docker)
 
 
+def image(body: dict[str, Any], native: Mapping[str, Any]) -> dict[str, Any]:
+    """Only its `native` inspection has an image's health check."""
+    check = native.get("Healthcheck")
+    return body | {"Config": body["Config"] | {"Healthcheck": check}} if check else body
+
+
 def inspection(body: dict[str, Any]) -> dict[str, Any]:
     """Without what Podman adds by itself, which would set replicas apart or be copied into a new container."""
     config, host, state = body["Config"], body["HostConfig"], body["State"]
@@ -32,7 +43,7 @@ def inspection(body: dict[str, Any]) -> dict[str, Any]:
     config["Env"] = sorted(entry for entry in config.get("Env") or () if entry not in generated)
     config["StopSignal"] = _SIGNALS.get(config.get("StopSignal", ""), config.get("StopSignal", ""))
     annotations = (host.get("Annotations") or {}).items()
-    host["Annotations"] = {name: value for name, value in annotations if not name.startswith(_ADDED_AT_START)}
+    host["Annotations"] = {name: value for name, value in annotations if not name.startswith(_OWN_ANNOTATIONS)}
     host["MemorySwappiness"] = host.get("MemorySwappiness") or None  # 0 means unset, and crun refuses it on cgroup v2
     if state["Status"] == "stopped":  # and not yet cleaned up
         state["Status"] = "exited"

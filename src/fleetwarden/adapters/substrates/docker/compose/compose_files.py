@@ -29,13 +29,14 @@ from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.domain.images import unpinned
 from fleetwarden.domain.records import Record
 
-__all__ = ["ComposeFiles", "Declared", "Hook", "files_of", "may_declare_extras"]
+__all__ = ["UNANSWERED", "ComposeFiles", "Declared", "Hook", "files_of", "may_declare_extras"]
 
 RUN_S = 4.0  # for a command within a step
 WAIT_S = 6.0  # for a resolution, which then goes on in the background
 RESOLVE_S = 60.0
 RETRY_S = 10.0
 KNOWN_MAX = 2_000
+UNANSWERED = "docker compose config has not answered yet"
 _NO_CLI = "the plane has no docker compose command, or one that is too old"
 _UNREADABLE = "the output of docker compose config cannot be read; update Compose"
 _UNHASHED = [  # by ever older versions
@@ -43,6 +44,7 @@ _UNHASHED = [  # by ever older versions
 ]
 _GO_ESCAPES = {ord(each): f"\\u{ord(each):04x}" for each in "<>&\u2028\u2029"}
 _INHERITED = ("PATH", "HOME", "DOCKER_CONFIG")  # the plane's other variables may be secrets
+_HOME = re.compile(r"(/var)?/home/[^/]+|/root(?=/|$)")
 _EXTRAS = re.compile(rb"post_start|pre_stop|secrets|configs|include|extends")
 _JOBS = re.compile(rb"service_completed_successfully|include|extends|profiles|restart\W*(no|on-failure)")
 _KEYS = {"user": "User", "working_dir": "WorkingDir", "stop_signal": "StopSignal", "entrypoint": "Entrypoint"}
@@ -68,6 +70,7 @@ class Declared(Record):
     labels: frozenset[str] = frozenset()
     health: frozenset[str] = frozenset()  # the fields of its health check, by the engine's names
     macs: frozenset[str] = frozenset()
+    addresses: Mapping[str, Mapping[str, str]] = {}  # its fixed ones by network, which Podman does not show
     copied: tuple[str, ...] = ()  # the secrets and configs that Compose copies in, instead of mounting them
     secrets: tuple[str, ...] = ()  # the paths of all its secrets
     post_start: tuple[Hook, ...] = ()
@@ -86,7 +89,7 @@ class Declared(Record):
 
 
 _PLAIN = Declared(problem="Compose did not create it")
-_PENDING = Declared(problem="docker compose config has not answered yet (try again)", pending=True)
+_PENDING = Declared(problem=f"{UNANSWERED} (try again)", pending=True)
 
 
 def files_of(container: Container) -> list[str]:
@@ -257,7 +260,7 @@ class ComposeFiles:
                 input=json.dumps({"services": overlay}) if overlay else "",
                 capture_output=True,
                 text=True,
-                env=self._environment | {"PWD": folder},
+                env=self._environment | {"PWD": folder} | self._home_of(container, folder),
                 timeout=limit_s,
                 check=False,
             )
@@ -270,6 +273,17 @@ class ComposeFiles:
         if done.returncode:  # its message may quote a secret
             raise _Unresolved(f"docker compose {words[0]} fails in {folder}")
         return done.stdout
+
+    def _home_of(self, container: Container, folder: str) -> dict[str, str]:
+        """The home folder of the plane's container is not the one that `~` and `$HOME` have named on the host."""
+        own = self._environment.get("HOME", "/root")
+        mounts = json.loads(container.inspection)["Mounts"] if own_container_id() else None
+        sources = [each["Source"] for each in mounts or () if each["Type"] == "bind"]
+        paths = sorted([*sources, folder], key=lambda path: (Path(path).is_relative_to(folder), path))
+        home = next(filter(None, map(_HOME.match, paths)), None)
+        if mounts is None or home is None or any(Path(each).is_relative_to(own) for each in sources):
+            return {}
+        return {"HOME": home[0], "DOCKER_CONFIG": self._environment.get("DOCKER_CONFIG", f"{own}/.docker")}
 
 
 def _cli_options(connection: Connection) -> list[str]:
@@ -379,6 +393,7 @@ def _declared(
         labels=frozenset(service.get("labels") or ()),
         health=frozenset(key.title().replace("_", "") for key in service.get("healthcheck") or ()),
         macs=frozenset(each["mac_address"].lower() for each in networks if each.get("mac_address")),
+        addresses=dict(_fixed_addresses(project, service)),
         copied=tuple(path for _, path, source in files if source.keys() & {"content", "environment"}),
         secrets=tuple(path for kind, path, _ in files if kind == "secrets"),
         post_start=() if problem else tuple(map(_hook, service.get("post_start") or ())),
@@ -393,6 +408,13 @@ def _declared(
         image=service.get("image", ""),
         overlay=overlay,
     )
+
+
+def _fixed_addresses(project: Mapping[str, Any], service: Mapping[str, Any]) -> Iterator[tuple[str, dict[str, str]]]:
+    names = {"ipv4_address": "IPv4Address", "ipv6_address": "IPv6Address"}
+    for network, settings in (service.get("networks") or {}).items():
+        if fixed := {names[key]: value for key, value in (settings or {}).items() if key in names}:
+            yield project["networks"][network].get("name", network), fixed
 
 
 def _hook(hook: Mapping[str, Any], own_image: str = "") -> Hook:

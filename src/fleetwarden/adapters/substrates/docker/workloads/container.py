@@ -14,6 +14,7 @@ from typing import Any, Self
 import msgspec
 
 from fleetwarden.adapters.substrates.docker import labels
+from fleetwarden.adapters.substrates.docker.client.podman import is_podman
 from fleetwarden.adapters.substrates.docker.workloads import configuration, start_lock
 from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.availability.allowance import names_database
@@ -97,6 +98,7 @@ class Container(Record):
     start_error: str = ""  # the end of the engine's chain of causes
     failing: bool = False  # its latest probe failed; no event announces that
     start_period_s: float = 0.0
+    repair_timeout_s: int = STOP_TIMEOUT_S  # the stop timeout in a restart while it is unhealthy
     was_healthy: bool = False  # a probe of this run is known to have passed
     has_volume: bool = False
     names_database: bool = False
@@ -112,10 +114,7 @@ class Container(Record):
         state, config = body["State"], body["Config"]
         health, policy = state.get("Health") or {}, body["HostConfig"].get("RestartPolicy") or {}
         found = config.get("Labels") or {}
-        timeout, number = (
-            found.get(labels.AUTOHEAL_TIMEOUT, str(config.get("StopTimeout"))),
-            found.get(labels.NUMBER, ""),
-        )
+        (stop_timeout_s, repair_timeout_s), number = _stop_timeouts(config), found.get(labels.NUMBER, "")
         settings, check = configuration.setting_digests(body), config.get("Healthcheck") or {}
         passes = (micros(each["Start"]) for each in health.get("Log") or () if not each["ExitCode"])
         was_healthy, unpaused = max(passes, default=-1) >= micros(state["StartedAt"]), _is_unpaused(state, check)
@@ -124,10 +123,7 @@ class Container(Record):
         return cls(
             id=body["Id"],
             name=body["Name"].removeprefix("/"),
-            revision=Revision(
-                version=deployed_as(found, config["Image"]) or config["Image"],
-                definition=configuration.definition(body["Image"], settings),
-            ),
+            revision=Revision(version=_version(body), definition=configuration.definition(body["Image"], settings)),
             image_id=body["Image"],
             locked=start_lock.LOCKED in body,
             start_refused=start_lock.REFUSED in body,
@@ -154,7 +150,8 @@ class Container(Record):
             restart_policy="" if policy.get("Name") == "no" else policy.get("Name", ""),
             retries_max=policy.get("MaximumRetryCount", 0),
             stop_signal=_signal_number(config.get("StopSignal") or "TERM"),
-            stop_timeout_s=int(timeout) if timeout.isdecimal() or timeout == "-1" else STOP_TIMEOUT_S,
+            stop_timeout_s=stop_timeout_s,
+            repair_timeout_s=repair_timeout_s,
             startup_s=_startup_s(check) if health else 0,
             env=environment_of(config),
             labels=found,
@@ -325,6 +322,20 @@ def deployed_as(found: Mapping[str, str], image: str) -> str:
         return ""
 
 
+def _version(body: Mapping[str, Any]) -> str:
+    """Podman shows any name of the image, not the one in the request."""
+    named = str(body["Config"]["Image"])
+    return deployed_as(body["Config"].get("Labels") or {}, body["Image"] if is_podman(body) else named) or named
+
+
+def _stop_timeouts(config: Mapping[str, Any]) -> tuple[int, int]:
+    """For any stop, and for the restart of an unhealthy container. Autoheal's label shortens only the latter."""
+    own = STOP_TIMEOUT_S if config.get("StopTimeout") is None else config["StopTimeout"]
+    label = (config.get("Labels") or {}).get(labels.AUTOHEAL_TIMEOUT, "")
+    repair = int(label) if label.isdecimal() or label == "-1" else own
+    return -1 if min(own, repair) < 0 else max(own, repair), repair
+
+
 def environment_of(config: Mapping[str, Any]) -> dict[str, str]:
     return dict(entry.partition("=")[::2] for entry in config.get("Env") or ())
 
@@ -378,7 +389,9 @@ def _exclusive(body: Mapping[str, Any]) -> str:
         fixed = network.get("IPAMConfig") or {}
         if address := fixed.get("IPv4Address") or fixed.get("IPv6Address"):
             return f"fixed IP address {address}"
-    return ""
+    anonymous = any(configuration.ANONYMOUS_VOLUME.fullmatch(each.get("Name", "")) for each in body.get("Mounts") or ())
+    unclear = is_podman(body) and body["HostConfig"].get("VolumesFrom") and anonymous  # it shows them as its own
+    return "volumes_from with anonymous volumes on Podman" if unclear else ""
 
 
 def micros(timestamp: str) -> Micros:

@@ -1,7 +1,8 @@
 """The lock that keeps a container and its successor from running side by side, as in `docker compose restart`.
 
 Docker connects a stopped container to a network that does not exist, and then refuses its start before any process
-runs. The name of that network is what the user reads in the error.
+runs. The name of that network is what the user reads in the error. A container in the network namespace of another
+cannot be locked: its start reads no networks, and the engine drops the connection at the attempt.
 """
 
 from __future__ import annotations
