@@ -148,6 +148,14 @@ class Rig:
         self.docker("build", "--quiet", f"--tag={tag}", "-", stdin=f"FROM {IMAGE}\n{instructions}\n")
         return tag
 
+    def publish(self, tag, instructions):
+        """Build and push. Podman keeps the digest of a build, which no registry has, so it pulls the image again."""
+        self.docker("push", self.build(tag, instructions))
+        if PODMAN:
+            self.docker("rmi", tag)
+            self.docker("pull", tag)
+        return tag
+
     @contextmanager
     def registry(self):
         """Run a registry on the engine's loopback, and yield its address."""

@@ -46,6 +46,7 @@ _SUBSTITUTES = {  # by the start of a name, the longest first
     "AUTOHEAL_START_PERIOD": "use the health check's start_period",
     "AUTOHEAL_DEFAULT_STOP_TIMEOUT": "use the container's stop_grace_period",
     "AUTOHEAL_": "",
+    "POST_RESTART_SCRIPT": "use Compose's post_start",
     "WEBHOOK_URL": _NOTIFY,
     "APPRISE_URL": _NOTIFY,
     "DOCKER_SOCK": "use DOCKER_HOST",

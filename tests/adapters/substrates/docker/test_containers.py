@@ -163,6 +163,7 @@ def test_a_cleared_entrypoint_stays_cleared(bench, rig):
     assert rig.inspect(".Path", "web-web-1", "web-web-2") == ["sleep", "sleep"]
 
 
+@not_on_podman("runs no command in a container that is stopping")
 def test_two_services_that_select_one_container_do_not_both_restart_it(bench, rig):
     _, (name,) = rig.compose("web", replicas=1, probe=False, command=["sh", "-c", LINGERS], stop_grace_period="300s")
     by_service, by_name = bench.service(), bench.service("alias", docker={"container": name})
@@ -241,7 +242,11 @@ def test_a_missing_image_changes_nothing(bench, rig):
     [
         ({"ports": ["8099:8080"]}, "fixed host port 8099"),
         ({"container_name": "shop"}, "container_name"),
-        ({"networks": {"back": {"ipv4_address": "10.99.0.77"}}}, "fixed IP address"),
+        pytest.param(
+            {"networks": {"back": {"ipv4_address": "10.99.0.77"}}},
+            "fixed IP address",
+            marks=not_on_podman("shows none"),
+        ),
     ],
 )
 def test_a_service_that_cannot_have_a_second_replica_is_not_scaled(bench, rig, proxy, fields, message):

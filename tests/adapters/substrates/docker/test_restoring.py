@@ -16,7 +16,7 @@ from tests.adapters.substrates.docker.test_compose_files import read, up
 from tests.adapters.substrates.docker.test_containers import succeeds
 from tests.adapters.substrates.docker.test_revisions import act, definitions, impact, obstacle, releases
 from tests.adapters.substrates.docker.test_swarm import await_version, swarm
-from tests.docker_rig import IMAGE, NEXT_IMAGE
+from tests.docker_rig import IMAGE, NEXT_IMAGE, not_on_podman
 
 pytestmark = pytest.mark.needs("docker")
 TAG, KEPT = "localhost/app:built", "0.localhost/fleetwarden-rollback"
@@ -104,6 +104,7 @@ def test_a_service_can_grow_after_a_rebuild_of_its_tag(bench, rig):
 
 
 @pytest.mark.deep
+@not_on_podman("finds a digest in a registry only by a pull")
 def test_a_local_build_that_is_gone_cannot_be_restored(bench, rig):
     service, good = bench.service("built"), built(bench, "removed")
     built(bench, "successor")
@@ -117,8 +118,7 @@ def test_a_local_build_that_is_gone_cannot_be_restored(bench, rig):
 @pytest.mark.needs("registry")
 def test_a_removed_image_that_its_registry_has_can_be_restored(bench, rig):
     with rig.registry() as host:
-        service = container(bench, image=(tag := rig.build(f"{host}/pushed:1", "ENV VERSION=pushed")))
-        rig.docker("push", tag)
+        service = container(bench, image=(tag := rig.publish(f"{host}/pushed:1", "ENV VERSION=pushed")))
         [first] = definitions(bench, service)
         rig.docker("rm", "--force", "app")
         rig.docker("rmi", "--force", first.partition("+")[0].removeprefix("sha256:"))

@@ -16,7 +16,7 @@ from fleetwarden.domain.rollouts.revisions import to_run
 from tests.acceptance.cli.world import eventually
 from tests.adapters.substrates.docker.benches import DockerBench, container
 from tests.adapters.substrates.docker.test_containers import compose, succeeds
-from tests.docker_rig import IMAGE, NEXT_IMAGE, PODMAN
+from tests.docker_rig import IMAGE, NEXT_IMAGE, PODMAN, not_on_podman
 
 pytestmark = pytest.mark.needs("docker")
 TAG = "localhost/app:release"
@@ -50,9 +50,9 @@ def releases(rig):
 
 
 def test_replicas_and_clones_have_one_digest_through_a_rollback_and_an_engine_restart(bench, rig, tmp_path):
-    fields = {"environment": {"PASSWORD": "plum-orchard", "B": "2", "C": "3"}, "ports": ["8080"], "tmpfs": ["/scratch"]}
+    fields = {"environment": {"PASSWORD": "plum-orchard", "B": "2", "C": "3"}, "tmpfs": ["/scratch"]}
     fields |= {"extra_hosts": ["a:127.0.0.2", "b:127.0.0.3"], "labels": {"team": "x"}}
-    fields |= {} if PODMAN else {"mem_limit": "64m"}
+    fields |= {} if PODMAN else {"mem_limit": "64m", "ports": ["8080"]}
     compose(rig, "up", "--detach", "--wait", scale=2, **fields)
     service = bench.service()
     [first] = set(definitions(bench, service))
@@ -114,7 +114,8 @@ def test_a_rollback_to_a_removed_image_is_refused_before_anything_stops(bench, r
     rig.docker("tag", IMAGE, TAG)
     proxy.requests.clear()
     outcome = act(bench, Kind.ROLLBACK, service, version=TAG)
-    assert (outcome.code, proxy.writes) == ("image_missing", [])
+    writes = [path for path in proxy.writes if not (PODMAN and path.startswith("/images/create"))]  # it has to pull
+    assert (outcome.code, writes) == ("image_missing", [])
     assert "load or pull that image again" in outcome.detail
 
 
@@ -135,6 +136,7 @@ def test_after_a_halted_deploy_new_replicas_copy_the_stable_revision(bench, rig,
     assert releases(rig) == ["1", "1"]
 
 
+@not_on_podman("has no cgroup controllers in its rig")
 def test_a_rollback_restores_the_settings_that_compose_has_changed_and_each_replica_keeps_its_data(
     bench, rig, tmp_path
 ):
@@ -181,11 +183,11 @@ def test_a_container_that_compose_cannot_start_is_a_failed_release_that_can_be_r
     compose(rig, "up", "--detach", "--wait")
     service = bench.service()
     [stable] = definitions(bench, service)
-    with pytest.raises(AssertionError, match="already allocated"):
+    with pytest.raises(AssertionError, match=(taken := "already in use" if PODMAN else "already allocated")):
         compose(rig, "up", "--detach", ports=["127.0.0.1:8098:8080"])
     [replica] = bench.see(service).instances
     assert (replica.status, replica.definition == stable) == (InstanceStatus.DOWN, False)
-    assert "already allocated" in replica.detail
+    assert taken in replica.detail
     succeeds(act(bench, Kind.ROLLBACK, service, version=IMAGE, definition=stable))
     assert rig.answers("web-web-1")
 
@@ -217,13 +219,13 @@ def test_without_its_stored_configuration_a_rollback_says_what_it_cannot_restore
 def test_a_rollback_pulls_a_pruned_image_by_its_digest_although_its_tag_has_moved(bench, rig):
     with rig.registry() as host:
         tag = f"{host}/app:latest"
-        rig.docker("push", rig.build(tag, "ENV VERSION=first"))
+        rig.publish(tag, "ENV VERSION=first")
         rig.compose("web", replicas=1, probe=False, image=tag)
         service = bench.service()
         [first] = definitions(bench, service)
         rig.docker("push", rig.build(tag, "ENV VERSION=second"))
         rig.compose("web", replicas=1, probe=False, image=tag)
-        rig.docker("rmi", "--force", first.partition("+")[0])
+        rig.docker("rmi", "--force", first.partition("+")[0].removeprefix("sha256:"))
         outcome = act(bench, Kind.ROLLBACK, service, version=tag, definition=first)
     assert f"to prevent that: docker tag {first[7:19]} {tag}" in outcome.detail
     assert definitions(bench, service) == [first]

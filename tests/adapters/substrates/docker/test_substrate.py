@@ -6,13 +6,14 @@ import pytest
 
 from fleetwarden.actuation import DockerActuator
 from fleetwarden.adapters.substrates.docker.client import own_container
+from fleetwarden.adapters.substrates.docker.workloads.container import WITHHELD
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import NotCalled
 from fleetwarden.domain.fleet import Presence, ServiceStatus
 from fleetwarden.domain.reconciliation.planner import converge, still_needed
 from tests.acceptance.cli.world import eventually
 from tests.adapters.substrates.docker.benches import DockerBench, container
-from tests.docker_rig import NEXT_IMAGE, not_on_podman
+from tests.docker_rig import NEXT_IMAGE, PODMAN, not_on_podman
 
 pytestmark = pytest.mark.needs("docker")
 
@@ -37,6 +38,7 @@ def test_an_exit_whose_events_are_lost_is_left_alone(bench, rig):
 
 
 @pytest.mark.parametrize("signal", ["HUP", "USR1"])
+@not_on_podman("names no signal in its events")
 def test_a_crash_after_a_reload_signal_is_still_a_crash(bench, rig, signal):
     service = container(bench)
     bench.see(service)
@@ -134,7 +136,7 @@ def test_secrets_of_the_container_are_masked_in_logs_and_probe_output(bench):
 
 def test_the_store_and_the_socket_proxy_are_protected(bench, rig, proxy):
     store = container(bench, "--network=bridge", "--publish=5544:5432")
-    [address] = rig.inspect(".NetworkSettings.Networks.bridge.IPAddress", "app")
+    [address] = rig.inspect(".NetworkSettings.IPAddress", "app")
     for host, code in ((address, "self_target"), ("localhost:5544", "self_target"), ("localhost:5545", "")):
         actuator = DockerActuator(bench.substrate.observer, store_url=f"postgresql://fleet@{host}/fleet")
         assert actuator.actuate(bench.call(Kind.STOP, store)).code == code
@@ -150,6 +152,7 @@ def test_out_of_memory_is_named(bench):
     eventually(lambda: "exited with code 137 (out of memory)" in bench.see(service).detail)
 
 
+@not_on_podman("names no signal in its events")
 def test_a_container_that_turns_unhealthy_while_it_shuts_down_is_left_alone(bench, rig):
     probe = ["--health-cmd=test ! -e /tmp/draining", "--health-interval=200ms", "--health-retries=1"]
     service = container(bench, *probe, script="trap 'touch /tmp/draining' TERM; sleep 600 & wait; wait")
@@ -190,4 +193,4 @@ def test_secret_files_are_masked_in_logs_and_in_the_output_of_a_health_check(ben
     rig.docker("restart", "-t", "0", "app")
     rig.docker("kill", "app")
     [replica] = bench.substrate.evidence.capture(service, None, lines_max=5, bytes_max=1000)
-    assert set(replica.lines) == {"production *** *** ***"}
+    assert set(replica.lines) == {WITHHELD if PODMAN else "production *** *** ***"}

@@ -18,6 +18,7 @@ from fleetwarden.adapters.substrates.docker.actions.background import Background
 from fleetwarden.adapters.substrates.docker.actions.operation import NoResponse, Operation
 from fleetwarden.adapters.substrates.docker.actions.override_file import record_images
 from fleetwarden.adapters.substrates.docker.actions.self_target import check_not_self
+from fleetwarden.adapters.substrates.docker.client import podman
 from fleetwarden.adapters.substrates.docker.client.engine import READ_TIMEOUT_S, EngineError
 from fleetwarden.adapters.substrates.docker.compose.compose_files import UNANSWERED
 from fleetwarden.adapters.substrates.docker.data.backup import Backups
@@ -482,7 +483,7 @@ class _Steps:
             recreate.start(self.operation, new.id)
         except Refused as error:
             after = self._endpoint.inventory.inspect(new.id)
-            cannot_execute = after is not None and after.exit_code in (126, 127)
+            cannot_execute = (after is not None and after.exit_code in (126, 127)) or podman.cannot_execute(str(error))
             raise Refused(str(error), code=NOT_UP if cannot_execute else error.code) from error
 
         def hook(operation: Operation) -> str:

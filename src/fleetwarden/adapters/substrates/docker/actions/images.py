@@ -148,8 +148,8 @@ def pull(operation: Operation, like: Container) -> str:
         present = not image and _id_for(engine, reference, pinned_platform(operation, like))
         if present and (doubt := _why_not_published(engine, reference, platform)):
             return f"it may be a local build, since the registry did not confirm its digest ({doubt})"
-        # The containerd store, which alone reports a container's platform, gave the source of a local build too.
-        if image and like.platform and (doubt := _why_absent(engine, reference, platform)):
+        # Podman and the containerd store, which alone reports a container's platform, give a local build a source too.
+        if image and (like.platform or engine.is_podman) and (doubt := _why_absent(engine, reference, platform)):
             return f"it may have been a local build: load or pull that image again; {doubt}"
         failure = _pull(engine, reference, platform)
         found = local_id(engine, image) if image else _id_for(engine, reference, pinned_platform(operation, like))

@@ -13,7 +13,7 @@ MOUNTS = Path("/proc/self/mountinfo")
 def own_container_id() -> str:
     """Its id, from the mount of /etc/hostname; "" outside one."""
     try:
-        found = re.search(r"/([0-9a-f]{64})/hostname /etc/hostname ", MOUNTS.read_text(errors="replace"))
+        found = re.search(r"/([0-9a-f]{64})(?:/userdata)?/hostname /etc/hostname ", MOUNTS.read_text(errors="replace"))
     except OSError:
         return ""
     return "" if found is None else found[1]

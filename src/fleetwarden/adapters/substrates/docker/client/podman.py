@@ -7,7 +7,7 @@ import signal
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 
-__all__ = ["CLEANUP", "IMPLIED", "events", "image", "inspection", "is_podman", "path"]
+__all__ = ["CLEANUP", "IMPLIED", "cannot_execute", "events", "image", "inspection", "is_podman", "path"]
 
 CLEANUP = "cleanup"  # an event
 IMPLIED = {"StopSignal": "SIGTERM", "WorkingDir": "/"}  # shown where neither the image nor the request sets them
@@ -45,11 +45,26 @@ def inspection(body: dict[str, Any]) -> dict[str, Any]:
     annotations = (host.get("Annotations") or {}).items()
     host["Annotations"] = {name: value for name, value in annotations if not name.startswith(_OWN_ANNOTATIONS)}
     host["MemorySwappiness"] = host.get("MemorySwappiness") or None  # 0 means unset, and crun refuses it on cgroup v2
-    if state["Status"] == "stopped":  # and not yet cleaned up
-        state["Status"] = "exited"
+    state["Status"] = _status(body)
     if not (state.get("Health") or {}).get("Status"):
         state.pop("Health", None)
     return body
+
+
+def _status(body: Mapping[str, Any]) -> str:
+    """A container is `stopped` until its cleanup, which applies its restart policy by way of `initialized`."""
+    state, policy = body["State"], (body["HostConfig"].get("RestartPolicy") or {}).get("Name")
+    if state["Status"] == "stopped":
+        restarts = policy in ("always", "unless-stopped") or (policy == "on-failure" and state["ExitCode"])
+        return "restarting" if restarts else "exited"
+    if state["Status"] == "initialized":
+        return "restarting" if body["RestartCount"] else "created"
+    return str(state["Status"])
+
+
+def cannot_execute(start_error: str) -> bool:
+    """It sets no exit code if an image's command cannot be run."""
+    return bool(re.search("executable file .* not found|open executable: ", start_error))
 
 
 def events(

@@ -41,9 +41,8 @@ def moved_data(old: Container, defaults: Defaults | None, declared: Declared, im
 def _volumes(
     config: Mapping[str, Any], defaults: Defaults, image: Mapping[str, Any], mounts: Collection[str]
 ) -> Iterator[str]:
-    inherited = (
-        path for path, value in (config.get("Volumes") or {}).items() if defaults.has_item("Volumes", path, value)
-    )
+    volumes = config.get("Volumes") or {path + end: {} for path in mounts for end in ("", "/")}  # Podman shows none
+    inherited = (path for path, value in volumes.items() if defaults.has_item("Volumes", path, value))
     before, after = {path.rstrip("/") for path in inherited}, {path.rstrip("/") for path in image.get("Volumes") or ()}
     yield from (f"drops the volume {path}" for path in sorted(before - after))
     yield from (f"adds the volume {path}" for path in sorted(after - before) if path not in mounts)

@@ -41,7 +41,10 @@ def task_variables(template: Json, labels: Mapping[str, str]) -> Mapping[str, st
 def container_variables(
     engine: Engine, compose: ComposeFiles, container: Container, *, fresh: bool = True
 ) -> Mapping[str, str] | None:
-    """Each file as it was first read in this run, and with `fresh` also as it is now."""
+    """Each file as it was first read in this run, and with `fresh` also as it is now.
+
+    Podman serves a mounted file only while its container runs.
+    """
     body = json.loads(container.inspection or b"{}")
     config = body.get("Config") or {}
     variables = {**container.env, **argument_variables([*(config.get("Entrypoint") or ()), *(config.get("Cmd") or ())])}
@@ -58,7 +61,9 @@ def container_variables(
                 variables |= {**first, **{f"now/{key}": value for key, value in now.items()}}
                 del unread[path]
     missing = (name for path, name in files.items() if (path if path in outside else SECRETS) in unread)
-    incomplete = declared.pending or any(map(is_secret_name, missing))
+    mounts = (each["Destination"] for each in body.get("Mounts") or ())
+    emptied = (files.get(path, "") for path in mounts if engine.is_podman and container.state != "running")
+    incomplete = declared.pending or any(map(is_secret_name, (*missing, *emptied)))
     return None if incomplete and container.labels.get(OUTPUT_LABEL) != "true" else variables
 
 

@@ -69,7 +69,7 @@ class Container(Record):
     image_id: str
     settings: Mapping[str, str]  # a digest of each
     number: int  # within its Compose service
-    state: str  # created, running, paused, restarting, removing, exited or dead
+    state: str  # created, running, paused, restarting, removing, exited or dead; on Podman also stopping
     health: str  # starting, healthy, unhealthy or unreachable; "" without a health check
     probe_output: str
     probed: tuple[Micros, Micros] | None  # see `ObservedInstance`; no event announces a change
@@ -189,7 +189,7 @@ class Container(Record):
 
     @property
     def alive(self) -> bool:
-        return self.state in ("running", "paused", "restarting")
+        return self.state in ("running", "paused", "restarting", "stopping")
 
     @property
     def serving(self) -> bool:

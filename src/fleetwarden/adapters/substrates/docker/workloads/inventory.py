@@ -136,7 +136,9 @@ class Inventory:
         """An inspection that is as recent as the entry."""
         slot = self._cache.setdefault(entry.id, {}) if self._caching else {}
         period = monotonic() // EXITED_S if entry.state == "exited" else 0
-        fingerprint = (entry.names, entry.status.partition("(")[2].partition(")")[0], entry.network_settings, period)
+        # Podman lists no endpoint id, so only the uptime shows a restart.
+        status = entry.status if self._engine.is_podman else entry.status.partition("(")[2].partition(")")[0]
+        fingerprint = (entry.names, status, entry.network_settings, period)
         if (cached := slot.get(entry.state)) is not None and cached[0] == fingerprint:
             return self._with_health(cached[1])
         container = self._inspect(entry.id)
