@@ -352,6 +352,24 @@ def test_an_update_that_is_undone_during_its_watch_is_repeated_once(fleet):
     assert (fleet.deployed(), fleet.state()[0]) == (["web", "web"], "held")
 
 
+def test_an_update_that_the_engine_fails_twice_is_held_until_a_check(fleet):
+    def fail(call):
+        tries.append(call.request.target)
+        return Outcome(ok=False, code="engine_error", detail="Docker returned HTTP 500")
+
+    tries, fleet.substrate.actuate = [], fail
+    fleet.start()
+    new = fleet.push("2")
+    for _ in range(4):
+        fleet.run(20, step=4)
+        fleet.clock.advance(1800)
+    assert (len(tries), fleet.state()[0], "HTTP 500" in fleet.state()[1]) == (2, "held", True)
+    del fleet.substrate.actuate
+    fleet.plane.remedies.updates.operations.check(ADMIN)
+    fleet.run(30, step=5)
+    assert fleet.running() == new
+
+
 def test_a_failed_pull_is_an_error_that_pages_nobody_and_is_retried_later(fleet):
     def fail(call):
         pulls.append(call.request.target)

@@ -51,6 +51,8 @@ _RETRIED = {  # by the code of a deploy that has changed nothing
     SNAPSHOT_FAILED: (Stage.NOT_PREPARED, ASK_AGAIN),
     INCOMPLETE: (Stage.POSTPONED, PULL_AGAIN),
 }
+# These may pass, so the first retry is not delayed. But each try may stop a replica.
+_RETRIED_ONCE = dict.fromkeys(("engine_error", "no_response", "exception"), (Stage.NOT_PREPARED, ASK_AGAIN))
 
 
 class Attempt(Record):
@@ -89,7 +91,8 @@ def attempt_of(tx: Tx, follower: Follower, digests: Collection[str], requested_a
     history = tx.releases.of(name)
     if any(each in digests for each in follower.image.digests):
         return _with_others(tx, history) or _present(history, follower, digests)
-    return _absent(history, follower, digests, requested_at) or _answered(tx, name, digests, requested_at) or Attempt()
+    absent = _absent(history, follower, digests, requested_at)
+    return absent or _answered(tx, history, digests, requested_at) or Attempt()
 
 
 def _names(approval: ActionApproval, digests: Collection[str]) -> bool:
@@ -174,12 +177,15 @@ def _cause(outcome: Outcome) -> str:
     return (outcome.detail if outcome.code == SNAPSHOT_FAILED else outcome.detail.partition("; ")[0])[:300]
 
 
-def _answered(tx: Tx, name: str, digests: Collection[str], requested_at: Micros) -> Attempt | None:
+def _answered(tx: Tx, history: History, digests: Collection[str], requested_at: Micros) -> Attempt | None:
+    name = history.service
+    tries = sum(each.is_deploy and digest_in(each.revision.version) in digests for each in history.releases)
+    delayed = _RETRIED | _RETRIED_ONCE if tries > 1 else _RETRIED
     decision = tx.decisions.latest(Kind.DEPLOY, name, Source.FOLLOW)
     record = tx.outbox.last_called(name)
-    if record is not None and (outcome := record.outcome) is not None and outcome.code in _RETRIED:
+    if record is not None and (outcome := record.outcome) is not None and outcome.code in delayed:
         ended_at, version = record.finished_at or 0, str(record.request.params.get("version"))
-        stage, delay = _RETRIED[outcome.code]
+        stage, delay = delayed[outcome.code]
         if digest_in(version) in digests and requested_at < ended_at > tx.now() - delay:
             reason = f"on {name}, {_cause(outcome)}: see fleetwarden executions show {record.id}"
             if stage is Stage.NOT_PULLED:
