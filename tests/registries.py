@@ -198,8 +198,7 @@ def registry_process(folder, host, **settings):
 @contextmanager
 def real_registry(folder, rig_folder):
     """It has one address, on the loopback of both this machine and the rig."""
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        address = free.getsockname()
+    address = _new_address()
     host = f"127.0.0.1:{address[1]}"
     folder.mkdir()
     (folder / "htpasswd").write_text(HTPASSWD)
@@ -211,6 +210,18 @@ def real_registry(folder, rig_folder):
         threading.Thread(target=_forward, args=(listener, address), daemon=True).start()
         client = httpx2.Client(base_url=f"http://{host}", auth=(USER, PASSWORD), trust_env=False, timeout=60)
         yield RealRegistry(host, stack.enter_context(client))
+
+
+_USED = set()
+
+
+def _new_address():
+    """The engine still has the images of an earlier test's registry."""
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        if (address := free.getsockname()) in _USED:
+            return _new_address()
+    _USED.add(address)
+    return address
 
 
 def _forward(listener, address):

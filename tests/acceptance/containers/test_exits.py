@@ -8,7 +8,7 @@ import pytest
 from tests.acceptance.cli.world import eventually
 from tests.acceptance.containers.test_compose_healing import actions, await_passes
 from tests.acceptance.containers.test_revisions import POLICY
-from tests.docker_rig import IMAGE
+from tests.docker_rig import IMAGE, PODMAN, not_on_podman
 
 pytestmark = pytest.mark.needs("docker")
 
@@ -66,9 +66,10 @@ def test_a_restart_by_hand_whose_start_fails_is_an_incident(world, rig, tmp_path
     file.unlink()
     with pytest.raises(AssertionError):
         rig.docker("restart", "web")
-    eventually(lambda: "cannot start" in causes(world).get("web", ""))
+    eventually(lambda: ("exited" if PODMAN else "cannot start") in causes(world).get("web", ""))
 
 
+@not_on_podman("cannot tell a stop from a crash under --rm")
 def test_a_selected_container_that_its_crash_removes_has_an_incident_until_it_runs_again(world, rig):
     def run(name):
         rig.docker("run", "--detach", "--rm", "--label=managed", "--network=none", f"--name={name}", IMAGE)

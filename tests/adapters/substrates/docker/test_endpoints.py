@@ -180,6 +180,8 @@ def test_without_the_event_stream_every_pass_is_a_full_read_and_a_reconnect_catc
     proxy.fault = lambda _, path: "drop" if path.startswith("/events") else None
     service = container(bench)
     bench.see(service)
+    proxy.requests.clear()
+    bench.see(service)
     bench.see(service)
     assert sum(path.startswith("/containers/") and path.endswith("/json") for _, path in proxy.requests) == 2
     rig.crash("app")

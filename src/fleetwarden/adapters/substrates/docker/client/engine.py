@@ -173,7 +173,7 @@ class Engine:
             from docker.types import CancellableStream
 
             since = (self._last_event_s or "24h") if self.is_podman else 1
-            actions = [*actions, *[podman.CLEANUP] * self.is_podman]
+            actions = [*actions, *podman.OWN_EVENTS * self.is_podman]
             query = {"since": since, "filters": json.dumps({"type": ["container"], "event": actions})}
             timeout = (READ_TIMEOUT_S, STREAM_IDLE_S)
             response = _request(client, "GET", "/events", params=query, stream=True, timeout=timeout)

@@ -7,9 +7,9 @@ import signal
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 
-__all__ = ["CLEANUP", "IMPLIED", "cannot_execute", "events", "image", "inspection", "is_podman", "path"]
+__all__ = ["IMPLIED", "OWN_EVENTS", "cannot_execute", "events", "image", "inspection", "is_podman", "path"]
 
-CLEANUP = "cleanup"  # an event
+CLEANUP, RESTART = OWN_EVENTS = "cleanup", "restart"
 IMPLIED = {"StopSignal": "SIGTERM", "WorkingDir": "/"}  # shown where neither the image nor the request sets them
 _OWN_ANNOTATIONS = (
     "io.container.manager",
@@ -77,28 +77,33 @@ def events(
     """
     health: dict[str, str] = {}
     exited: set[str] = set()  # and not yet cleaned up
+    restarting: set[str] = set()  # its exit is no stop, since a start that fails leaves no trace
     for event in stream:
         action, container_id = event["Action"], event["Actor"]["ID"]
         if action == "health_status":
             if health.get(container_id) != (status := event.get("HealthStatus", "")):
                 health[container_id] = status
                 yield event | {"Action": f"{action}: {status}"}
+        elif action == RESTART:
+            restarting.add(container_id)
         elif action == CLEANUP and container_id in exited:
             exited.remove(container_id)
         elif action in ("die", CLEANUP):
             health.pop(container_id, None)
             exited.update([container_id] * (action == "die"))
-            yield from _exit(event, state_of(container_id))
+            yield from _exit(event, state_of(container_id), restarting=container_id in restarting)
         elif action not in ("kill", "stop"):  # these name no signal, and may follow the exit
-            exited.difference_update([container_id] * (action in ("start", "destroy")))
+            if action in ("start", "destroy"):
+                exited.discard(container_id)
+                restarting.discard(container_id)
             yield event
 
 
-def _exit(event: dict[str, Any], state: Mapping[str, Any] | None) -> Iterator[dict[str, Any]]:
+def _exit(event: dict[str, Any], state: Mapping[str, Any] | None, *, restarting: bool) -> Iterator[dict[str, Any]]:
     if state is None:
         yield event | {"Action": "update"}
         return
-    if state.get("StoppedByUser"):
+    if state.get("StoppedByUser") and not restarting:
         yield event | {"Action": "stop"}
     attributes = {"exitCode": str(state.get("ExitCode", 0)), **event["Actor"]["Attributes"]}
     yield event | {"Action": "die", "Actor": event["Actor"] | {"Attributes": attributes}}
