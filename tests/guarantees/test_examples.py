@@ -487,7 +487,7 @@ def test_a_migrated_release_that_serves_again_after_one_crash_is_kept(platform):
 def test_a_release_with_data_that_crashes_again_is_rolled_back_unasked(platform):
     result = outcome(single(platform, APP, (3, "release", 0, "late")))
     assert (result.serving, result.actions) == (["good"], ["deploy", "rollback"])
-    assert any("Its data is not restored" in each["text"] for each in result.messages)
+    assert any("Its data stays as the release left it" in each["text"] for each in result.messages)
 
 
 def test_a_reversible_release_is_rolled_back_after_one_crash():
@@ -898,7 +898,7 @@ def test_the_rollback_of_any_member_takes_back_all_and_the_data_if_they_fail(mem
         assert sum("snapshot" in each["params"] for each in rollbacks) == (build == "late")
         assert [run.build.number for name in ("web", "queue") for run in world.runs(name)] == [1, 1]
         assert world.get("/approvals?state=pending")["items"] == [], history.oracle.trace()
-        assert build == "good" or "its data is not restored" not in str(world.get("/approvals")["items"])
+        assert build == "good" or "its data stays as the release left it" not in str(world.get("/approvals")["items"])
 
 
 def test_the_rollback_of_one_member_after_the_watch_names_those_that_stay():

@@ -80,7 +80,7 @@ def test_an_mcp_client_explains_and_proposes(world):
     assert "not allowed" in asyncio.run(session("viewer")).content[0].text
     approval = asyncio.run(session("operator")).structured_content["approval_id"]
     assert world.pids("worker") == before
-    eventually(lambda: f"approvals approve {approval}" in plane.text)
+    eventually(lambda: f"approvals grant {approval}" in plane.text)
     assert world.run("approvals", "approve", approval).code == 0
     eventually(lambda: world.pids("worker") not in ([], before))
 

@@ -11,10 +11,10 @@ def test_a_failure_has_its_cause_then_its_state_and_its_output_last():
     rollout = Rollout(
         halt=Halt(code="not_up", reason="web-1 crashed"),
         jobs={"migrate": JobProgress.DONE},
-        notes=("last output: no customer 17", "its data is not restored"),
+        notes=("last output: no customer 17", "its data stays as the release left it"),
     )
     report = failure_report(rollout, Outcome(ok=False))
-    state = "web-1 crashed. The job migrate had run. Its data is not restored. Its last output:"
+    state = "web-1 crashed. The job migrate had run. Its data stays as the release left it. Its last output:"
     assert (report, without_output(report)) == (f"{state} no customer 17", f"{state} ***")
 
 

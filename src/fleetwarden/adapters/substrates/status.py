@@ -39,7 +39,7 @@ def _empty(wanted: int, presence: Presence) -> tuple[ServiceStatus, str]:
         case Presence.STOPPED_BY_US:
             detail = "stopped"
         case Presence.NOT_SINCE_BOOT:
-            detail = "not started since the machine booted"
+            detail = "not started since its machine or engine restarted"
         case _:
             detail = "never started"
     return (ServiceStatus.UP if wanted == 0 else ServiceStatus.DOWN), detail

@@ -176,7 +176,7 @@ def show_activity(
         screen.line(f"{_activity(item)} ({item['id']}) {outcome}", indent=4, tone="" if item["ok"] else "warn")
     for item in approvals:
         if item["status"] == "pending":
-            grant = command(f"approvals approve {item['short_id']}")
+            grant = command(f"approvals grant {item['short_id']}")
             screen.line(f"{_activity(item)} needs approval:  {grant}", indent=4, tone="warn")
     screen.flush()
 

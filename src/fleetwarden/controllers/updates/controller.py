@@ -170,7 +170,7 @@ class UpdateController:
 
     def _request(self, follower: Follower, update: Update) -> ActionRequest:
         labels = " → ".join(dict.fromkeys(filter(None, (update.running_label, update.version_label))))
-        reason = "its registry has another image" + f" ({labels})" * bool(update.version_label)
+        reason = "a new image is available" + f" ({labels})" * bool(update.version_label)
         reason += f"; {update.reason}" if update.reason and update.state is UpdateState.AVAILABLE else ""
         need = PlannedAction(kind=Kind.DEPLOY, params={"version": update.available}, reason=reason)
         request = request_for(

@@ -164,7 +164,7 @@ def _towards_started(service: Service, observed: ObservedService) -> PlannedActi
         return NoAction(code="count_not_ours", reason=owned)
     reason = {
         Presence.NEVER_STARTED: "never started",
-        Presence.NOT_SINCE_BOOT: "not started since the machine booted",
+        Presence.NOT_SINCE_BOOT: "not started since its machine or engine restarted",
         Presence.STOPPED_BY_US: "stopped earlier, and declared running",
         Presence.STOPPED_BY_OTHER: "stopped outside fleetwarden, but declared running",
     }[observed.presence]
