@@ -219,7 +219,7 @@ def test_explain_and_test_know_the_caller(shell, tmp_path):
     policy, cases = tmp_path / "callers.yml", tmp_path / "cases.yml"
     policy.write_text("rules: [{team: bots, target: '*', tier: approval_required, max_pending: 2}]")
     ran = shell("policy", "explain", "restart", "web", "--policy", str(policy), "--caller", "bot", "--team", "bots")
-    assert "the strictest rule that applies to this caller" in ran.out
+    assert "the strictest rule for this caller that is not outranked" in ran.out
     request = "{kind: restart_service, target: web, caller: bot, teams: [bots]}"
     cases.write_text(
         f"now: 2026-12-02T03:00:00Z\ncases: [{{request: {request}, pending: 2, expect: {{code: pending}}}}]"
@@ -267,6 +267,21 @@ def test_a_rule_for_built_in_kinds_from_the_source_api_draws_a_warning(shell, fo
     (folder / "policy.yml").write_text(f"rules: [{{kind: '{kind}', source: api, tier: forbidden}}]")
     ran = shell("policy", "check", "--config", "fleet")
     assert (ran.code, "matches only custom kinds" in " ".join(ran.out.split())) == (0, warns)
+
+
+@pytest.mark.parametrize(
+    ("general", "own", "why"),
+    [
+        ("target: 'web-*'", "target: '*eb-2*'", "it also covers other services than"),
+        ("kind: '*_service'", "target: '*'", "it is less specific than"),
+        ("target: '*', final: true", "target: web-2", "it cannot loosen the final rule at"),
+    ],
+)
+def test_explain_says_why_the_rule_of_a_caller_does_not_loosen_another(shell, folder, general, own, why):
+    rules = f"{{{general}, tier: forbidden}}, {{{own}, caller: bot, tier: auto}}"
+    (folder / "policy.yml").write_text(f"rules: [{rules}]")
+    text = " ".join(shell("policy", "explain", "restart", "web-2", "--caller", "bot").out.split())
+    assert (why in text, text.count("decides"), "denied: denied" in text) == (True, 1, False), text
 
 
 def test_the_manual_predicts_the_rules_per_caller(shell: Shell, folder: Path) -> None:

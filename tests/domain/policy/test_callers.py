@@ -235,7 +235,7 @@ def test_explain_puts_the_callers_rule_first():
     request = request_of({"kind": "restart_service", "target": "web", "caller": "bot"}, {})
     found = explain(policy("target: web, tier: auto", ASKS), (), request, Rows(()), Situation(), 0).considered
     assert [(each.source, each.why) for each in found[:2]] == [
-        ("p.yml:3", "the strictest rule that applies to this caller"),
+        ("p.yml:3", "the strictest rule for this caller that is not outranked"),
         ("p.yml:2", "a rule for this caller matches"),
     ]
 

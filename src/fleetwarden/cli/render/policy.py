@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from msgspec.structs import replace
+
 from fleetwarden.cli.context import Call
 from fleetwarden.domain.identifiers import plain
 from fleetwarden.presentation.labels import counted, verdict_word
@@ -42,14 +44,18 @@ def show_explained(call: Call, explained: Explained, body: dict[str, Any]) -> No
     selectors += [f"team {team}" for team in request.get("teams", ())]
     selectors += [f"{name}={value}" for name, value in request.get("params", {}).items()]
     screen.line(f"{request['kind']} {request['target']} ({', '.join(selectors)})", indent=2)
-    screen.line(f"{verdict_word(ruling.verdict.value)}: {ruling.reason}", indent=2)
+    verdict, reason = verdict_word(ruling.verdict.value), ruling.reason.removesuffix(": approve or reject it")
+    screen.line(reason if reason.startswith(verdict) else f"{verdict}: {reason}", indent=2)
     if ruling.approvers is not None:
         screen.line(f"it needs {explained.approvers}", indent=2)
     for warning in body["warnings"]:
         screen.line(f"! {warning}", indent=2, tone="warn")
     screen.line()
+    finals = (each for each in explained.considered[1:] if each.final)
+    overruled = any((each.rule, each.source) == (ruling.rule, ruling.rule_source) for each in finals)
     for place, candidate in enumerate(explained.considered, 1):
-        _show_rule(call, place, candidate)
+        why = f"it cannot loosen the final rule at {ruling.rule_source}"
+        _show_rule(call, place, replace(candidate, role="binds", why=why) if overruled and place == 1 else candidate)
     if not body["overrides_of_a_plane"]:
         screen.line()
         screen.line("Files only: runtime overrides are not considered, and budgets are assumed unused.", indent=2)
@@ -66,7 +72,7 @@ def _show_rule(call: Call, place: int, considered: Considered) -> None:
     for name, limit in considered.limits.items():
         screen.line(f"   {name} {_value(limit)}", indent=5)
     if considered.role != "decides":
-        result = "the same result" if considered.compared == "same" else f"{considered.compared}, {considered.reason}"
+        result = "the same verdict" if considered.compared == "same" else f"{considered.compared}, {considered.reason}"
         screen.line(f"   as the only rule: {result}", indent=5)
 
 

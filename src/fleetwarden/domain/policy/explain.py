@@ -88,7 +88,7 @@ def explain(
     for level, rule in sorted(ordered, key=lambda entry: entry[1] is not winner):
         inherited = general if rule is not None and rule.per_caller else None
         alone = policies.decide(_only(policy, _inheriting(rule, inherited)), (), request, ledger, situation, now)
-        role, reason = _role(level, rule, winner, before)
+        role, reason = _role(level, rule, winner, before, by_override=winner in overrides)
         if role == "outranked" and rule is not None and rule in own.rules:
             lifts = winner is not None and STRICTNESS[rule.tier] < STRICTNESS[winner.tier]
             remedy = "a more specific target or kind" if winner in own.permissions else "that rule's caller and team"
@@ -159,9 +159,11 @@ def _only(policy: Policy, rule: Rule | None) -> Policy:
     return replace(policy, rules=(), defaults=defaults)
 
 
-def _role(level: str, rule: Rule | None, winner: Rule | None, before: tuple[str, Rule] | None) -> tuple[str, str]:
+def _role(
+    level: str, rule: Rule | None, winner: Rule | None, before: tuple[str, Rule] | None, *, by_override: bool
+) -> tuple[str, str]:
     if rule is winner and rule is not None and rule.per_caller:
-        return "decides", "the strictest rule that applies to this caller"
+        return "decides", "the strictest rule for this caller that is not outranked"
     if rule is winner:
         return "decides", "no rule matches" if rule is None else f"the most specific {_LEVELS[level]} that matches"
     if rule is not None and rule.final:
@@ -169,7 +171,7 @@ def _role(level: str, rule: Rule | None, winner: Rule | None, before: tuple[str,
     if rule is not None and winner is not None and rule.per_caller != winner.per_caller:
         if winner.per_caller:
             return "outranked", "a rule for this caller matches"
-        return "outranked", "a stricter override or a more specific restriction applies to every caller"
+        return "outranked", _why_not_loosened(rule, winner, by_override=by_override and level != OVERRIDES)
     if rule is not None and rule.per_caller and before is not None and rule.specificity > before[1].specificity:
         return "outranked", "an override or a more specific rule for this caller matches"
     if before is not None and rule is not None and before[1].per_caller != rule.per_caller and winner is not None:
@@ -185,6 +187,14 @@ def _role(level: str, rule: Rule | None, winner: Rule | None, before: tuple[str,
     return "outranked", (
         "equally specific, and less strict"
     ) if rule.tier is not above.tier else "identical, and later in the file"
+
+
+def _why_not_loosened(own: Rule, general: Rule, *, by_override: bool) -> str:
+    if by_override:
+        return "a stricter override applies to every caller"
+    if not own.has_services_of(general):
+        return f"it also covers other services than {general.where}; name an exact target, or that rule's selectors"
+    return f"it is less specific than {general.where}, which applies to every caller; name a kind or a narrower target"
 
 
 def _limits(policy: Policy, rule: Rule | None, general: Rule | None, *, observing: bool) -> dict[str, JsonValue]:
