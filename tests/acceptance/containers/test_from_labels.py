@@ -109,7 +109,12 @@ def test_each_cautious_label_keeps_its_container_from_an_update(bare, rig, tmp_p
 
 def test_the_variables_of_watchtower_and_autoheal_choose_the_same_containers(bare, rig):
     scope = f"{WATCHTOWER}scope"
-    labels = {"app": f"{scope}=shop", "redis": f"{scope}=shop", "wiki": f"{scope}=other", "db": "heal-me=true"}
+    labels = {
+        "app": f"{scope}=shop",
+        "redis": f"{scope}=shop",
+        "wiki": "fleetwarden.follow=digest",
+        "db": "heal-me=true",
+    }
     for name, label in labels.items():
         rig.docker("run", "--detach", "--network=none", "--restart=always", f"--name={name}", f"--label={label}", IMAGE)
     bare.env |= {"FLEET_AUTO": "heal,update", "DOCKER_TLS_VERIFY": "1", "DOCKER_HOST": rig.address}
@@ -123,12 +128,12 @@ def test_the_variables_of_watchtower_and_autoheal_choose_the_same_containers(bar
         for text in (plane.text, bare.run("doctor", **variables).out):
             assert all(f"{line}\n" in text for line in lines), text
         assert plane.ends(signal.SIGTERM) == 0
+    assert all(part in bare.planes[0].text for part in ("match nothing: x.", "wiki is excluded from updates"))
 
 
 def test_an_unlabelled_container_gets_its_network_back_after_the_repair_of_its_owner(bare, rig):
     _, [gate] = rig.compose("a", replicas=1, labels={"autoheal": "true"})
-    shared = {"network_mode": f"container:{gate}", "command": ["sleep", "600"], "stop_grace_period": "1s"}
-    _, [behind] = rig.compose("b", replicas=1, probe=False, **shared)
+    behind = rig.docker("run", "--detach", f"--network=container:{gate}", "--stop-timeout=1", IMAGE, "sleep", "600")
     assert "Heals unasked: a-web\n" in bare.up("--from", "docker", until="Updates", FLEET_AUTO="heal").text
     rig.make_unhealthy(gate)
     eventually(lambda: rig.answers(behind))

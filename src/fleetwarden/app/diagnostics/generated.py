@@ -38,6 +38,8 @@ def _managed(settings: Settings, carried: CarriedOver, fleet: Fleet) -> Iterator
         UPDATE: [name for name, follow in followed if not (follow.notify_only or follow.held)],
     }
     labels = {HEAL: "fleetwarden.heal=true", UPDATE: "fleetwarden.follow=digest"}
+    if carried.notify_only:
+        del groups[UPDATE]
     for kind, names in groups.items():
         none = f"none yet; label a container {labels[kind]}, or add {kind} to FLEET_UNLABELLED"
         yield f"{kind.title()}s {_how(kind, settings, carried)}: {_listed(names) or none}"

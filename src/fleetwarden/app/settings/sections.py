@@ -233,8 +233,7 @@ class LabelSettings(BaseModel):
     fleet_update_only: str = Field(
         default="",
         alias="FLEET_UPDATE_ONLY",
-        description="With `up --from`: the names of the containers to update, with commas. Those need no label, "
-        "and any other needs `fleetwarden.follow`.",
+        description="With `up --from`: the names of the containers to update, with commas. They need no label.",
     )
     fleet_update_hours: str = Field(
         default="",

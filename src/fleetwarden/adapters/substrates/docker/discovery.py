@@ -16,10 +16,10 @@ from fleetwarden.adapters.substrates.docker.client.own_container import own_cont
 from fleetwarden.adapters.substrates.docker.label_requests import (
     WATCHTOWER,
     as_boolean,
-    as_selected,
     heals,
     requests_of,
 )
+from fleetwarden.adapters.substrates.docker.narrowing import Candidate, narrowed
 from fleetwarden.adapters.substrates.docker.spec import LOCAL, DockerSpec, endpoint_problem
 from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.adapters.substrates.docker.workloads.followers import owner_among
@@ -38,7 +38,6 @@ _TERM = re.compile(r"[\w./-]+(!?=(?!=).*)?")
 SERVED: Micros = 60 * SECOND  # a longer run is taken for a server's
 _JUST_NOW = "second"  # in the status of a container that has exited within a minute
 _ALIVE = ("running", "restarting", "paused")
-_Candidate = tuple[DockerSpec, Mapping[str, str], str]  # with its labels, and the reason to skip it or ""
 
 
 def discover(source: str, environment: Mapping[str, str], options: Mapping[str, str]) -> Discovery:
@@ -57,8 +56,9 @@ def discover(source: str, environment: Mapping[str, str], options: Mapping[str, 
         services = engine.get("/services") if source == "swarm" else []
         candidates = list(_swarm(services) if source == "swarm" else _containers(listed, stopped_too=repeated))
         matching = [each for each in candidates if all(_matches(term, each[1]) for term in terms)]
+        matching, notes = narrowed(matching, listed, options)
         settings = _settings(engine, listed, matching)
-        newest = _newest_labels(matching, listed, options)
+        newest = {spec: found for spec, found, reason in reversed(matching) if not reason}
         required = [term.partition("=")[0] for term in terms if "!=" not in term]
         requests = {spec: requests_of(found, opt_in, required) for spec, found in newest.items()}
         chosen, unlabelled = _opted_in(newest, requests, settings, opt_in)
@@ -69,7 +69,7 @@ def discover(source: str, environment: Mapping[str, str], options: Mapping[str, 
     entries: dict[str, Json] = {}
     ids, names = {}, {}
     for spec in sorted(chosen, key=lambda spec: spec.selector):
-        name = spec.swarm or spec.container or f"{spec.project}-{spec.service}"
+        name = spec.name
         if name in entries or name_problem(name):
             name = f"{name[:54]}-{digest(spec.selector)[-8:]}".lstrip("._-")
         entries[name] = {"name": name, "docker": _block(spec) | connection}
@@ -77,7 +77,7 @@ def discover(source: str, environment: Mapping[str, str], options: Mapping[str, 
         ids[name], names[spec] = f"{endpoint} {spec.selector}", name
     for name, needed in _dependencies(listed, names, ended).items():
         entries[name]["depends_on"] = needed
-    notes = {f"Skipped {spec.selector}: {reason}." for spec, _, reason in matching if spec not in newest}
+    notes |= {f"Skipped {spec.selector}: {reason}." for spec, _, reason in matching if spec not in newest}
     if misplaced := sorted(body["Spec"]["Name"] for body in services if _has_container_labels(body["Spec"])):
         notes.add(f"The labels of a task's containers have no effect; move them under deploy: {', '.join(misplaced)}.")
     if unchecked := sorted({names[each] for entry in listed if (each := _unchecked(entry)) and each in names}):
@@ -97,18 +97,6 @@ def discover(source: str, environment: Mapping[str, str], options: Mapping[str, 
         requests={name: requests[spec] for spec, name in names.items()},
         dormant={names[spec] for spec in dormant},
     )
-
-
-def _newest_labels(
-    matching: Sequence[_Candidate], listed: Sequence[Listed], options: Mapping[str, str]
-) -> dict[DockerSpec, Mapping[str, str]]:
-    newest = {spec: found for spec, found, reason in reversed(matching) if not reason}
-    if options.keys().isdisjoint(NARROWING):
-        return newest
-    names: dict[DockerSpec, list[str]] = {}
-    for entry in listed:
-        names.setdefault(entry.spec, []).append(labels.replica_name(entry.name))
-    return {spec: as_selected(found, names.get(spec, [spec.swarm]), options) for spec, found in newest.items()}
 
 
 def _opted_in(
@@ -163,9 +151,15 @@ def _dormant(engine: Engine, listed: Sequence[Listed], specs: Collection[DockerS
         if spec in specs
         if spec.project
         or "health" in each.status
-        or ((found := _inspected(_Lookup(each.id, each.state, engine))) and found.restarts)
+        or ((found := _inspected(_Lookup(each.id, each.state, engine))) and _is_lasting(found))
     }
     return {spec for spec in specs if not spec.swarm} - lasting
+
+
+def _is_lasting(container: Container) -> bool:
+    """One in the network of another has to restart after that one, unless it is a tool that a person runs."""
+    casual = container.interactive or container.auto_remove
+    return container.restarts or ("network" in container.namespaces and not casual)
 
 
 @dataclass(frozen=True, slots=True)
@@ -192,9 +186,7 @@ def _images(listed: Sequence[Listed], services: Sequence[Json]) -> Iterator[tupl
         yield DockerSpec(swarm=service.spec["Name"]), service.version(service.image)
 
 
-def _settings(
-    engine: Engine, listed: Sequence[Listed], found: Sequence[_Candidate]
-) -> dict[DockerSpec, dict[str, str]]:
+def _settings(engine: Engine, listed: Sequence[Listed], found: Sequence[Candidate]) -> dict[DockerSpec, dict[str, str]]:
     """Those of each workload's newest container. A label that it has from its image was not set by the user."""
     newest = {spec: settings_among(own, labels.RESERVED) for spec, own, reason in reversed(found) if not reason}
     images = {entry.spec: entry.image_id for entry in reversed(listed)}
@@ -292,7 +284,7 @@ def _block(spec: DockerSpec) -> Json:
     return {"swarm": spec.swarm} if spec.swarm else {"container": spec.container}
 
 
-def _containers(listed: Sequence[Listed], *, stopped_too: bool) -> Iterator[_Candidate]:
+def _containers(listed: Sequence[Listed], *, stopped_too: bool) -> Iterator[Candidate]:
     """A selector keeps stopped containers: a crash must not take one out of the registry. Jobs are always kept."""
     own, jobs = own_container_id(), jobs_among(listed)
     for entry in listed:
@@ -310,7 +302,7 @@ def _containers(listed: Sequence[Listed], *, stopped_too: bool) -> Iterator[_Can
         yield spec, found, next(filter(reasons.get, reasons), "")
 
 
-def _swarm(services: Sequence[Json]) -> Iterator[_Candidate]:
+def _swarm(services: Sequence[Json]) -> Iterator[Candidate]:
     for body in services:
         spec = body["Spec"]
         found = spec.get("Labels") or {}

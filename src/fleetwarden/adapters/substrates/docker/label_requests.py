@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 
 from fleetwarden.adapters.substrates.docker import labels
-from fleetwarden.domain.registry.labels import HEAL, UPDATE, LabelRequests, name_patterns
+from fleetwarden.domain.registry.labels import HEAL, UPDATE, LabelRequests
 
-__all__ = ["WATCHTOWER", "as_boolean", "as_selected", "heals", "requests_of"]
+__all__ = ["WATCHTOWER", "as_boolean", "heals", "requests_of"]
 
 WATCHTOWER = "com.centurylinklabs.watchtower."
 _AUTOHEAL, _AUTOHEAL_RESTARTS = "autoheal", "autoheal.restart.enable"
@@ -31,21 +31,6 @@ _SUBSTITUTES = {
 def as_boolean(text: str | None) -> bool | None:
     """In any of Watchtower's spellings."""
     return None if text is None else _BOOLEANS.get(text.strip().lower())
-
-
-def as_selected(found: Mapping[str, str], names: Collection[str], options: Mapping[str, str]) -> Mapping[str, str]:
-    """The labels of a workload with these container names, with a selector's `NARROWING` expressed as labels too."""
-    own = dict(found)
-    if (label := options.get("heal_label")) and label in found:
-        own.setdefault(_AUTOHEAL, found[label])
-    outside = "update_scope" in options and (own.pop(f"{WATCHTOWER}scope", "") or "none") != options["update_scope"]
-    unnamed = "update_only" in options and not _is_named(names, options["update_only"])
-    excluded = outside or unnamed or _is_named(names, options.get("update_except", ""))
-    return own | {_ENABLE: "false"} if excluded else own
-
-
-def _is_named(names: Collection[str], patterns: str) -> bool:
-    return any(pattern.fullmatch(name) for pattern in name_patterns(patterns) for name in names)
 
 
 def heals(found: Mapping[str, str], opt_in: Collection[str] | None) -> bool:

@@ -60,6 +60,11 @@ class DockerSpec(Record):
     env: ClassVar[Mapping[str, str]] = {}
 
     @property
+    def name(self) -> str:
+        """The one that discovery proposes for its service."""
+        return self.swarm or self.container or f"{self.project}-{self.service}"
+
+    @property
     def selector(self) -> str:
         """The workload as text, unique on its endpoint."""
         if self.swarm:

@@ -186,7 +186,7 @@ class ComposeFiles:
             service = project["services"][name]
             overlay = _overlay(container, service)
             same = self._method(container, overlay, RESOLVE_S) is not None
-            problem = "" if same else "its Compose files or their variables have changed since it was created"
+            problem = "" if same else _changed(container)
             return _with_jobs(_declared(project, service, overlay, problem), self._whole(container) or project, name)
         except _Unresolved as error:
             return Declared(problem=str(error))
@@ -284,6 +284,14 @@ class ComposeFiles:
         if mounts is None or home is None or any(Path(each).is_relative_to(own) for each in sources):
             return {}
         return {"HOME": home[0], "DOCKER_CONFIG": self._environment.get("DOCKER_CONFIG", f"{own}/.docker")}
+
+
+def _changed(container: Container) -> str:
+    problem = "its Compose files or their variables have changed since it was created"
+    with suppress(OSError):
+        if any(re.search(rb"~/|\$\{?HOME\b", Path(file).read_bytes()) for file in files_of(container)):
+            return f"{problem}, or they name another home folder (then give the plane that HOME)"
+    return problem
 
 
 def _cli_options(connection: Connection) -> list[str]:
