@@ -27,6 +27,12 @@ settings.register_profile("explore", _UNHURRIED, max_examples=2_000, derandomize
 settings.load_profile(DEPTH)
 
 ENGINES = ("docker", "kubernetes")
+_NOT_PORTED_TO_PODMAN = (
+    "tests/trial/",
+    "tests/guarantees/",
+    "tests/acceptance/containers/test_image.py",
+    "tests/acceptance/containers/test_one_container.py",
+)
 _LACKING = "needs "
 
 
@@ -75,6 +81,8 @@ def pytest_collection_finish() -> None:
 
 def pytest_runtest_setup(item: pytest.Item) -> None:
     """A test that needs what is missing is skipped with the way to get it; in CI it fails instead."""
+    if on_podman(item) and item.nodeid.startswith(_NOT_PORTED_TO_PODMAN):
+        pytest.skip("its fixtures are not ported to Podman")
     for marker in item.iter_markers("needs"):
         for name in (*marker.args, *["podman"] * on_podman(item)):
             component = COMPONENTS[name]

@@ -1,6 +1,7 @@
 """An action is cut off after each of its writes, and a fresh substrate recovers from what the engine shows."""
 
 from contextlib import closing
+from itertools import cycle
 
 import pytest
 
@@ -58,8 +59,8 @@ def test_a_recreate(bench, rig, proxy, volumes):
     assert bench.act(Kind.DEPLOY, bench.service(), version=NEXT_IMAGE).ok
     bench.close()
     writes = proxy.writes
-    for step, path in enumerate(writes, 1):
-        image = IMAGE if step % 2 else NEXT_IMAGE
+    steps = [each for each in enumerate(writes, 1) if "/images/create" not in each[1]]  # Podman's check of a digest
+    for (step, path), image in zip(steps, cycle((IMAGE, NEXT_IMAGE)), strict=False):
         done = interrupt(bench, proxy, step, Kind.DEPLOY, bench.service(version=image), version=image)
         assert done is (step == len(writes)) or "/stop" in path  # the deploy goes on after a slow one
         assert_intact(rig, 1)
