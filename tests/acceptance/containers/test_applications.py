@@ -15,7 +15,7 @@ from tests.acceptance.containers.test_updates import (
     registry,  # noqa: F401 (a fixture)
 )
 from tests.acceptance.storm.senders import receiver
-from tests.docker_rig import CONFIGURATION, IMAGE
+from tests.docker_rig import CONFIGURATION, IMAGE, not_on_podman
 from tests.registries import SERVES
 from tests.trial.waiting import wait_for
 
@@ -315,6 +315,7 @@ def slow_update(world, shop, **web):
 
 
 @pytest.mark.parametrize("network", ["bridge", pytest.param("none", marks=pytest.mark.deep)])
+@not_on_podman("has no start lock")
 def test_compose_restart_during_an_update_does_not_start_the_old_container(world, rig, shop, network):
     slow_update(world, shop, network_mode=network)
     with pytest.raises(AssertionError, match="locked-by-fleetwarden"):

@@ -12,7 +12,7 @@ import yaml
 
 from tests.acceptance.cli.world import eventually
 from tests.acceptance.containers.test_revisions import finished
-from tests.docker_rig import CONFIGURATION, IMAGE
+from tests.docker_rig import CONFIGURATION, IMAGE, not_on_podman
 from tests.registries import SERVES, login_file, real_registry
 from tests.trial.arms import proxied
 from tests.trial.load import Load
@@ -219,6 +219,7 @@ def test_a_database_update_that_breaks_its_dependant_waits_for_the_approval_of_i
     eventually(lambda: world.ask("/services/shop-app")["status"] == "up")
 
 
+@not_on_podman("assigns addresses in turn")
 def test_a_proxy_that_has_cached_the_address_passes_a_good_update_and_fails_a_broken_one(
     world, rig, registry, tmp_path
 ):

@@ -43,7 +43,7 @@ class DockerStage(Stage):
         return self.client.containers(filters={"label": f"{self.label}={service}"})
 
     def answers(self, service):
-        addresses = [entry["NetworkSettings"]["Networks"]["bridge"]["IPAddress"] for entry in self.containers(service)]
+        addresses = [entry["NetworkSettings"]["IPAddress"] for entry in self.containers(service)]
         script = 'for address; do timeout 5 busybox wget -Y off -qO- "$address:8080" & done; wait'
         return self.rig.script("run", "sh", "-c", script, "sh", *filter(None, addresses)).split()
 

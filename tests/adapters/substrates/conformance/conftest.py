@@ -12,6 +12,7 @@ from tests.adapters.substrates.conformance.benches import OrchestratorBench, Pro
 from tests.adapters.substrates.docker.benches import DockerBench, SwarmBench
 from tests.adapters.substrates.kubernetes.bench import ConformanceBench
 from tests.adapters.substrates.orchestrator import Orchestrator
+from tests.docker_rig import not_on_podman
 
 KINDS = {
     "process": ACTUATED_KINDS,
@@ -25,7 +26,7 @@ KINDS = {
 MARKS = {
     "docker": pytest.mark.needs("docker"),
     "process": pytest.mark.deep,  # the bounded one runs the same actuator
-    "swarm": [pytest.mark.needs("docker"), pytest.mark.deep],
+    "swarm": [pytest.mark.needs("docker"), pytest.mark.deep, not_on_podman("has no Swarm")],
     "kubernetes": pytest.mark.needs("kubernetes"),
 }
 

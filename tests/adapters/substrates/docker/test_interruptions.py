@@ -12,7 +12,7 @@ from fleetwarden.domain.reconciliation.planner import PlannedAction, converge
 from tests.acceptance.cli.world import eventually
 from tests.adapters.substrates.docker.benches import DockerBench, container
 from tests.adapters.substrates.docker.test_containers import compose
-from tests.docker_rig import IMAGE, NEXT_IMAGE
+from tests.docker_rig import IMAGE, NEXT_IMAGE, PODMAN
 
 pytestmark = pytest.mark.needs("docker")
 
@@ -24,7 +24,8 @@ def interrupt(bench, proxy, step, kind, service, **params):
         proxy.fail_write(step, "lose")
         last, outcome = len(proxy.writes) + step, first.actuator.actuate(call)
         # A slow stop goes on in the background, and is judged by what the engine shows.
-        assert outcome.unknown_outcome or "/stop" in proxy.writes[last - 1]
+        unreached = PODMAN and len(proxy.writes) < last  # between two crashes, a container needs no stop there
+        assert unreached or outcome.unknown_outcome or "/stop" in proxy.writes[last - 1]
     with closing(DockerBench(bench.folder, bench.rig)) as second:
         verdict = second.judge(call).done
 

@@ -7,6 +7,8 @@ import signal
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 
+from fleetwarden.domain.images import parse_reference
+
 __all__ = ["IMPLIED", "OWN_EVENTS", "cannot_execute", "events", "image", "inspection", "is_podman", "path"]
 
 CLEANUP, RESTART = OWN_EVENTS = "cleanup", "restart"
@@ -31,7 +33,10 @@ def path(of_docker: str) -> str:
 
 
 def image(body: dict[str, Any], native: Mapping[str, Any]) -> dict[str, Any]:
-    """Only its `native` inspection has an image's health check."""
+    """Only its `native` inspection has an image's health check, and its digest once it has lost its tag."""
+    named = {each.partition("@")[0] for each in body.get("RepoDigests") or ()}
+    former = {each.name for each in map(parse_reference, native.get("NamesHistory") or ()) if each} - named
+    body["RepoDigests"] = [*(body.get("RepoDigests") or ()), *(f"{name}@{native['Digest']}" for name in sorted(former))]
     check = native.get("Healthcheck")
     return body | {"Config": body["Config"] | {"Healthcheck": check}} if check else body
 
