@@ -225,9 +225,12 @@ def test_a_proxy_that_has_cached_the_address_passes_a_good_update_and_fails_a_br
 ):
     class Proxy(BaseHTTPRequestHandler):
         def do_GET(self):
-            self.send_response(200 if network.get(address, 8080, "/") else 502)
+            # After a failure in the first deploy's stop, the URL would count as unreliable for a minute.
+            works = not deployed.is_set() or network.get(address, 8080, "/")
+            self.send_response(200 if works else 502)
             self.end_headers()
 
+    deployed = threading.Event()
     registry.push("shop", "latest", "1")
     web = {"image": registry.shop, "depends_on": ["setup"], "labels": {"fleetwarden.follow": "digest"}}
     services = {"setup": {"image": IMAGE}, "web": web, "other": {"image": IMAGE, "depends_on": ["web"]}}
@@ -240,6 +243,8 @@ def test_a_proxy_that_has_cached_the_address_passes_a_good_update_and_fails_a_br
         stack.callback(proxy.shutdown)
         manage(world, watch=WATCH | {"http": f"http://127.0.0.1:{proxy.server_port}/"})
         update(world, registry, "2")
+        assert wait_for(lambda: network.get(address, 8080, "/"), rig.names).strip() == "2"
+        deployed.set()
         await_states(world, "current")
         update(world, registry, "3", command=SERVES.replace("8080", "8081"))
         eventually(lambda: finished(world, "rollback_service") == ["succeeded"])
