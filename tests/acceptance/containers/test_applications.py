@@ -327,6 +327,7 @@ def test_compose_restart_during_an_update_does_not_start_the_old_container(world
 
 
 @pytest.mark.deep
+@not_on_podman("has no start lock")
 def test_compose_restart_during_the_stop_of_the_old_container_does_not_start_the_new_one(world, rig, shop):
     shop.up(job=False, command=["sh", "-c", "echo web $$VERSION >>/data/log; sleep 999"], stop_grace_period="15s")
     manage(world, hooks=True)

@@ -230,6 +230,14 @@ def test_a_broken_image_leaves_the_old_containers_running(bench, rig, instructio
     eventually(lambda: all(map(rig.answers, names)))
 
 
+def test_a_stop_ends_a_crash_loop_and_keeps_its_restart_policy(bench, rig):
+    service = container(bench, "--restart=always", script="exit 3")
+    eventually(lambda: bench.see(service).status == "down")
+    succeeds(bench.act(Kind.STOP, service))
+    assert rig.inspect(".State.Status}} {{.HostConfig.RestartPolicy.Name", "app") == ["exited", "always"]
+    assert bench.see(service).presence is Presence.STOPPED_BY_US
+
+
 def test_a_missing_image_changes_nothing(bench, rig):
     service, before = container(bench), rig.started("app")
     outcome = bench.act(Kind.DEPLOY, service, version="localhost/absent:1")

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from contextlib import suppress
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, nullcontext, suppress
 
 from fleetwarden.adapters.substrates.docker.client.engine import EngineError, Json
 from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
@@ -94,11 +94,27 @@ class Operation:
         repairs = verb == "restart" and container.health == "unhealthy"
         timeout_s = container.repair_timeout_s if repairs else container.stop_timeout_s
         try:
-            self.write(f"/containers/{container.id}/{verb}", t=timeout_s)
+            looping = self.engine.is_podman and verb == "stop" and container.restarts and container.restart_count
+            with self._without_restarts(container) if looping else nullcontext():
+                self.write(f"/containers/{container.id}/{verb}", t=timeout_s)
         except Refused as error:
             if error.code == "denied":
                 state.update(container.id, own_run=-1)
             raise
+
+    @contextmanager
+    def _without_restarts(self, container: Container) -> Iterator[None]:
+        """Podman ignores a stop between two runs, and restarts without backoff."""
+        path, state = f"/containers/{container.id}", self.endpoint.state
+        self.write(f"{path}/update", {"RestartPolicy": {"Name": "no"}})
+        try:
+            yield
+            with suppress(Refused):  # by a proxy
+                self.write(f"/libpod{path}/wait", condition="exited")  # its cleanup would apply the policy
+            state.update(container.id, own_run=(self.endpoint.inventory.inspect(container.id) or container).started_at)
+        finally:
+            policy = {"Name": container.restart_policy, "MaximumRetryCount": container.retries_max}
+            self.write(f"{path}/update", {"RestartPolicy": policy})
 
     def lock(self, container: Container) -> None:
         """Keep a stopped container from starting, unless a proxy would deny its unlocking. See `start_lock`."""

@@ -255,7 +255,10 @@ def revert(operation: Operation, old_id: str, new_id: str, *, restart: bool) -> 
     rename(operation, new, labels.NEW)
     rename(operation, old, "")
     operation.unlock(old)
-    if old_body["HostConfig"]["RestartPolicy"] != (policy := new_body["HostConfig"]["RestartPolicy"]):
+    policy, recorded = new_body["HostConfig"]["RestartPolicy"], operation.endpoint.state.history(old_id).restart_policy
+    if recorded is not None and recorded[0] and not new.restarts:  # an interrupted stop may have suspended its own
+        policy = {"Name": recorded[0], "MaximumRetryCount": recorded[1]}
+    if old_body["HostConfig"]["RestartPolicy"] != policy:
         operation.write(f"/containers/{old_id}/update", {"RestartPolicy": policy})
     operation.endpoint.state.update(old_id, restart_policy=None)
     if not restart and not old.alive:
