@@ -109,7 +109,7 @@ def test_explain_says_why_each_matching_rule_wins_or_loses(world):
         ban.where,
         "outranked",
     )
-    assert "names it exactly" in loser["why"]
+    assert "has the exact name" in loser["why"]
 
 
 @pytest.mark.parametrize("who", [{"source": "operator"}, {"team": "ext"}])

@@ -6,8 +6,6 @@ from collections import Counter
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from fleetwarden.domain.rollouts.names import short
-
 __all__ = [
     "TONES",
     "UPDATE_TONES",
@@ -138,7 +136,7 @@ def state_of(service: Mapping[str, Any]) -> str:
     return "stopped" if idle and meant else str(service["status"])
 
 
-def running_versions(service: Mapping[str, Any]) -> str:
+def running_versions(service: Mapping[str, Any], short: Callable[[str, Mapping[str, str]], str]) -> str:
     """The versions of a service's replicas, failed ones included, and the declared one if no replica has it."""
     replicas, names = service.get("instances") or (), service.get("version_names", {})
     found = [each["version"] for each in replicas if each.get("version")]

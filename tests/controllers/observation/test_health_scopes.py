@@ -52,7 +52,7 @@ def test_a_blind_observer_holds_its_own_services_only(two: Bench) -> None:
     assert report.evidence is not None
     assert report.evidence["status"] == "partial"
     standing = two.reconciler.standings()["proc"]
-    assert (standing.code, "observer:fake-process" in standing.reason) == ("not_ready", True)
+    assert (standing.code, "fake-process cannot be observed" in standing.reason) == ("not_ready", True)
     two.act()
     assert two.substrate.instances("web") == {0: True, 1: True}
     processes.failing = ""

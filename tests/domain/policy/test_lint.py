@@ -46,7 +46,7 @@ def test_a_final_rule_binds_also_where_it_does_not_decide_and_is_not_warned_of()
 
 def test_rules_that_differ_in_any_selector_can_both_decide() -> None:
     rule = "kind: stop_service, target: web, tier: auto"
-    assert warnings_of(rule, f"{rule}, group: g", f"{rule}, source: api", f"{rule}, direction: down") == []
+    assert warnings_of(rule, f"{rule}, group: g", f"{rule}, source: operator", f"{rule}, direction: down") == []
 
 
 @pytest.mark.parametrize(

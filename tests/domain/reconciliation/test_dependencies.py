@@ -183,7 +183,7 @@ def test_stopping_and_going_back_never_wait(kind: str, direction: str, waits: bo
 
 def test_a_dependency_that_is_declared_stopped_or_rejected_is_named() -> None:
     stopped = a_service("db", replicas=2, desired=DesiredState.STOPPED, source="fleet.yml:3")
-    assert "declared stopped (fleet.yml:3)" in str(held(seen(), service=stopped))
+    assert "declared stopped by fleet.yml:3" in str(held(seen(), service=stopped))
     found = holds_up(WEB, a_request(WEB), {"web": WEB}, {}, {})
     assert found is not None
     assert "rejected" in found.reason

@@ -75,8 +75,8 @@ class Stack:
             command = [str(PYTHON), "-BS", "/app/store.py", name]
             return {"image": f"{repository}/app", "command": command, "depends_on": {"db": healthy, **needs}}
 
-        def check(interval_s, *command, start_period="3s"):
-            timings = {"interval": f"{interval_s}s", "timeout": "10s", "retries": 3, "start_period": start_period}
+        def check(interval_s, *command):
+            timings = {"interval": f"{interval_s}s", "timeout": "10s", "retries": 3, "start_period": "3s"}
             return {"healthcheck": {"test": ["CMD", *command], **timings}}
 
         needs = {"cache": {"condition": "service_started"}, "migrate": {"condition": "service_completed_successfully"}}
@@ -84,7 +84,7 @@ class Stack:
         redis = ["redis-server", "--protected-mode", "no", "--appendonly", "yes", "--dir", "/data"]
         nginx = {"command": ["nginx", "-e", "stderr", "-c", "/app/front.conf"], "ports": [f"127.0.0.1:{self.port}:80"]}
         services = {
-            "db": server | db | check(5, "pg_isready", start_period="120s"),  # for initdb
+            "db": server | db | check(5, "pg_isready"),
             "cache": server | {"command": redis, "volumes": ["cache:/data"]},
             "migrate": program("migrate"),
             "web": program("web", **needs) | restart | check(1, "wget", "-qO-", "http://127.0.0.1:8080/"),

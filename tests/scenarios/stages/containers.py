@@ -43,7 +43,8 @@ class DockerStage(Stage):
         return self.client.containers(filters={"label": f"{self.label}={service}"})
 
     def answers(self, service):
-        addresses = [entry["NetworkSettings"]["IPAddress"] for entry in self.containers(service)]
+        networks = (entry["NetworkSettings"]["Networks"] for entry in self.containers(service))
+        addresses = [(each.get("bridge") or each["podman"])["IPAddress"] for each in networks]
         script = 'for address; do timeout 5 busybox wget -Y off -qO- "$address:8080" & done; wait'
         return self.rig.script("run", "sh", "-c", script, "sh", *filter(None, addresses)).split()
 

@@ -96,7 +96,7 @@ def test_a_change_of_version_names_only_what_is_replaced(running, said):
 def test_versions_include_failed_replicas_and_the_declared_one(replicas, observed, said):
     instances = [{"version": version} for version in replicas]
     service = {"instances": instances, "observed": {"version": observed}, "desired": {"version": "1.2"}}
-    assert formatting.running_versions(service) == said
+    assert formatting.versions(service) == said
 
 
 def test_a_signal_in_bytes_is_shown_in_megabytes():

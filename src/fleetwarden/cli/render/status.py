@@ -95,7 +95,7 @@ def _row(item: core.Service, now: Any) -> list[str]:
         str(item["name"]),
         state_of(item),
         f"{item['ready']}/{max(observed['total'], wanted)}" if observed else "–",
-        running_versions(item) or "–",
+        running_versions(item, short) or "–",
         scaling_mode(item["controller_mode"])
         + ("" if item.get("acts") else " (dry run)" if item["mode"] != "observe" else ""),
         short(last_action(item, now), item.get("version_names", {})),

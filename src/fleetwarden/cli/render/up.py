@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 from fleetwarden.cli.invocation import from_here
 from fleetwarden.cli.terminal import Screen
+from fleetwarden.domain.rollouts.names import short
 from fleetwarden.presentation.labels import act, acting_on, counted, running_versions, status_word
 from fleetwarden.presentation.times import localised, parsed
 
@@ -88,7 +89,7 @@ def outcome_of(item: core.Service, command: Command, *, began: object = None) ->
     now = parsed(item.get("at"))
     stopped = desired["state"] == "stopped"
     wanted = 0 if stopped else int(desired["replicas"])
-    version = running_versions(item)
+    version = running_versions(item, short)
     ready = f"{item['ready']} of {wanted} ready" if observed else "not observed"
     waiting = item.get("approval")
     if observed and item["ready"] >= wanted and not (stopped and observed["existing"]):

@@ -45,13 +45,13 @@ __all__ = [
     "outcome_in_words",
     "policy_approvers",
     "ready",
-    "running_versions",
     "seen_in_words",
     "service_state",
     "short",
     "state_label",
     "status_facts",
     "tone",
+    "versions",
 ]
 
 Item = Mapping[str, Any]
@@ -253,6 +253,10 @@ def _marked(found: re.Match[str], root: str | None) -> str:
 
 def megabytes(size_bytes: float) -> str:
     return f"{size_bytes / 1e6:,.{0 if size_bytes >= 1e7 else 1}f} MB"
+
+
+def versions(service: core.Service) -> str:
+    return running_versions(service, short)
 
 
 def tone(state: str) -> str:
