@@ -25,7 +25,7 @@ _BY_PATH = {  # a test without an engine belongs to the first that names it
 }
 DOCKER = ("containerd", "overlay2", "compose2", "podman")  # the configurations of tests/docker_rig.py
 GROUPS = (*(f"docker-{name}" for name in DOCKER), "kubernetes", *_BY_PATH)
-SHARDS = {"docker-containerd": 3, "docker-overlay2": 3, "docker-compose2": 3, "crash": 2, "histories": 2, "releases": 3}
+SHARDS = {f"docker-{name}": 3 for name in DOCKER} | {"crash": 2, "histories": 2, "releases": 3}
 
 
 def parts_of(group: str) -> list[str]:

@@ -13,7 +13,7 @@ from tests.acceptance.containers.test_updates import (
     manage,
     registry,  # noqa: F401 (a fixture)
 )
-from tests.docker_rig import IMAGE
+from tests.docker_rig import IMAGE, not_on_podman
 from tests.registries import SERVES
 from tests.trial.waiting import wait_for
 
@@ -103,6 +103,7 @@ def test_a_release_that_converts_its_files_and_crashes_is_undone_unattended(worl
     assert [each["replaced"] for each in notes.copies()] == [False]
 
 
+@not_on_podman("assigns addresses in turn")
 def test_replicas_that_stop_for_a_snapshot_keep_their_addresses(world, rig, notes):
     def addresses():
         return rig.inspect(".NetworkSettings.Networks.shop_default.IPAddress", "shop-web-1", "shop-worker-1")

@@ -55,7 +55,7 @@ _SUBSTITUTES = {  # by the start of a name, the longest first
 
 
 class CarriedOver:
-    """What the plane's own variables and those of its predecessors ask for together."""
+    """The plane's own variables, combined with those of its predecessors."""
 
     def __init__(self, settings: Settings, environment: Mapping[str, str]) -> None:
         self._settings = settings

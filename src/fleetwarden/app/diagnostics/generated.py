@@ -1,4 +1,4 @@
-"""What a plane without files manages, and what its variables leave out: for its first log lines and `doctor`."""
+"""List the services and the missing settings of a plane without files, for its first log lines and `doctor`."""
 
 from __future__ import annotations
 
