@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from fleetwarden.adapters.substrates.docker.actions import addresses
 from fleetwarden.domain.actions import Kind
 from tests.acceptance.cli.world import eventually
 from tests.docker_rig import IMAGE, NEXT_IMAGE, PROBE, not_on_podman
@@ -91,3 +92,30 @@ def test_where_it_starts_first_the_impact_and_the_outcome_name_the_dependants(be
     assert all(MOVED in str(bench.see(service).side_effects[kind]) for kind in (Kind.DEPLOY, Kind.ROLLBACK))
     outcome = bench.act(Kind.DEPLOY, service, version=NEXT_IMAGE)
     assert (outcome.ok, MOVED in outcome.detail) == (True, True)
+
+
+@pytest.mark.deep
+@not_on_podman("assigns addresses in turn")
+def test_a_rollback_gets_its_address_back_from_a_neighbour_in_a_crash_loop(bench, rig, monkeypatch):
+    service, _ = shop(bench, rig)
+    before, clock = attachments(rig), bench.substrate.observer.endpoint(service.spec).clock
+    assert bench.act(Kind.DEPLOY, service, version=NEXT_IMAGE).ok
+    run = ("run", "--detach", "--network=shop_default", "--label=com.docker.compose.project=shop")
+    rig.docker(*run, "--name=lowest", IMAGE)
+    rig.crash(WEB)
+    eventually(lambda: rig.inspect(".State.Status", WEB) == ["exited"])
+    second_run_lasts = "mkdir /crashed || until test -e /crash; do sleep 0.1; done; exit 1"
+    rig.docker(*run, "--name=worker", "--restart=on-failure:1", IMAGE, "sh", "-c", second_run_lasts)
+    eventually(lambda: rig.inspect(".RestartCount}} {{.State.Status", "worker") == ["1", "running"])
+    assert attachments(rig, "worker") == before
+
+    def crash_once_awaited(event, seconds, wait=clock.wait):
+        if seconds == addresses.POLL_S and rig.inspect(".State.Status", "worker") == ["running"]:
+            rig.docker("exec", "--detach", "worker", "touch", "/crash")
+            rig.docker("wait", "worker")
+        return wait(event, seconds)
+
+    monkeypatch.setattr(addresses, "SETTLE_S", 120)
+    monkeypatch.setattr(clock, "wait", crash_once_awaited)
+    outcome = bench.act(Kind.ROLLBACK, service, version=IMAGE)
+    assert (outcome.ok, MOVED in outcome.detail, attachments(rig)) == (True, False, before)

@@ -10,13 +10,16 @@ from __future__ import annotations
 import json
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
-from ipaddress import IPv4Address, ip_network
+from ipaddress import IPv4Address, IPv4Interface, ip_network
 from itertools import islice, takewhile
+from threading import Event
 
 from fleetwarden.adapters.substrates.docker import labels
 from fleetwarden.adapters.substrates.docker.client.engine import READ_TIMEOUT_S, Engine, EngineError, Json
+from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.adapters.substrates.docker.workloads.inventory import Listed
+from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.rollout_state import Rollout
 
 __all__ = ["STOPPED", "assigned", "before_stop", "cached_by", "dependants", "inherited", "reserved", "to_keep"]
@@ -24,6 +27,8 @@ __all__ = ["STOPPED", "assigned", "before_stop", "cached_by", "dependants", "inh
 STOPPED = "addresses"  # in a rollout's evidence
 PLACEHOLDERS_MAX = 8  # for one network; each delays the start
 IMAGES_MAX = 3  # that are tried for a `sleep` command
+SETTLE_S = 10  # Docker ends the backoff of a container that has run this long
+POLL_S = 0.15
 _PLACEHOLDER: Json = {
     "Entrypoint": ["sleep", "60"],
     "User": "65534",
@@ -71,25 +76,55 @@ def dependants(container: Container, listed: Sequence[Listed]) -> list[str]:
 
 
 @contextmanager
-def reserved(engine: Engine, wanted: Mapping[str, str], image_id: str, listed: Sequence[Listed]) -> Iterator[None]:
+def reserved(endpoint: Endpoint, wanted: Mapping[str, str], container: Container, wait_s: float) -> Iterator[None]:
     """Within this block, each wanted address that is free is the next one that its network assigns."""
+    until = endpoint.clock.monotonic() + min(SETTLE_S, wait_s)
     with ExitStack() as placeholders:
-        for name, address in () if engine.is_podman else wanted.items():  # Podman assigns them in turn
+        for name, address in () if endpoint.engine.is_podman else wanted.items():  # Podman assigns them in turn
             with suppress(EngineError):
-                network = engine.get(f"/networks/{name}")
-                attached = network.get("Containers") or {}
-                images = dict.fromkeys((image_id, *(each.image_id for each in listed if each.id in attached)))
-                candidates = list(images)[:IMAGES_MAX]
-                for lower in _free_below(network, IPv4Address(address)):
-                    while candidates and not _occupy(engine, network, lower, candidates[0], placeholders):
-                        del candidates[0]
+                _reserve(endpoint, name, IPv4Address(address), container, placeholders, until)
         yield
 
 
-def _free_below(network: Json, wanted: IPv4Address) -> list[IPv4Address]:
-    """Empty if there are too many, if the wanted one cannot be had, or if no other container could know it."""
-    used = {each["IPv4Address"].partition("/")[0] for each in (network.get("Containers") or {}).values()}
-    if network.get("Driver") != "bridge" or not used or str(wanted) in used:
+def _reserve(
+    endpoint: Endpoint, name: str, wanted: IPv4Address, container: Container, placeholders: ExitStack, until: float
+) -> None:
+    """A neighbour in a crash loop takes the lowest free address for each run, so this waits for its next backoff."""
+    engine, own, unusable = endpoint.engine, list[str](), set[str]()
+    while True:
+        network = engine.get(f"/networks/{name}")
+        attached = (network.get("Containers") or {}).items()
+        holders = {IPv4Interface(each["IPv4Address"]).ip: holder for holder, each in attached if each["IPv4Address"]}
+        neighbours = [each for each in endpoint.listed if each.id in holders.values()]
+        below = {holder for address, holder in holders.items() if address <= wanted}
+        crashing = {each.id for each in neighbours if each.id in below and _just_crashed(endpoint, each)}
+        if wanted in holders and holders[wanted] not in (*own, *crashing):
+            return
+        images = list(dict.fromkeys((container.image_id, *(each.image_id for each in neighbours))))[:IMAGES_MAX]
+        image_id = next((each for each in images if each not in unusable), "")
+        if image_id and len(own) < PLACEHOLDERS_MAX and _free_below(network, wanted, holders):
+            if placeholder := _occupy(engine, network, len(own), image_id, placeholders):
+                own.append(placeholder)
+            else:
+                unusable.add(image_id)
+        elif crashing and endpoint.clock.monotonic() < until:
+            endpoint.clock.wait(Event(), POLL_S)
+        elif holders.get(wanted) in own:  # a neighbour took the lower address first
+            _remove(engine, holders[wanted])
+            return
+        else:
+            return
+
+
+def _just_crashed(endpoint: Endpoint, neighbour: Listed) -> bool:
+    if (found := endpoint.inventory.details(neighbour)) is None or not found.restart_count:
+        return False
+    return found.state == "restarting" or endpoint.clock.now() - found.started_at < SETTLE_S * SECOND
+
+
+def _free_below(network: Json, wanted: IPv4Address, taken: Collection[IPv4Address]) -> list[IPv4Address]:
+    """Empty if there are too many, or if no other container could know the wanted one."""
+    if network.get("Driver") != "bridge" or not (used := set(map(str, taken))):
         return []
     for pool in network["IPAM"].get("Config") or ():
         if wanted in (dynamic := ip_network(pool.get("IPRange") or pool["Subnet"], strict=False)):
@@ -102,20 +137,20 @@ def _free_below(network: Json, wanted: IPv4Address) -> list[IPv4Address]:
     return []
 
 
-def _occupy(engine: Engine, network: Json, address: IPv4Address, image_id: str, placeholders: ExitStack) -> bool:
-    """Start a placeholder, which gets the lowest free address. False if it cannot run, as without `sleep`."""
-    name = f"fleetwarden-placeholder-{network['Id'][:12]}-{address}"
+def _occupy(engine: Engine, network: Json, number: int, image_id: str, placeholders: ExitStack) -> str:
+    """Start a placeholder, which gets the lowest free address. Returns its id, or "" if it cannot run `sleep`."""
+    name = f"fleetwarden-placeholder-{network['Id'][:12]}-{number}"
     body = _PLACEHOLDER | {"Image": image_id, "HostConfig": _CONFINED | {"NetworkMode": network["Id"]}}
     _remove(engine, name)  # one that was never started does not remove itself
     placeholders.callback(_remove, engine, name)
     try:
-        engine.write("POST", "/containers/create", body, {"name": name}, READ_TIMEOUT_S)
+        created = engine.write("POST", "/containers/create", body, {"name": name}, READ_TIMEOUT_S)
         engine.write("POST", f"/containers/{name}/start", None, {}, READ_TIMEOUT_S)
     except EngineError as error:
         if error.status is None:
             raise
-        return False
-    return True
+        return ""
+    return str(created["Id"])
 
 
 def _remove(engine: Engine, name: str) -> None:

@@ -70,7 +70,7 @@ def _keeping(operation: Operation, body: Json, wanted: Mapping[str, str]) -> Ite
     operation.check_deadline()
     listed, container = operation.endpoint.listed, Container.from_inspection(body)
     alone = operation.endpoint.addressing if wanted else nullcontext()
-    with alone, addresses.reserved(operation.engine, wanted, container.image_id, listed):
+    with alone, addresses.reserved(operation.endpoint, wanted, container, operation.left_s / 2):
         yield
     if wanted and (dependants := addresses.dependants(container, listed)):
         after = body
