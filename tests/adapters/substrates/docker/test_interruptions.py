@@ -1,5 +1,6 @@
 """An action is cut off after each of its writes, and a fresh substrate recovers from what the engine shows."""
 
+from collections import Counter
 from contextlib import closing
 from itertools import cycle
 
@@ -15,6 +16,7 @@ from tests.adapters.substrates.docker.test_containers import compose
 from tests.docker_rig import IMAGE, NEXT_IMAGE, PODMAN
 
 pytestmark = pytest.mark.needs("docker")
+STOP = ("/update", "/stop", "/wait") if PODMAN else ("/stop",)  # the writes that end a crash loop
 
 
 def interrupt(bench, proxy, step, kind, service, **params):
@@ -25,18 +27,19 @@ def interrupt(bench, proxy, step, kind, service, **params):
         last, outcome = len(proxy.writes) + step, first.actuator.actuate(call)
         # A slow stop goes on in the background, and is judged by what the engine shows.
         unreached = PODMAN and len(proxy.writes) < last  # between two crashes, a container needs no stop there
-        assert unreached or outcome.unknown_outcome or "/stop" in proxy.writes[last - 1]
+        assert unreached or outcome.unknown_outcome or any(part in proxy.writes[last - 1] for part in STOP)
     with closing(DockerBench(bench.folder, bench.rig)) as second:
-        verdict = second.judge(call).done
+        verdict, tried = second.judge(call).done, Counter()
 
         def reconciled():
             plan = converge(service, second.see(service))
             if isinstance(plan, PlannedAction):
-                second.act(plan.kind, service, **plan.params)
+                tried[second.act(plan.kind, service, **plan.params).detail] += 1
                 return False
+            tried[str(plan)] += 1
             return plan.code == "as_declared"
 
-        eventually(reconciled)
+        eventually(reconciled, tried)
     return verdict
 
 

@@ -193,11 +193,10 @@ class _Steps:
         if not targets or (len(targets) < len(found) and self._kind == Kind.DEPLOY):
             names = ", ".join([each.name for each in found if each not in targets][:5])
             raise Refused(f"stopped or paused: {names}; start or remove them first", code="not_running")
-        seen = None if self._call.observed is None else {each.identity for each in self._call.observed.instances}
-        if seen is not None and (
-            other := next((each for each in targets if each.container.identity not in seen), None)
-        ):
-            raise Refused(f"{other.name} has changed since it was observed", code="target_changed")
+        for each in targets:
+            replaces = self._kind in ROLLOUTS or each.leftover is not None
+            if not each.container.was_observed(self._call.observed, or_crashed_since=replaces):
+                raise Refused(f"{each.name} has changed since it was observed", code="target_changed")
 
     def _image(self) -> str:
         """The id of the wanted image, or "" until it has been pulled. The first new container pins it."""

@@ -56,7 +56,7 @@ class ContainerActions:
         ):
             raise Refused(f"stopped or paused: {name}; use docker start or unpause", code="not_running")
         container, observed = self._unchanged(replica), operation.call.observed
-        if observed is not None and container.identity not in {seen.identity for seen in observed.instances}:
+        if not container.was_observed(observed, or_crashed_since=replica.leftover is not None):
             raise Refused(f"{name} has changed since it was observed", code="target_changed")
         if replica.leftover is not None:
             recreate.resolve(operation, replica)

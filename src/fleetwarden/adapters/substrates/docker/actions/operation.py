@@ -106,8 +106,8 @@ class Operation:
     def _without_restarts(self, container: Container) -> Iterator[None]:
         """Podman ignores a stop between two runs, and restarts without backoff."""
         path, state = f"/containers/{container.id}", self.endpoint.state
-        self.write(f"{path}/update", {"RestartPolicy": {"Name": "no"}})
         try:
+            self.write(f"{path}/update", {"RestartPolicy": {"Name": "no"}})
             yield
             with suppress(Refused):  # by a proxy
                 self.write(f"/libpod{path}/wait", condition="exited")  # its cleanup would apply the policy

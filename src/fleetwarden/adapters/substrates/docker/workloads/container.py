@@ -19,7 +19,7 @@ from fleetwarden.adapters.substrates.docker.workloads import configuration, star
 from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.availability.allowance import names_database
 from fleetwarden.domain.availability.crash_loops import RUNS_JUDGED, EndedRun
-from fleetwarden.domain.fleet import Inactive, InstanceStatus
+from fleetwarden.domain.fleet import Inactive, InstanceStatus, ObservedService
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.redaction import PROBE_OUTPUT, redact_output, withheld
@@ -233,6 +233,14 @@ class Container(Record):
     def identity(self) -> str:
         """Identifies this run of this container; see `restarted_by_request`."""
         return f"{self.id[:12]}:{self.started_at}:{self.restart_count}"
+
+    def was_observed(self, observed: ObservedService | None, *, or_crashed_since: bool) -> bool:
+        """Whether this run was. Another crash changes nothing for a replacement, and may follow every observation."""
+        if observed is None:
+            return True
+        if or_crashed_since and self.restart_count:
+            return any(seen.identity.startswith(f"{self.id[:12]}:") for seen in observed.instances)
+        return any(seen.identity == self.identity for seen in observed.instances)
 
     @property
     def exit_description(self) -> str:
