@@ -238,6 +238,20 @@ CORRECTIONS = (
         affects=_runs_containers,
     ),
     Correction(
+        code="harmful_replacement",
+        release="0.4.0",
+        wrong="a deploy cut a stop short to autoheal.stop.timeout, and broke containers with a --link to it",
+        right="that timeout applies only to repairs, and the target of a link is not replaced",
+        affects=_runs_containers,
+    ),
+    Correction(
+        code="repeated_update",
+        release="0.4.0",
+        wrong="an update that the engine kept failing could stop the service again and again",
+        right="it is held for a day after two such failures",
+        affects=lambda subject: subject.service.follow is not None,
+    ),
+    Correction(
         code="broken_dependant",
         release="0.4.0",
         wrong="a release passed its watch although it broke a dependant",
