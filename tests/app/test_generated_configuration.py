@@ -9,8 +9,10 @@ from fleetwarden.adapters.files.certificate import ensure_certificate
 from fleetwarden.app.config.generated import generate
 from fleetwarden.app.config.predecessors import CarriedOver
 from fleetwarden.app.diagnostics.doctor import examine_files
+from fleetwarden.app.diagnostics.generated import examine_generated
 from fleetwarden.app.settings import load_settings
 from fleetwarden.domain.errors import Misconfigured
+from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.identifiers import SECOND
 
 EVERYTHING = {
@@ -41,6 +43,12 @@ def test_the_files_are_valid_and_name_the_same_data_folder(tmp_path, source):
     assert [each.told for each in examined.findings if each.level != "ok"] == []
     assert examined.settings.fleet_data_dir == tmp_path / "a b/.fleetwarden"
     assert [files[f"notify-{number}.url"] for number in (1, 2)] == ["tgram://1:a/1/2\n", "discord://1/token\n"]
+
+
+def test_the_start_names_the_hours_of_updates_with_their_zone(tmp_path):
+    variables = {name: EVERYTHING[name] for name in ("FLEET_AUTO", "FLEET_UPDATE_HOURS", "TZ")}
+    findings = examine_generated(load_settings(None, variables, working_dir=tmp_path), variables, Fleet())
+    assert findings[1].told.startswith("Updates unasked (04:00-06:00 Europe/Berlin): ")
 
 
 def test_without_variables_everything_asks(tmp_path):

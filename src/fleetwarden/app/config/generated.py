@@ -18,7 +18,7 @@ from fleetwarden.domain.notifications.parser import Target
 from fleetwarden.domain.policy.parser import read_policy
 from fleetwarden.domain.registry.labels import HEAL, UPDATE
 
-__all__ = ["generate", "notify_urls"]
+__all__ = ["generate", "notify_urls", "time_zone"]
 
 _URL_SEPARATOR = re.compile(r"\s+|,(?=[A-Za-z][\w+.-]*://)")
 _TRUST_CLONE = "trust_clone"
@@ -42,11 +42,15 @@ def generate(source: str, settings: Settings, environment: Mapping[str, str]) ->
     notify = f"version: 1\n\ntargets:\n{targets}\nroutes:\n  - {{to: [{', '.join(urls)}]}}\n"
     return {
         "fleet.yml": _registry(source, flags, settings, carried),
-        "policy.yml": _policy(settings, carried, environment.get("TZ", "").removeprefix(":") or "UTC"),
+        "policy.yml": _policy(settings, carried, time_zone(environment)),
         ENV_FILE: _settings(provider.name, settings, environment),
         **({"notify.yml": notify} if urls else {}),
         **{f"{name}.url": f"{url}\n" for name, url in urls.items()},
     }
+
+
+def time_zone(environment: Mapping[str, str]) -> str:
+    return environment.get("TZ", "").removeprefix(":") or "UTC"
 
 
 def notify_urls(settings: Settings) -> Iterator[str]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
+from fleetwarden.app.config.generated import time_zone
 from fleetwarden.app.config.predecessors import CarriedOver
 from fleetwarden.app.diagnostics.checks import Finding
 from fleetwarden.app.settings import Settings
@@ -24,13 +25,14 @@ def examine_generated(settings: Settings, environment: Mapping[str, str], fleet:
         *_unset(settings, environment),
         *carried.warnings(),
     ]
+    managed = _managed(settings, carried, fleet, time_zone(environment))
     return [
-        *(Finding(check="managed", level="ok", told=line) for line in _managed(settings, carried, fleet)),
+        *(Finding(check="managed", level="ok", told=line) for line in managed),
         *(Finding(check="managed", level="warning", told=warning) for warning in warnings),
     ]
 
 
-def _managed(settings: Settings, carried: CarriedOver, fleet: Fleet) -> Iterator[str]:
+def _managed(settings: Settings, carried: CarriedOver, fleet: Fleet, zone: str) -> Iterator[str]:
     services = sorted(fleet.services.items())
     followed = [(name, each.follow) for name, each in services if each.follow]
     groups = {
@@ -42,18 +44,18 @@ def _managed(settings: Settings, carried: CarriedOver, fleet: Fleet) -> Iterator
         del groups[UPDATE]
     for kind, names in groups.items():
         none = f"none yet; label a container {labels[kind]}, or add {kind} to FLEET_UNLABELLED"
-        yield f"{kind.title()}s {_how(kind, settings, carried)}: {_listed(names) or none}"
+        yield f"{kind.title()}s {_how(kind, settings, carried, zone)}: {_listed(names) or none}"
     if notified := [name for name, follow in followed if follow.notify_only]:
         yield f"Only notifies of updates: {_listed(notified)}"
 
 
-def _how(kind: str, settings: Settings, carried: CarriedOver) -> str:
+def _how(kind: str, settings: Settings, carried: CarriedOver, zone: str) -> str:
     if kind not in settings.fleet_auto:
         return f"after an approval, since FLEET_AUTO lacks {kind}"
     if kind == UPDATE and carried.guards:
         return f"after an approval, since {carried.guards[0]} is set"
     window = carried.window if kind == UPDATE else {}
-    return f"unasked ({' '.join([*window.get('days', ()), window['hours']])})" if window else "unasked"
+    return f"unasked ({' '.join([*window.get('days', ()), window['hours'], zone])})" if window else "unasked"
 
 
 def _listed(names: list[str]) -> str:
