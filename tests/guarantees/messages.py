@@ -9,7 +9,9 @@ _FLAWS = {
     "a whole digest": r"[0-9a-f]{64}",
     "a chain of reasons": r"(; (?!\S*\d ).*){3}",  # other than the states of replicas
     "a repeated clause": r"[.;] ([^.;]{30,})[.;].* \1",
-    "an internal code": r"\b(stopped_by_other|restart_service \S+ failed)|observer:\w+ is unavailable:",
+    "an internal code": r"\b(stopped_by_other|on_request_only|restart_service \S+ failed)|observer:\w+ is unavailable:",
+    "an action that is stated twice": r"replica (\S+) is done: restarted \1 \(",
+    "an exit as the reason of a reason": r"did not come up: (it crashed|exited)",
     "a singular verb for several replicas": r"#\d+, #\d+ is ",
     "two lists of ids": r"[A-Z]-\d+\) \((watch )?[A-Z]-\d",
 }

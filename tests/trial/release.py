@@ -128,7 +128,9 @@ class ReleaseCase:
 
         execution = wait_for(ended, lambda: plane.command("status"))
         assert execution["ok"] is not self.change.bad, execution["detail"]
-        assert not self.change.bad or "did not come up" in execution["detail"], execution["detail"]
+        assert not self.change.bad or any(map(execution["detail"].count, ("did not come up", "during its start"))), (
+            execution["detail"]
+        )
         sent = len(load.responses)
         wait_for(
             lambda: len(load.responses) > sent + AFTERWARDS and self.change.done(before, load.replicas()) and ended(),

@@ -63,7 +63,7 @@ def test_a_missing_helper_is_named(registry, client, tmp_path):
 
 def test_a_login_that_is_made_later_is_used_at_once(registry, client, tmp_path):
     registry.auth = "basic"
-    with pytest.raises(RegistryError, match=f"has no login.*docker login {registry.host}"):
+    with pytest.raises(RegistryError, match=f"has no login.*docker login {registry.host}.*mount.*the pull secret"):
         client.tags(registry.shop)
     login_file(tmp_path, registry.host)
     assert client.tags(registry.shop) == ["1"]

@@ -66,3 +66,9 @@ def test_commands_and_longer_references_keep_their_versions():
 def test_a_text_about_several_services_has_only_the_names_that_are_certain(subject, tag):
     names = {"web": {LATEST: "1.0"}, "queue": {LATEST: "0.9", LATEST + A: "2.0"}, "cron": {LATEST: "1.0"}}
     assert named(f"{LATEST} → {LATEST}{A}", names_among(subject, names, names)) == f"{tag} → 2.0"
+
+
+def test_a_name_does_not_repeat_the_service_before_it():
+    text = f"shop {SHOP}:16 failed, as did workshop {SHOP}:16: fleetwarden rollback shop {SHOP}:16"
+    expected = f"shop 16 failed, as did workshop shop:16: fleetwarden rollback shop {SHOP}:16"
+    assert named(text, {f"{SHOP}:16": "shop:16"}) == expected

@@ -49,7 +49,7 @@ from fleetwarden.domain.fleet import Fleet, ObservedService, Service
 from fleetwarden.domain.identifiers import JsonValue, Micros, show_id
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
 from fleetwarden.domain.notifications.kinds import NoticeKind
-from fleetwarden.domain.notifications.wording import headline
+from fleetwarden.domain.notifications.wording import headline, noun
 from fleetwarden.domain.reconciliation.planner import with_evidence
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts import steps
@@ -232,7 +232,7 @@ def _end_running_rollout(tx: Tx, by: OutboxRecord, service: Service) -> None:
     if (running := tx.outbox.rollout_of(service.name)) is not None and running.rollout is not None:
         if by.request.kind == Kind.ROLLBACK and by.request.is_manual:
             releases.recalled(tx, service.name)
-        rollout = steps.halted(running.rollout, SUPERSEDED, f"superseded by {by.id} ({by.request.kind})")
+        rollout = steps.halted(running.rollout, SUPERSEDED, f"superseded by {by.id}, {noun(by.request.kind)}")
         end_rollout(tx, running, rollout, service, watch_window_s=0.0)
 
 

@@ -203,7 +203,7 @@ def _notify(tx: Tx, record: OutboxRecord, to: OutboxState, outcome: Outcome, set
     summary = f"{headline(request)} {label}"
     if record.rollout is not None and to is OutboxState.SUCCEEDED:
         summary = success_report(summary, record.rollout)
-    elif report := failure_report(record.rollout, outcome):
+    elif (report := failure_report(record.rollout, outcome)) not in ("", f"restarted {request.params.get('replica')}"):
         summary += f": {report}"
     unknown, kind = to is OutboxState.RECOVERY_PENDING, NoticeKind.ACTION.detail()
     if left := record.rollout and to is OutboxState.FAILED and left_removed(record.rollout):

@@ -28,7 +28,7 @@ from fleetwarden.controllers.state.watch_finish import FollowUpResult, describe_
 from fleetwarden.domain.actions import ActionRequest, Kind, LeaseFence, Source, Verdict
 from fleetwarden.domain.availability.allowance import keeps_crashing, may_hold_data
 from fleetwarden.domain.availability.judgement import is_healthy
-from fleetwarden.domain.blocks import Block
+from fleetwarden.domain.blocks import ON_REQUEST_ONLY, Block
 from fleetwarden.domain.contract.lifecycle import IntentOperation, SignalSummaryRef
 from fleetwarden.domain.contract.records import RollbackPolicy
 from fleetwarden.domain.fleet import InstanceStatus, Mode, ObservedInstance, ObservedService, Service
@@ -198,7 +198,7 @@ class WatchFollowUp:
         provisional: bool,
     ) -> Step:
         if (refusal := self._refusal(request, service)) is not None:
-            return self._escalated(watch, refusal)
+            return self._escalated(watch, refusal.removeprefix(f"{ON_REQUEST_ONLY}: "))
         if (blocker := self._postponed(request)) is not None:
             return self._later(
                 watch,
@@ -234,7 +234,7 @@ class WatchFollowUp:
             wait_s = BUSY_S if answer.answer is AdmissionResult.BUSY else AGAIN_S
             return self._later(watch, wait_s, f"{description} waits: {answer.reason}")
         if answer.answer in (AdmissionResult.DENIED, AdmissionResult.REPEATED):
-            return self._escalated(watch, f"{description} was not allowed: {answer.reason}")
+            return self._escalated(watch, f"{description} was not allowed: {answer.reason.removeprefix('denied, ')}")
         if answer.approval is not None:
             result = self._result_with_notice(
                 watch, "warning", prose(f"{description} waits for approval {answer.approval.id}", *caveats)

@@ -7,7 +7,7 @@ from typing import Final
 
 from fleetwarden.domain.actions import ActionRequest, Kind
 
-__all__ = ["headline"]
+__all__ = ["headline", "noun"]
 
 _NOUNS: Final[Mapping[str, str]] = {
     Kind.RESTART: "the restart",
@@ -19,10 +19,14 @@ _NOUNS: Final[Mapping[str, str]] = {
 }
 
 
+def noun(kind: str) -> str:
+    return _NOUNS.get(kind, kind)
+
+
 def headline(request: ActionRequest) -> str:
     """The subject of a sentence about a request: `shop: the rollback to 1.1`, `web: scaling to 3`."""
     kind, params = request.kind, request.params
-    text = f"{request.target}: {_NOUNS.get(kind, kind)}"
+    text = f"{request.target}: {noun(kind)}"
     if kind == Kind.SCALE and "replicas" in params:
         return f"{text} to {params['replicas']}"
     if kind in (Kind.DEPLOY, Kind.ROLLBACK) and params.get("version"):

@@ -74,8 +74,14 @@ def names_among(subject: str, services: Iterable[str], names: Mapping[str, Names
 
 
 def named(text: str, names: Names) -> str:
-    """The text with these names in place of their versions."""
-    return _WORDS.sub(lambda found: names.get(found[0], found[0]), text) if names else text
+    """The text with these names in place of their versions: `shop 16` rather than `shop shop:16`."""
+
+    def name_of(word: re.Match[str]) -> str:
+        image, _, tag = names.get(word[0], "").partition(":")
+        repeated = tag and f" {text[: word.start()]}".endswith(f" {image} ")
+        return tag if repeated else names.get(word[0], word[0])
+
+    return _WORDS.sub(name_of, text) if names else text
 
 
 def short(text: str, names: Names) -> str:

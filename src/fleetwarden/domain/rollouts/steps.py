@@ -466,7 +466,7 @@ class _Replacement:
         if new is not None and spared and situation.now < self._rollout.excused_at + 2 * RECOVERY:  # with its backoff
             new = replace(new, never_ready=new.life is not Life.READY)
         elif new is not None and new.crashes > (CRASHES_TOLERATED if spared else 0):
-            new = replace(new, life=Life.UNHEALTHY, detail="it crashed", never_ready=False, unreachable=False)
+            new = replace(new, life=Life.UNHEALTHY, detail="crashed", never_ready=False, unreachable=False)
         self._replica, self._view, self._situation = replace(replica, new=new), view, situation
         # The old copy of such a release runs again only by an approved rollback.
         gated = situation.block.reversible is False or (situation.rollback_forbidden and bool(self._allowance_s))
@@ -578,7 +578,8 @@ class _Replacement:
         if passes and retries and self._replica.old is not None:
             self._rollout = replace(rollout, reverting=True, retries=rollout.retries + 1)
             return
-        reason = f"{show_replica(self._replica.id)} did not come up: {reason}" + (f", but {outage}" if outage else "")
+        how = f"{reason} during its start" if reason.startswith(("crashed", "exited")) else f"did not come up: {reason}"
+        reason = f"{show_replica(self._replica.id)} {how}" + (f", but {outage}" if outage else "")
         self._rollout = halted(self._rollout, SHARED_OUTAGE if outage else NOT_UP, reason)
 
     def _first(self, *copies: tuple[Copy, bool] | None, then: Verb) -> Step | None:

@@ -109,8 +109,12 @@ http.server.HTTPServer(("127.0.0.1", int(sys.argv[1])), Handler).serve_forever()
 @pytest.mark.parametrize(
     ("command", "health", "said"),
     [
-        (("sh", "-c", "exit 7"), HealthCheck(), "its process ended (exited with code 7)"),
-        (SLEEPER, HealthCheck(kind=HealthKind.COMMAND, command=("false",), start_grace_s=0.3), "not healthy after"),
+        (("sh", "-c", "exit 7"), HealthCheck(), "#0 exited with code 7 during its start"),
+        (
+            SLEEPER,
+            HealthCheck(kind=HealthKind.COMMAND, command=("false",), start_grace_s=0.3),
+            "#0 did not come up: not healthy after",
+        ),
     ],
 )
 def test_a_rollout_stops_at_the_first_replica_that_does_not_come_up(
@@ -125,7 +129,6 @@ def test_a_rollout_stops_at_the_first_replica_that_does_not_come_up(
     outcome = yard.act(DEPLOY, new, version="1.1")
     assert (outcome.ok, outcome.code) == (False, "partial")
     assert said in outcome.detail
-    assert "#0 did not come up" in outcome.detail
     assert outcome.evidence["version"] == "1.1"
     after = yard.see(service)
     assert [one.identity for one in after.instances[1:]] == [one.identity for one in before.instances[1:]]

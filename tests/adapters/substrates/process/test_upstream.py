@@ -194,7 +194,7 @@ def test_a_release_that_cannot_start_never_reaches_the_proxy(yard: Yard) -> None
     shop = Shop(yard, 2).start()
     before, reloads = shop.pids(), (yard.folder / "reloads").read_text()
     outcome = shop.deploy("bad")
-    assert (outcome.ok, "did not come up" in outcome.detail) == (False, True)
+    assert (outcome.ok, "during its start" in outcome.detail) == (False, True)
     assert (shop.pids(), (yard.folder / "reloads").read_text()) == (before, reloads)
 
 

@@ -96,7 +96,7 @@ class ProcessStepper:
                 return Copy(life=Life.PENDING)
             lingers = Life.ORPHANED if spec.stop_scope == "main" else Life.UNHEALTHY
             how = self._supervisor.how_ended(slot) or (record.note if record else "")
-            return Copy(life=lingers if slot.leftovers else Life.EXITED, detail=f"its process ended ({how})")
+            return Copy(life=lingers if slot.leftovers else Life.EXITED, detail=how or "exited")
         ready, detail = self._observer.readiness(service, inventory, slot, probe=awaited)
         life = Life.READY if ready else Life.UNHEALTHY if ready is False and not awaited else None
         return Copy(

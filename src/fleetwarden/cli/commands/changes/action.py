@@ -173,7 +173,8 @@ def _show(call: Call, proposed: dict[str, Any], *, own: bool) -> None:
     ids = dict.fromkeys(
         (proposed["decision_id"], proposed["approval_id"], proposed["action_id"])
     )  # an external action has the same id twice
-    line = f"{words[proposed['decision']]} ({', '.join(ref for ref in ids if ref)}): {call.words(proposed['reason'])}"
+    reason = call.words(proposed["reason"]).removeprefix("denied, ")
+    line = f"{words[proposed['decision']]} ({', '.join(ref for ref in ids if ref)}): {reason}"
     screen.line(line, indent=2, tone="warn" if proposed["decision"] == "deny" else "")
     if proposed["dry_run"]:
         screen.line("dry run: nothing will be changed", indent=2)
