@@ -173,6 +173,25 @@ def test_a_swarm_service_is_updated_and_rolled_back(world, rig, registry):
     assert [rig.version(task) for task in rig.tasks("web")] == ["2"]
 
 
+@pytest.mark.parametrize("unresolved", ["false", "true"], ids=["with a digest", "by its tag"])
+def test_a_swarm_rollback_does_not_return_to_the_tag_that_broke(world, rig, registry, unresolved):
+    registry.push("shop", "latest", "1")
+    flags = ["--label=fleetwarden.follow=digest", "--with-registry-auth", f"--no-resolve-image={unresolved}"]
+    rig.swarm("web", *flags, replicas=1, image=f"{registry.shop}:latest")
+    manage(world, source="swarm", watch=WATCH | {"window_s": 20})
+    update(world, registry, "2", command=CRASHES)
+
+    def incident():
+        return " ".join(world.run("incidents", "show", "INC-1").out.split())
+
+    wait_for(lambda: "web 2 failed and 1 runs again" in incident(), incident)
+    assert "rollback to 1 " in incident()
+    assert [rig.version(task) for task in rig.tasks("web")] == ["1"]
+    update(world, registry, "3")
+    await_states(world, "current")
+    assert [rig.version(task) for task in rig.tasks("web")] == ["3"]
+
+
 def test_an_expired_login_on_swarm_quarantines_nothing_and_holds_the_next_update(world, rig, registry):
     registry.push("shop", "latest", "1")
     rig.docker("pull", registry.shop)  # the service stores no login, which fails like an expired one

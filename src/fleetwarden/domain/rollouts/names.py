@@ -50,7 +50,8 @@ def _named_one_image(history: History, tag: str) -> bool:
     """A tag that has been released may have moved."""
     own = [each for each in history.releases if each.revision.version == tag]
     found = all(each.origin is Origin.FOUND or each.is_rollback for each in own)
-    return found and len({each.revision.definition for each in own} - {""}) <= 1
+    brought = [each for each in own if not each.is_rollback] or own  # a rollback may add the digest to a definition
+    return found and len({each.revision.definition for each in brought} - {""}) <= 1
 
 
 def _name(reference: Reference, label: str, digest: str) -> str:

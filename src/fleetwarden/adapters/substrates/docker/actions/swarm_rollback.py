@@ -12,7 +12,7 @@ from fleetwarden.adapters.substrates.docker.revisions.served_templates import Se
 from fleetwarden.adapters.substrates.docker.workloads.swarm import SwarmService, image_of
 from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.errors import Refused
-from fleetwarden.domain.images import digest_in
+from fleetwarden.domain.images import digest_in, same_tag, unpinned
 from fleetwarden.domain.records import Record
 
 __all__ = ["LOST", "REDEPLOY", "Restoration", "earlier_templates", "restoration"]
@@ -48,10 +48,10 @@ def restoration(endpoint: Endpoint, selector: str, service: SwarmService, revisi
     known = earlier_templates(endpoint, selector, service) if revision.definition else ()
     earlier = next((each for each in known if each.revision.definition.startswith(revision.definition)), None)
     if earlier is None:
-        image = _reference(engine, revision.version, images.recorded(endpoint, selector, revision.version))
+        image = _reference(engine, service, revision.version, images.recorded(endpoint, selector, revision.version))
         template, cause, instead = current, LOST if revision.definition else "", "only its image is restored"
     else:
-        image = _reference(engine, image_of(earlier.template), earlier.image)
+        image = _reference(engine, service, image_of(earlier.template), earlier.image)
         image = revision.version if digest_in(revision.version) and not digest_in(image) else image
         template, cause, instead = _with_existing_references(engine, earlier.template, current)
     template = _with_image(template, image) | {"ForceUpdate": current.get("ForceUpdate", 0)}
@@ -68,12 +68,18 @@ def _with_image(template: Json, image: str) -> Json:
     return template | {"ContainerSpec": template.get("ContainerSpec", {}) | {"Image": image}}
 
 
-def _reference(engine: Engine, written: str, image: str) -> str:
-    """An image id stands in for a tag that has moved."""
+def _reference(engine: Engine, service: SwarmService, written: str, image: str) -> str:
+    """Swarm pulls a tag again for each task, so an image from a registry gets its digest.
+
+    A local build keeps its tag, which other nodes may have too. Its id stands in for a tag that has moved.
+    """
     if not _is_id(image):
         return image
-    if not images.local_id(engine, image):
+    if not (body := engine.find(f"/images/{image}/json")):
         raise images.removed(image, written)
+    published = images.proves_pull(engine, body) or (digest_in(service.image) and same_tag(service.image, written))
+    if published and (digests := images.registry_digests(body, written)):
+        return f"{unpinned(written)}@{digests[0]}"
     return written if images.local_id(engine, written) == image else image
 
 
