@@ -67,6 +67,6 @@ def _unset(settings: Settings, environment: Mapping[str, str]) -> Iterator[str]:
         yield "nobody is notified of an outage or an approval: set FLEET_NOTIFY"
     elif settings.fleet_public_url is None:
         yield "messages have no link to the console: set FLEET_PUBLIC_URL"
-    used = Path(environment.get("DOCKER_CONFIG") or "~/.docker", "config.json")
+    used = Path(environment.get("DOCKER_CONFIG") or Path(environment.get("HOME", "~"), ".docker"), "config.json")
     if WATCHTOWER_LOGINS.is_file() and used != WATCHTOWER_LOGINS:
         yield f"the logins in {WATCHTOWER_LOGINS} are not used: mount that file at {used}"
