@@ -186,6 +186,7 @@ def test_a_swarm_rollback_does_not_return_to_the_tag_that_broke(world, rig, regi
 
     wait_for(lambda: "web 2 failed and 1 runs again" in incident(), incident)
     assert "rollback to 1 " in incident()
+    assert "rollback to 1 " in world.run("history", "web").out
     assert [rig.version(task) for task in rig.tasks("web")] == ["1"]
     update(world, registry, "3")
     await_states(world, "current")

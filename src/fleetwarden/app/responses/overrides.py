@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Literal
+from typing import Literal, NotRequired
 
 from typing_extensions import TypedDict
 
@@ -86,6 +86,7 @@ class History(TypedDict):
     service: str
     items: list[Entry]
     next: str | None
+    version_names: NotRequired[dict[str, str]]  # the short name of each image
 
 
 class Step(TypedDict):

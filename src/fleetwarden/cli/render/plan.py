@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 from fleetwarden.cli.terminal import Screen
+from fleetwarden.domain.rollouts.names import short
 from fleetwarden.presentation.labels import TONES, asked_for, counted
 from fleetwarden.presentation.times import localised, parsed, shown
 
@@ -93,7 +94,7 @@ def show_history(screen: Screen, body: overrides.History, now: Any) -> None:
             shown(entry["at"], now),
             str(entry["what"]).replace("_", " "),
             entry["actor"] or "–",
-            entry["summary"],
+            short(entry["summary"], body.get("version_names", {})),
         )
         for entry in items
     ]

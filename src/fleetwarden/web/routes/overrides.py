@@ -132,7 +132,10 @@ def show_history(request: Request, caller: AnyCaller, plane: Plane, name: KeptNa
     Role: viewer.
     """
     since, limit, cursor = history_from(request)
-    return answer(plane.history.of(caller, name, since=since, limit=limit, cursor=cursor))
+    history = plane.history.of(caller, name, since=since, limit=limit, cursor=cursor)
+    if names := plane.versions.names(caller, [name]):
+        history["version_names"] = names
+    return answer(history)
 
 
 @router.get("/plan", response_model=schemas.Plan, dependencies=[Depends(no_query)])
