@@ -14,6 +14,8 @@ from fleetwarden.domain.errors import Conflict, Fenced, OutboxConflict, Refused
 from fleetwarden.domain.fleet import DesiredState, Mode
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.lifecycles import OutboxState
+from fleetwarden.domain.notifications.kinds import UNCOVERED
+from fleetwarden.domain.rollouts.versions import SIDE_EFFECT
 from fleetwarden.testing import FakeConfiguration, a_fleet, a_policy, a_request, a_service
 from tests.controllers.conftest import Bench
 
@@ -29,6 +31,17 @@ def test_a_dead_replica_is_repaired_by_one_decision_one_record_and_one_call(benc
     assert record.fence is not None
     assert execution.state is ExecutionState.EXECUTED
     assert bench.calls() == 1
+
+
+def test_the_side_effect_of_a_successful_action_is_an_error_of_its_own(bench: Bench, monkeypatch) -> None:
+    outcome = Outcome(ok=True, evidence={SIDE_EFFECT: "web-1 has another IP address"})
+    monkeypatch.setattr(bench.substrate, "actuate", lambda _: outcome)
+    bench.substrate.crash("web", 1)
+    bench.look()
+    bench.act()
+    [notice] = [each for each in bench.store.read(lambda tx: tx.journal.list(_page())) if each.severity == "error"]
+    assert notice.summary == f"web-1 has another IP address ({bench.records()[0].id})"
+    assert notice.detail[UNCOVERED]
 
 
 def test_a_restart_schedules_a_watch_that_ends_honestly_as_unobserved(bench: Bench, database) -> None:

@@ -41,6 +41,7 @@ from fleetwarden.domain.rollouts.versions import (
     MEMBER_FAILED,
     NOT_UP,
     ROLLOUTS,
+    SIDE_EFFECT,
     SUPERSEDED,
     UNRESTORED,
     failed_by,
@@ -219,6 +220,9 @@ def _notify(tx: Tx, record: OutboxRecord, to: OutboxState, outcome: Outcome, set
         write(topic="recovery", severity=severity, summary=f"{summary} ({record.id})", detail=detail)
     else:
         write(topic="notice", severity=severity, summary=f"{summary} ({record.id})", detail={**kind, **detail})
+    if harm := outcome.evidence.get(SIDE_EFFECT):
+        uncovered = {**NoticeKind.ACTION.detail(), UNCOVERED: True, **detail}
+        write(topic="notice", severity="error", summary=f"{harm} ({record.id})", detail=uncovered)
     if record.state is OutboxState.RECOVERY_PENDING and not unknown:
         write(
             topic="notice",

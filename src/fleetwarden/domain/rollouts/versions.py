@@ -28,6 +28,7 @@ __all__ = [
     "NOT_UP",
     "ROLLOUTS",
     "SHARED_OUTAGE",
+    "SIDE_EFFECT",
     "SNAPSHOT",
     "SNAPSHOT_FAILED",
     "SUPERSEDED",
@@ -52,6 +53,7 @@ NOT_UP, CHECK_FAILED, ABORTED, JOB_FAILED = "not_up", "check_failed", "aborted",
 MEMBER_FAILED = "member_failed"  # another service of its application
 SUPERSEDED, SHARED_OUTAGE, FORBIDDEN = "superseded", "shared_outage", "forbidden"
 JOB_IMAGES = "job_images"  # in the evidence of an update: the new images of the jobs of its set, by workload
+SIDE_EFFECT = "side_effect"  # in an action's evidence: unforeseen harm to others, which no health check may show
 UNRESTORED = "unrestored"  # in a rollback's evidence: a part of the release that a person has to take back
 DATA_STAYS = "its data stays as the release left it"
 UNCOVERED_DATA = "the data of its dependencies is not in the snapshot, and is not restored"

@@ -1,11 +1,15 @@
 """A replaced container keeps its IP address, without a fixed one."""
 
 import json
+from concurrent.futures import ThreadPoolExecutor
+from threading import Event
 
 import pytest
 
+from fleetwarden.adapters.substrates.docker import labels
 from fleetwarden.adapters.substrates.docker.actions import addresses
 from fleetwarden.domain.actions import Kind
+from fleetwarden.domain.rollouts.versions import SIDE_EFFECT
 from tests.acceptance.cli.world import eventually
 from tests.docker_rig import IMAGE, NEXT_IMAGE, PROBE, not_on_podman
 
@@ -119,3 +123,58 @@ def test_a_rollback_gets_its_address_back_from_a_neighbour_in_a_crash_loop(bench
     monkeypatch.setattr(clock, "wait", crash_once_awaited)
     outcome = bench.act(Kind.ROLLBACK, service, version=IMAGE)
     assert (outcome.ok, MOVED in outcome.detail, attachments(rig)) == (True, False, before)
+
+
+@pytest.mark.deep
+@not_on_podman("assigns addresses in turn")
+def test_a_rollback_whose_address_is_taken_reports_that_and_leaves_the_neighbour_its_own(bench, rig):
+    service, _ = shop(bench, rig)
+    before = attachments(rig)
+    assert bench.act(Kind.DEPLOY, service, version=NEXT_IMAGE).ok
+    run = ("run", "--detach", "--network=shop_default", "--label=com.docker.compose.project=shop")
+    rig.docker(*run, "--name=lowest", IMAGE)
+    lost = attachments(rig, "lowest")
+    rig.crash(WEB)
+    eventually(lambda: rig.inspect(".State.Status", WEB) == ["exited"])
+    inherited = json.dumps({network: address for network, (address, _) in lost.items()})
+    rig.docker(*run, "--name=worker", f"--label={labels.ADDRESSES}={inherited}", IMAGE)
+    rig.docker("rm", "--force", "lowest")
+    assert attachments(rig, "worker") == before
+    outcome = bench.act(Kind.ROLLBACK, service, version=IMAGE)
+    assert (outcome.ok, MOVED in outcome.evidence[SIDE_EFFECT]) == (True, True)
+    assert attachments(rig) != lost
+
+
+@pytest.mark.deep
+@not_on_podman("assigns addresses in turn")
+def test_a_replacement_does_not_take_the_address_of_a_neighbour_that_is_being_stopped(bench, rig, monkeypatch):
+    web, _ = shop(bench, rig)
+    proxy = bench.service("proxy", docker={"compose": {"project": "shop", "service": "proxy"}})
+    before, endpoint = attachments(rig, "shop-proxy-1"), bench.substrate.observer.endpoint(web.spec)
+    [web_id], sent, due, stopped = rig.inspect(".Id", WEB), Event(), Event(), Event()
+
+    def stop_just_before_the_start(method, path, *rest, write=endpoint.engine.write):
+        if stops := path == f"/containers/{web_id}/stop":
+            sent.set()
+            assert due.wait(120)
+        elif path.endswith("/start") and "placeholder" not in path:
+            due.set()
+            assert stopped.wait(120)
+        response = write(method, path, *rest)
+        if stops:
+            stopped.set()
+        return response
+
+    def or_once_awaited(event, seconds, wait=endpoint.clock.wait):
+        if seconds == addresses.POLL_S:
+            due.set()
+        return wait(event, seconds)
+
+    monkeypatch.setattr(addresses, "SETTLE_S", 120)
+    monkeypatch.setattr(endpoint.engine, "write", stop_just_before_the_start)
+    monkeypatch.setattr(endpoint.clock, "wait", or_once_awaited)
+    with ThreadPoolExecutor() as pool:
+        stop = pool.submit(bench.act, Kind.STOP, web, left_s=300)
+        assert sent.wait(120)
+        assert bench.act(Kind.DEPLOY, proxy, version=NEXT_IMAGE, left_s=300).ok
+    assert (stop.result().ok, attachments(rig, "shop-proxy-1")) == (True, before)

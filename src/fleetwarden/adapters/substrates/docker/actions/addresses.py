@@ -11,7 +11,7 @@ import json
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from ipaddress import IPv4Address, IPv4Interface, ip_network
-from itertools import islice, takewhile
+from itertools import count, islice, takewhile
 from threading import Event
 
 from fleetwarden.adapters.substrates.docker import labels
@@ -22,12 +22,23 @@ from fleetwarden.adapters.substrates.docker.workloads.inventory import Listed
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.rollout_state import Rollout
 
-__all__ = ["STOPPED", "assigned", "before_stop", "cached_by", "dependants", "inherited", "reserved", "to_keep"]
+__all__ = [
+    "STOPPED",
+    "assigned",
+    "before_stop",
+    "cached_by",
+    "dependants",
+    "inherited",
+    "released",
+    "reserved",
+    "to_keep",
+]
 
 STOPPED = "addresses"  # in a rollout's evidence
 PLACEHOLDERS_MAX = 8  # for one network; each delays the start
 IMAGES_MAX = 3  # that are tried for a `sleep` command
 SETTLE_S = 10  # Docker ends the backoff of a container that has run this long
+START_S = 3  # how long a stop waits for a start; within the slack that the stepper gives a stop
 POLL_S = 0.15
 _PLACEHOLDER: Json = {
     "Entrypoint": ["sleep", "60"],
@@ -81,25 +92,43 @@ def reserved(endpoint: Endpoint, wanted: Mapping[str, str], container: Container
     until = endpoint.clock.monotonic() + min(SETTLE_S, wait_s)
     with ExitStack() as placeholders:
         for name, address in () if endpoint.engine.is_podman else wanted.items():  # Podman assigns them in turn
-            with suppress(EngineError):
+            with suppress(EngineError, ValueError):
                 _reserve(endpoint, name, IPv4Address(address), container, placeholders, until)
         yield
+
+
+@contextmanager
+def released(endpoint: Endpoint, container: Container, wait_s: float) -> Iterator[None]:
+    """For a stop. A container that started meanwhile would take the freed address in place of its own."""
+    locked = endpoint.addressing.acquire(timeout=max(0, min(START_S, wait_s)))
+    endpoint.stopping.add(container.id)
+    if locked:
+        endpoint.addressing.release()
+    try:
+        yield
+    finally:
+        endpoint.stopping.discard(container.id)
 
 
 def _reserve(
     endpoint: Endpoint, name: str, wanted: IPv4Address, container: Container, placeholders: ExitStack, until: float
 ) -> None:
-    """A neighbour in a crash loop takes the lowest free address for each run, so this waits for its next backoff."""
+    """Waits for the neighbours that are about to free an address: those that are being stopped, or keep crashing."""
     engine, own, unusable = endpoint.engine, list[str](), set[str]()
     while True:
+        stopping = set(endpoint.stopping)
         network = engine.get(f"/networks/{name}")
         attached = (network.get("Containers") or {}).items()
         holders = {IPv4Interface(each["IPv4Address"]).ip: holder for holder, each in attached if each["IPv4Address"]}
         neighbours = [each for each in endpoint.listed if each.id in holders.values()]
         below = {holder for address, holder in holders.items() if address <= wanted}
-        crashing = {each.id for each in neighbours if each.id in below and _just_crashed(endpoint, each)}
-        if wanted in holders and holders[wanted] not in (*own, *crashing):
-            return
+        awaited = [each for each in neighbours if each.id in below and endpoint.clock.monotonic() < until]
+        leaving = {each.id for each in awaited if each.id in stopping or _just_crashed(endpoint, each)}
+        if wanted in holders and holders[wanted] not in (*own, *leaving):
+            if not (lost := set(_inherited_by(neighbours, name)) - holders.keys()):
+                return
+            above = (max(lost) + offset for offset in count(1))  # leave those to the rollbacks of their owners
+            wanted = next(each for each in above if each not in holders)
         images = list(dict.fromkeys((container.image_id, *(each.image_id for each in neighbours))))[:IMAGES_MAX]
         image_id = next((each for each in images if each not in unusable), "")
         if image_id and len(own) < PLACEHOLDERS_MAX and _free_below(network, wanted, holders):
@@ -107,13 +136,19 @@ def _reserve(
                 own.append(placeholder)
             else:
                 unusable.add(image_id)
-        elif crashing and endpoint.clock.monotonic() < until:
+        elif leaving:
             endpoint.clock.wait(Event(), POLL_S)
         elif holders.get(wanted) in own:  # a neighbour took the lower address first
             _remove(engine, holders[wanted])
             return
         else:
             return
+
+
+def _inherited_by(containers: Sequence[Listed], network: str) -> Iterator[IPv4Address]:
+    for each in containers:
+        with suppress(KeyError, TypeError, ValueError):
+            yield IPv4Address(json.loads((each.labels or {})[labels.ADDRESSES])[network])
 
 
 def _just_crashed(endpoint: Endpoint, neighbour: Listed) -> bool:

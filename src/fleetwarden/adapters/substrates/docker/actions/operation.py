@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, nullcontext, suppress
 
+from fleetwarden.adapters.substrates.docker.actions import addresses
 from fleetwarden.adapters.substrates.docker.client.engine import EngineError, Json
 from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.spec import spec_of
@@ -86,7 +87,12 @@ class Operation:
             self.endpoint.inventory.invalidate(path.split("/")[2])
 
     def end_run(self, container: Container, cause: ExitCause, verb: str = "stop") -> None:
-        """Stop or restart.  The cause is stored first, so that the exit is never taken for a manual stop."""
+        """Stop or restart."""
+        with addresses.released(self.endpoint, container, self.left_s / 2):
+            self._end_run(container, cause, verb)
+
+    def _end_run(self, container: Container, cause: ExitCause, verb: str) -> None:
+        """The cause is stored first, so that the exit is never taken for a manual stop."""
         self.check_deadline()
         self.unlock(container)
         state, now = self.endpoint.state, self.endpoint.clock.now()

@@ -32,6 +32,7 @@ from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.fleet import InstanceStatus
 from fleetwarden.domain.images import same_tag, unpinned
+from fleetwarden.domain.rollouts.versions import SIDE_EFFECT
 
 __all__ = [
     "add_replica",
@@ -78,7 +79,9 @@ def _keeping(operation: Operation, body: Json, wanted: Mapping[str, str]) -> Ite
             after = _inspect(operation, container.id)
         if any(wanted.get(name, address) != address for name, address in addresses.assigned(after).items()):
             name = labels.replica_name(container.name)
-            operation.note(f"{name} has another IP address: {addresses.cached_by(dependants)}")
+            operation.note(moved := f"{name} has another IP address: {addresses.cached_by(dependants)}")
+            if not operation.engine.is_podman:  # where every replacement has one
+                operation.evidence[SIDE_EFFECT] = moved
 
 
 def _files_for(operation: Operation, clone: Json) -> bytes:

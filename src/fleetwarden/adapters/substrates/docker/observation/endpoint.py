@@ -75,6 +75,7 @@ class Endpoint:
         self._kept_until: dict[str, float] = {}
         self._lock = Lock()
         self.addressing = Lock()  # held while placeholders occupy addresses
+        self.stopping: set[str] = set()  # the ids of the containers that the plane is stopping or restarting
         self._acting: list[set[str]] = []  # for each action in progress, the selectors of its containers
 
     def replicas(
