@@ -68,6 +68,13 @@ def test_a_long_migration_is_paged_and_completes(released_by, kind, actions):
     assert "roll it back" in page
 
 
+def test_the_watch_of_a_good_release_does_not_advise_a_rollback_while_the_next_one_migrates():
+    shape = replace(DB, probed_by="plane", released_by="hand")
+    result = outcome(single(COMPOSE, shape, (3, "release", 0, "good"), (260, "release", 0, "migrates")))
+    assert result.serving == ["migrates"]
+    assert [each["text"] for each in result.messages if "go back now" in each["text"]] == []
+
+
 def test_a_migration_beside_the_old_container_completes_without_a_page():
     result = outcome(single(COMPOSE, replace(APP, rollout=(("order", "start-first"),)), (3, "release", 0, "migrates")))
     assert (result.serving, result.actions, result.pages) == (["migrates"], ["deploy"], [])

@@ -399,7 +399,8 @@ class _Batch:
         service, observed = self._fleet.services[watch.service], self._seen[watch.service]
         window_s = self._window_s(service)
         overdue = watch.changes_version and self._now >= watch.settled + int(window_s * SECOND)
-        if overdue and not watch.findings.overdue and not has_ready_replica(watch, observed):
+        overdue = overdue and not watch.findings.overdue and not has_ready_replica(watch, observed)
+        if overdue and self._tx.outbox.rollout_of(watch.service) is None:  # a later rollout reports its own replicas
             summary = (
                 f"{watch.service} has no ready replica of version {watch.version} after {window_s:g} s "
                 f"({observed.ready} of {observed.total} ready in all); it is watched until the platform gives up, "
