@@ -13,7 +13,7 @@ VERB=$1 D=$(realpath -m "$2"); shift 2
 TOOLS=$(realpath -m "${RIG_TOOLS:-$D/tools}/docker") S=$D/state
 ROOT=$TOOLS/podman
 NAME=rig-$(printf %s "$D" | sha256sum | cut -c1-10)
-PACKAGES=systemd-sysv,dbus,iproute2,nftables,busybox-static,podman,crun,aardvark-dns,catatonit
+PACKAGES=systemd-sysv,dbus,iproute2,nftables,busybox-static,podman,crun,aardvark-dns,catatonit,python3
 # No namespace confines these capabilities.
 DROP=-sys_time,-sys_module,-sys_rawio,-sys_pacct,-sys_tty_config,-syslog,-wake_alarm,-block_suspend,-audit_control,-audit_read,-mac_admin,-mac_override
 
