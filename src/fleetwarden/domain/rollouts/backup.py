@@ -9,9 +9,10 @@ from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollout_state import Halt, Rollout, Step, Verb
 from fleetwarden.domain.rollouts.versions import BACKUP_FAILED, BACKUP_LATER
 
-__all__ = ["EXECS", "Backup", "BackupState", "next_of_backup"]
+__all__ = ["EXECS", "WITHOUT_BACKUP", "Backup", "BackupState", "next_of_backup"]
 
 EXECS = "backups"  # in a rollout's evidence: the substrate's name of each run
+WITHOUT_BACKUP = "it would go without its backup, for which no container is running"  # a risk that a person can accept
 LATER_EXIT_CODE = 75  # EX_TEMPFAIL
 RUNS_MAX = 3
 FRESH_FOR: Micros = 300 * SECOND  # beyond its timeout; a rollout that was held for longer backs up again

@@ -22,7 +22,7 @@ from fleetwarden.domain.availability.outages import OUTAGE_MIN
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, show_replica
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollout_state import SNAPSHOT_VERBS, Halt, JobProgress, Rollout, Stage, Step, Verb
-from fleetwarden.domain.rollouts.backup import Backup, next_of_backup
+from fleetwarden.domain.rollouts.backup import WITHOUT_BACKUP, Backup, next_of_backup
 from fleetwarden.domain.rollouts.jobs import Job, next_of_job, open_job
 from fleetwarden.domain.rollouts.members import Others
 from fleetwarden.domain.rollouts.revisions import releases_edit
@@ -283,10 +283,10 @@ def _before_replicas(rollout: Rollout, view: View, situation: Situation) -> tupl
         waiting = "; and ".join(risks)
         return replace(rollout, waiting=waiting, needs_person=True, unapproved=True, unconfirmed=risks), None
     rollout = replace(rollout, jobs={**dict.fromkeys(others.jobs, JobProgress.DONE), **rollout.jobs})
-    backed_up = view.backup is None or (
+    skipped = WITHOUT_BACKUP in rollout.confirmed or (
         rollout.stage > Stage.BACKUP and bool(rollout.jobs or rollout.stopped or others.changed or others.stopped)
     )
-    backup = None if view.backup is None or backed_up else next_of_backup(rollout, view.backup, situation.now)
+    backup = None if view.backup is None or skipped else next_of_backup(rollout, view.backup, situation.now)
     if backup is None and view.data is not None:
         if found := before_jobs(rollout, view.data, others, situation.now):
             return _with_stop(*found, view, situation.now)

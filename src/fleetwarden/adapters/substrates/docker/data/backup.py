@@ -20,7 +20,7 @@ from fleetwarden.domain.errors import NotCalled, Refused
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.redaction import LAST_OUTPUT
 from fleetwarden.domain.rollout_state import Rollout
-from fleetwarden.domain.rollouts.backup import EXECS, Backup, BackupState
+from fleetwarden.domain.rollouts.backup import EXECS, WITHOUT_BACKUP, Backup, BackupState
 from fleetwarden.domain.rollouts.versions import BACKUP_FAILED
 from fleetwarden.domain.specs.rollout import BEFORE_S_MAX, Before
 
@@ -28,7 +28,6 @@ __all__ = ["Backups", "before_of", "skipped_backup"]
 
 WATCHTOWER_MINUTES = 1  # the default of its timeout label, where 0 means no limit
 DETACHED = 126  # the engine also gives it to a command that writes output after its client has gone
-WITHOUT_BACKUP = "it would go without its backup, for which no container is running"
 LINES_MAX, BYTES_MAX = 3, 400
 
 
@@ -56,7 +55,7 @@ class Backups:
         self._operation, self._background, self._own = operation, background, own
         self._before = before_of(operation.call.service, own)
         self._exec: str = next(reversed(rollout.evidence.get(EXECS, ())), "")
-        self._key, self._waived = operation.call.key, WITHOUT_BACKUP in rollout.confirmed
+        self._key = operation.call.key
 
     def risk(self, replicas: Sequence[Replica]) -> str:
         """A service that is down cannot back itself up, and the deploy may be its fix."""
@@ -66,8 +65,8 @@ class Backups:
         return "" if any(each.state == "running" for each in steady) else WITHOUT_BACKUP
 
     def view(self) -> Backup | None:
-        """None if the service has no backup, or a person has waived it."""
-        if self._before is None or self._waived:
+        """None if the service has no backup."""
+        if self._before is None:
             return None
         timeout_s, attached = self._before.timeout_s, self._background.running(self._key, self._exec)
         if (found := self._inspect()) is None:
