@@ -202,7 +202,7 @@ def test_a_converted_sqlite_file_comes_back_with_every_row(world, rig, notes):
 def test_nothing_starts_while_a_full_disk_holds_the_restore(world, rig, notes):
     with rig.small_disk(32) as resize:
         before = notes.up()
-        notes.push(f"{CONVERTS}; cat /dev/zero >/data/large; exit 3")
+        notes.push(f"{CONVERTS}; cat /dev/zero >>/data/large; exit 3")
         wait_for(lambda: "No space left" in str(world.ask("/incidents")), lambda: str(world.ask("/actions")))
         assert not rig.docker("ps", "--quiet", "--filter=name=shop-web")
         assert notes.on_data("cat /data/1/db/rows", notes.copies()[-1]["volume"]).split() == ["1", "2", "3"]
@@ -221,7 +221,7 @@ def test_an_older_snapshot_can_be_removed_to_make_room_for_a_restore(world, rig,
         left_behind = (f"--name=fleetwarden-copy-{older['id']}", f"--volume={older['volume']}:/to", "--network=none")
         rig.docker("run", *left_behind, IMAGE, "true")
         notes.on_data("rm /data/old")
-        notes.push("head -c 60m /dev/zero >/data/large; exit 3", "3")
+        notes.push("test -e /data/large || head -c 60m /dev/zero >/data/large; exit 3", "3")
         wait_for(lambda: "No space left" in str(world.ask("/incidents")), lambda: str(world.ask("/actions")))
         for each in (each for each in notes.copies() if each != older):
             assert "needs this snapshot" in world.run("snapshots", "remove", "shop-web", each["id"]).err
@@ -233,7 +233,7 @@ def test_an_older_snapshot_can_be_removed_to_make_room_for_a_restore(world, rig,
 def test_a_person_ends_a_restore_that_keeps_failing(world, rig, notes):
     with rig.small_disk(32):
         notes.up()
-        notes.push("cat /dev/zero >/data/large; exit 3")
+        notes.push("cat /dev/zero >>/data/large; exit 3")
         wait_for(lambda: "rollout accept shop-web" in str(world.ask("/journal?kind=notice")), rig.names)
         eventually(lambda: world.run("rollout", "accept", "shop-web").code == 0)
         assert (notes.ended("deploy"), notes.running()) == (["failed"], {"shop-web-1": "1"})
