@@ -97,6 +97,7 @@ class Copy(Record):
     never_ready: bool = False  # it lives, and has not passed its health check since it started
     unreachable: bool = False  # by its health check, as while it is paused
     returned: bool = False  # the platform has started it again since this rollout stopped it, as in a reboot
+    denied: bool = False  # its stop was denied after that step had ended, and has had no effect
     crashes: int = 0  # after which the platform has restarted the awaited copy
     ran_s: float = 0.0  # the longest known run of the awaited copy
 
@@ -236,6 +237,8 @@ def _with_unproven_run(rollout: Rollout, view: View, now: Micros) -> Rollout:
 def _continued(
     kind: str, rollout: Rollout, replica: Replica, view: View, situation: Situation
 ) -> tuple[Rollout, Step | None]:
+    if replica.old is not None and replica.old.denied:
+        rollout = replace(rollout, stopped_old=False)
     returned = replica.old is not None and replica.old.returned and Verb.START not in rollout.done_at
     if returned and rollout.halt is None and (waiting := _wait_for_recovery(rollout, view, situation)):
         return waiting, None

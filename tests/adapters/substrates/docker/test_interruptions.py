@@ -128,7 +128,9 @@ def test_a_write_without_a_response_is_sent_once_and_settled_by_evidence(bench, 
     assert len(proxy.writes) == 1
 
 
-def test_a_denied_write_changes_nothing_and_does_not_mask_a_manual_stop(bench, rig, proxy):
+@pytest.mark.parametrize("quick_s", [0, 30], ids=["denied late", "denied at once"])
+def test_a_denied_write_changes_nothing_and_does_not_mask_a_manual_stop(bench, rig, proxy, monkeypatch, quick_s):
+    monkeypatch.setattr("fleetwarden.adapters.substrates.docker.actions.background.QUICK_S", quick_s)
     service, before = container(bench), rig.started("app")
     proxy.fail_write(1, "deny")
     assert (bench.act(Kind.RESTART, service).code, rig.started("app")) == ("denied", before)

@@ -325,7 +325,12 @@ class _Steps:
             drains=drains or hook,
             busy=self._background.running(self._key, container.id),
             returned=self._restarted(container),
+            denied=container.alive and self._is_denied(container),
         )
+
+    def _is_denied(self, container: Container) -> bool:
+        refusal = self._background.refusal(self._key, container.id)
+        return refusal is not None and refusal.code == "denied"
 
     def _awaited(self, container: Container) -> Copy:
         if container.health != "healthy" and self._endpoint.probe([[container]], self._endpoint.clock.now()):
