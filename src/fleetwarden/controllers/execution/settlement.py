@@ -221,8 +221,8 @@ def _notify(tx: Tx, record: OutboxRecord, to: OutboxState, outcome: Outcome, set
     else:
         write(topic="notice", severity=severity, summary=f"{summary} ({record.id})", detail={**kind, **detail})
     if harm := outcome.evidence.get(SIDE_EFFECT):
-        uncovered = {**NoticeKind.ACTION.detail(), UNCOVERED: True, **detail}
-        write(topic="notice", severity="error", summary=f"{harm} ({record.id})", detail=uncovered)
+        kind = {**NoticeKind.ACTION.detail(), UNCOVERED: True}
+        write(topic="notice", severity="error", summary=f"{harm} ({record.id})", detail={**kind, **detail})
     if record.state is OutboxState.RECOVERY_PENDING and not unknown:
         write(
             topic="notice",
