@@ -178,8 +178,8 @@ def releases_go_on(http):
         yield "the stored rollout is not known"
     http.must("POST", "actions", {"kind": "start_service", "target": "flawed", "reason": "after a reboot"})
     until("flawed starts from its stable revision", lambda: http.must("GET", "services/flawed")["ready"], 30)
-    if {item["version"] for item in http.must("GET", "services/flawed")["instances"]} != {"1"}:
-        yield "a quarantined version was started"
+    if (started := {item["version"] for item in http.must("GET", "services/flawed")["instances"]}) != {"1"}:
+        yield f"flawed runs {started} instead of its stable version"
 
 
 def stored_only(answer, store):

@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 
 from fleetwarden.adapters.substrates.health import monitor
+from fleetwarden.adapters.substrates.process.spawning import PosixSpawner, SpawnOrder
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import Retryable
 from fleetwarden.domain.fleet import HealthCheck, HealthKind, InstanceStatus, Service, ServiceStatus
@@ -302,8 +303,6 @@ def test_an_adopted_instance_wakes_whoever_listens_too(yard: Yard) -> None:
 
 
 def test_while_an_instance_is_being_made_it_starts_and_is_not_down(yard: Yard) -> None:
-    from fleetwarden.adapters.substrates.process.spawning import PosixSpawner, SpawnOrder
-
     inside, go_on = threading.Event(), threading.Event()
 
     class Slow(PosixSpawner):
@@ -323,6 +322,21 @@ def test_while_an_instance_is_being_made_it_starts_and_is_not_down(yard: Yard) -
     assert (seen.status, seen.total, seen.existing) == (ServiceStatus.DEGRADED, 1, 0)
     assert (seen.instances[0].status, seen.instances[0].detail) == (STARTING, "being started")
     assert yard.see(service).status is ServiceStatus.UP
+
+
+def test_a_process_has_its_revision_before_its_pid_is_recorded(yard: Yard) -> None:
+    early = []
+
+    class Observed(PosixSpawner):
+        def spawn(self, order):
+            pid = super().spawn(order)
+            early.append(eventually(lambda: (seen := yard.see(service)).ready and seen.instances[0]))
+            return pid
+
+    yard.open(spawner=Observed())
+    service = yard.service(version="1")
+    yard.act(Kind.START, service)
+    assert [(each.version, each.definition) for each in early] == [("1", yard.see(service).instances[0].definition)]
 
 
 def test_fifty_services_are_seen_in_one_look(yard: Yard) -> None:

@@ -47,15 +47,14 @@ class ProcessEvidence:
         self, service: Service, slot: SlotView, variables: Mapping[str, str], lines_max: int, bytes_max: int
     ) -> InstanceEvidence:
         lines, cut = self._lines(service, slot.index, variables, lines_max, bytes_max)
-        record, leader = slot.record, slot.leader
-        recorded = record if record is not None and (slot.is_recorded or leader is None) else None
+        record, leader = slot.own_record, slot.leader
         pid = leader.pid if leader is not None else (record.pid or None if record is not None else None)
         return InstanceEvidence(
             id=str(slot.index),
             status="alive" if leader is not None else "gone",
             pid=pid,
-            version=recorded.version if recorded is not None else "",
-            started_at=recorded.started_at if recorded is not None else None,
+            version=record.version if record is not None else "",
+            started_at=record.started_at if record is not None else None,
             ended="" if leader is not None else self._supervisor.how_ended(slot),
             lines=lines,
             cut=cut,

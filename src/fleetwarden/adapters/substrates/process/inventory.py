@@ -57,6 +57,12 @@ class SlotView(msgspec.Struct, frozen=True, kw_only=True):
         return self.file if isinstance(self.file, SlotRecord) else None
 
     @property
+    def own_record(self) -> SlotRecord | None:
+        """The record, unless another action has started the live process. That of a spawn has no pid yet."""
+        record = self.record
+        return record if record is not None and (self.leader is None or record.key == self.leader_key) else None
+
+    @property
     def is_recorded(self) -> bool:
         """Whether the slot's file names the very process that lives in it."""
         record = self.record

@@ -271,7 +271,7 @@ class ProcessObserver:
         ]
         if isinstance(slot.file, Unreadable):
             notes.append(f"{slot.file.reason}; the process was found by its marker")
-        record = slot.record if slot.is_recorded else None
+        record = slot.own_record
         return ObservedInstance(
             id=str(slot.index),
             status=status,
