@@ -70,3 +70,15 @@ def test_the_policy_shows_the_limit_that_an_automatic_rule_inherits(fleet):
 def test_an_update_is_approved_on_its_page(user):
     user.open("/updates")
     assert "wiki-web: the deploy of 1.1.0 is granted" in user.press("Approve")
+
+
+def test_the_request_that_ends_an_outage_is_listed_before_an_older_update(user):
+    shown = user.open("/approvals")
+    assert shown.index("roll back shop-web to 3.4.0 A-2") < shown.index("deploy wiki-web 1.1.0 A-1")
+
+
+def test_an_outage_is_stated_once_and_its_release_is_not_said_to_run(user):
+    user.open("/incidents/INC-1")
+    assert user.page.partition("<h1")[2].partition('id="steps"')[0].count("0 of 1 ready") == 1
+    assert "3.5.0 is deployed," in user.open("/services/shop-web")
+    assert 'aria-current="true">Fleet' in user.page

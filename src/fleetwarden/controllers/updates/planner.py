@@ -158,7 +158,8 @@ class UpdatePlanner:
         """A service that runs the newest image may still be watched, or wait for its rollback."""
         follower = member.follower
         if (row := self._quarantined(follower)) is not None:
-            reason = f"it runs an image that has failed on {row.service}: {split_output(row.reason)[0][:200]}"
+            where = "" if row.service == member.name else f" on {row.service}"
+            reason = f"it runs an image that has failed{where}: {split_output(row.reason)[0][:200]}"
             member.set(UpdateState.FAILED, reason, command=f"fleetwarden explain {member.name}")
         elif not follower.reference.digest:
             if (release := release_of_tag(self._tx.releases.of(member.name), follower)) and release.verified:

@@ -37,6 +37,7 @@ __all__ = [
     "change",
     "clock_time",
     "freeze_in_words",
+    "is_outage",
     "is_web_address",
     "last_action",
     "linked",
@@ -262,6 +263,13 @@ def versions(service: core.Service) -> str:
 def tone(state: str) -> str:
     """The CSS class of a state, verdict, tier or severity."""
     return _TONES.get(state, "quiet")
+
+
+def is_outage(request: Item) -> bool:
+    """Whether it is a deploy that leaves a serving service without a ready replica."""
+    impact, ready = request["evidence"].get("impact"), request["evidence"].get("ready")
+    stops_all = isinstance(impact, Mapping) and impact.get("fewest_ready") == 0
+    return bool(request["kind"] == "deploy_service" and stops_all and ready)
 
 
 def change(request: Item) -> str:

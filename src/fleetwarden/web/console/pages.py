@@ -304,6 +304,7 @@ def propose(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> Val
 def approvals(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> Values:
     status, offset = plane.fleet.overview(caller, limit=0), _number(query, "offset")
     pending = list(Steps(plane, caller, status).pending.values())
+    pending.sort(key=lambda approval: approval["evidence"].get("status") != "down")  # outages first, then by age
     if only := query.get("id"):
         pending = [approval for approval in pending if approval["short_id"] == only]
     shown = pending[offset : offset + RECORDS_SHOWN]

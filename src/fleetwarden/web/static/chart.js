@@ -33,13 +33,13 @@
   }
 
   function options(signals) {
-    const steps = { paths: uPlot.paths.stepped({ align: 1 }), width: 2, points: { show: false } };
+    const steps = { paths: uPlot.paths.stepped({ align: 1 }), width: 2, points: { show: ({ data: [times] }) => times.length === 1 } };
     const line = (label, index) => ({ ...steps, label, scale: `signal${index}`, stroke: colour(index ? "--bad" : "--link") });
     return {
       ...size(),
       hooks: { draw: [drawMarks, showLatest], setCursor: [showLatest] },
       cursor: { drag: { x: false } },
-      scales: { x: { range: (_, first, last) => [Math.min(first, last - 60), last + 1] }, y: fromZero, signal0: fromZero },
+      scales: { x: { range: ({ data: [times] }) => [Math.min(times[0], times.at(-1) - 60), times.at(-1) + 1] }, y: fromZero, signal0: fromZero },
       axes: [
         { ...axis, space: 90, size: 30, values: (_, ticks, __, ___, step) => ticks.map((at) => new Date(at * 1000).toTimeString().slice(0, step < 60 ? 8 : 5)) },
         { ...axis, size: 36, incrs: [1, 2, 5, 10, 50, 100, 1000, 10000] },
