@@ -183,3 +183,8 @@ def test_help_loads_no_heavy_library(words: list[str]) -> None:
 @pytest.mark.parametrize("words", [["status"], ["down"], ["decisions"], ["policy", "check"]])
 def test_commands_without_a_store_import_neither_database_nor_web(words: list[str]) -> None:
     assert not set(loaded_by(*words)) & {"sqlalchemy", "fastapi", "starlette", "uvicorn", "psutil", "httpx2"}
+
+
+def test_the_options_of_watchtower_lead_to_their_page(shell: Shell) -> None:
+    ran = shell("--interval=30", "--cleanup", "web")
+    assert (ran.code, "--interval is Watchtower's" in ran.err, "move-from-watchtower" in ran.err) == (2, True, True)

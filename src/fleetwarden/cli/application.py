@@ -67,6 +67,11 @@ _COMMANDS = {
     "administration.db": "db",
     "administration.mcp": "mcp",
 }
+_OF_WATCHTOWER = (
+    "--interval --schedule --cleanup --label-enable --scope --monitor-only --run-once --rolling-restart "
+    "--include-stopped --include-restarting --http-api-update --notification-url"
+)
+_MOVING = "docs/how-to/move-from-watchtower.md"
 _ATTRIBUTES = {"import": "importing", "token": "tokens"}
 _MODULES = {name: module for module, names in _COMMANDS.items() for name in names.split()}
 
@@ -81,6 +86,12 @@ class _TaskGroup(TyperGroup):
             command = below.pop()
             command.short_help = command.get_short_help_str(SUMMARY_MAX)
             below += command.commands.values() if isinstance(command, TyperGroup) else ()
+
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        """A Compose service in which only the image was replaced still has Watchtower's command."""
+        if args and (option := args[0].partition("=")[0]) in _OF_WATCHTOWER.split():
+            ctx.fail(f"{option} is Watchtower's option. Use the command `up --from docker`, and see {_MOVING}")
+        return super().parse_args(ctx, args)
 
     def format_options(self, ctx: Any, formatter: Any) -> None:
         rest = {name: command.short_help for name, command in self.commands.items() if not command.hidden}
