@@ -252,6 +252,13 @@ CORRECTIONS = (
         affects=lambda subject: subject.service.follow is not None,
     ),
     Correction(
+        code="unpinned_rollback",
+        release="0.4.0",
+        wrong="the rollback of a Swarm service that was created without a digest pulled the failed image again",
+        right="it pins the digest that ran on this node",
+        affects=lambda subject: bool(getattr(subject.service.spec, "swarm", "")),
+    ),
+    Correction(
         code="broken_dependant",
         release="0.4.0",
         wrong="a release passed its watch although it broke a dependant",
