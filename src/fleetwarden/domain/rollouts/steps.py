@@ -373,12 +373,19 @@ def _after_failures(rollout: Rollout, view: View, situation: Situation) -> Rollo
     if undone := next((each for each in replaced if rollout.release and not each.current), None):
         return halted(rollout, SUPERSEDED, f"another tool has given {show_replica(undone.id)} a different revision")
     copies = _replaced_copies(rollout, view)
+    steady = all(each.life is Life.READY and each.identity in rollout.excused for each in copies.values())
     for name, copy in copies.items():
         if not _has_relapsed(rollout, name, copy):
             continue
-        if outage := _shared_outage(rollout, view, situation):
+        outage, ready = _shared_outage(rollout, view, situation), copy.life is Life.READY
+        waiting = f"{show_replica(name)} {'was restarted' if ready else 'fails'}, but {outage}"
+        if steady and not any(_is_pending(rollout, each) for each in view.replicas):
+            if outage and situation.now < rollout.excused_at + RECOVERY:
+                return replace(rollout, waiting=waiting)
+            rollout = replace(rollout, replaced={**rollout.replaced, name: copy.identity})  # the watch judges the rest
+            continue
+        if outage:
             excused = tuple(each.identity for each in copies.values())
-            waiting = f"{show_replica(name)} fails, but {outage}"
             return replace(rollout, excused_at=situation.now, excused=excused, waiting=waiting)
         if copy.life is Life.EXITED and copy.identity in rollout.excused:  # its repair may be in backoff
             return replace(rollout, excused_at=situation.now, waiting=f"{show_replica(name)} awaits its repair")
@@ -387,7 +394,7 @@ def _after_failures(rollout: Rollout, view: View, situation: Situation) -> Rollo
                 "it exited and was restarted" if copy.identity != rollout.replaced[name] else copy.life.value
             )
             return halted(rollout, NOT_UP, f"{show_replica(name)} failed after its replacement: {detail}")
-        if copy.life is not Life.READY:
+        if not ready:
             return replace(rollout, waiting=f"{show_replica(name)} may recover from an outage")
         rollout = replace(rollout, replaced={**rollout.replaced, name: copy.identity})
     return rollout
