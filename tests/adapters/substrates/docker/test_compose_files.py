@@ -3,12 +3,15 @@
 import json
 import os
 import re
+import shutil
 from collections import Counter
 
 import pytest
 from msgspec.structs import replace
 
 from fleetwarden.adapters.substrates.docker.compose import compose_files
+from fleetwarden.adapters.substrates.docker.compose.compose_files import RUN_S, ComposeFiles
+from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.domain.actions import Evidence, Kind, Revision, Source
 from fleetwarden.domain.fleet import ServiceStatus
 from tests.acceptance.cli.world import eventually
@@ -103,6 +106,21 @@ def test_an_update_that_was_planned_before_compose_answered_is_not_proposed(benc
     assert bench.actuator.refusal(stale, service).startswith("not_ready")
 
 
+@pytest.mark.deep
+def test_one_slow_compose_command_does_not_leave_the_old_hash(rig, tmp_path, monkeypatch):
+    up(rig, tmp_path, {})
+    container = Container.from_inspection(json.loads(rig.docker("inspect", "web-web-1"))[0])
+    environment = os.environ | rig.client
+    real, wrapper = shutil.which("docker", path=environment["PATH"]), tmp_path / "docker"
+    wrapper.write_text(f'#!/bin/sh\nrm {tmp_path}/slow && sleep 5\nexec {real} "$@"\n')
+    wrapper.chmod(0o755)
+    files = ComposeFiles(environment | {"PATH": f"{tmp_path}:{environment['PATH']}"})
+    wanted = files.hash_with(container, NEXT_IMAGE)
+    monkeypatch.setattr(compose_files, "RUN_S", RUN_S)
+    (tmp_path / "slow").touch()
+    assert files.hash_with(container, NEXT_IMAGE) == wanted != container.labels["com.docker.compose.config-hash"]
+
+
 def test_a_fixed_address_survives_a_deploy_and_a_rollback(bench, rig, tmp_path):
     web = {"network_mode": None, "networks": {"lan": {"ipv4_address": "10.98.0.77"}}}
     up(rig, tmp_path, web, networks={"lan": {"ipam": {"config": [{"subnet": "10.98.0.0/24"}]}}})
@@ -194,7 +212,8 @@ def test_no_request_to_the_service_name_fails_in_a_start_first_deploy(bench, rig
 
     eventually(lambda: bench.see(bench.service()).unconfirmed == "")  # Compose can time out on a busy machine
     eventually(responses)
-    succeeds(bench.act(Kind.DEPLOY, bench.service(), version=NEXT_IMAGE, left_s=600))
+    succeeds(outcome := bench.act(Kind.DEPLOY, bench.service(), version=NEXT_IMAGE, left_s=600))
+    assert ("has another IP address" in outcome.detail, "side_effect" in outcome.evidence) == (True, False)
     wait_for(lambda: responses()[-20:] == ["2"] * 20, lambda: f"{responses()[-9:]} {rig.docker('top', 'web-client-1')}")
     counts = Counter(responses())
     assert counts.keys() == {"1", "2"}, counts

@@ -46,7 +46,7 @@ from fleetwarden.domain.rollouts.applications import application_of
 from fleetwarden.domain.rollouts.report import BYTES_READ, LINES_READ, excerpt
 from fleetwarden.domain.rollouts.revisions import DEFINITION
 from fleetwarden.domain.rollouts.steps import Copy, Life, Replica, View
-from fleetwarden.domain.rollouts.versions import NOT_UP, ROLLOUTS, SNAPSHOT, SUPERSEDED, UNRESTORED
+from fleetwarden.domain.rollouts.versions import NOT_UP, ROLLOUTS, SIDE_EFFECT, SNAPSHOT, SUPERSEDED, UNRESTORED
 from fleetwarden.domain.specs.follow import Track
 from fleetwarden.ports.actuation import ActuationCall
 
@@ -87,6 +87,8 @@ class DockerStepper:
             if not isinstance(error, Refused) or isinstance(error, NotCalled):
                 return Outcome(ok=False, unknown_outcome=True, code="no_response", detail=str(error))
             return Outcome(ok=False, code=error.code, detail=str(error))
+        if rollout.start_first:  # its new IP address is foreseen, and part of the action's impact
+            operation.evidence.pop(SIDE_EFFECT, None)
         return Outcome(ok=True, detail="\n".join(operation.completed), evidence=operation.evidence)
 
     def _steps(self, call: ActuationCall, rollout: Rollout) -> _Steps:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+import math
 import os
 import re
 import shutil
@@ -31,7 +32,7 @@ from fleetwarden.domain.records import Record
 
 __all__ = ["UNANSWERED", "ComposeFiles", "Declared", "Hook", "files_of", "may_declare_extras"]
 
-RUN_S = 4.0  # for a command within a step
+RUN_S = 15.0  # for all commands within a step, which has 20 s
 WAIT_S = 6.0  # for a resolution, which then goes on in the background
 RESOLVE_S = 60.0
 RETRY_S = 10.0
@@ -163,10 +164,10 @@ class ComposeFiles:
 
     def hash_with(self, container: Container, version: str) -> str:
         """The hash of the service with this image, so that `compose up` keeps it once the files name that image."""
-        declared = self.declared(container)
+        until, declared = time.monotonic() + RUN_S, self.declared(container)
         try:
-            method = None if declared.problem else self._method(container, declared.overlay, RUN_S)
-            hashes = self._hashes(container, {**declared.overlay, "image": version}, RUN_S)
+            method = None if declared.problem else self._method(container, declared.overlay, until)
+            hashes = self._hashes(container, {**declared.overlay, "image": version}, until)
             found = "" if method is None else next(islice(hashes, method, None))
         except _Unresolved:
             found = ""
@@ -182,10 +183,10 @@ class ComposeFiles:
     def _resolve(self, container: Container) -> Declared:
         name = container.labels.get(f"{COMPOSE}service", "")
         try:
-            project = json.loads(self._config(container, None, RESOLVE_S, "--format", "json", name))
+            project = json.loads(self._config(container, None, math.inf, "--format", "json", name))
             service = project["services"][name]
             overlay = _overlay(container, service)
-            same = self._method(container, overlay, RESOLVE_S) is not None
+            same = self._method(container, overlay, math.inf) is not None
             problem = "" if same else _changed(container)
             return _with_jobs(_declared(project, service, overlay, problem), self._whole(container) or project, name)
         except _Unresolved as error:
@@ -197,25 +198,25 @@ class ComposeFiles:
         """All services, if the files may declare a job. A mistake in another service is no problem of this one."""
         with suppress(OSError, _Unresolved):
             if any(_JOBS.search(Path(file).read_bytes()) for file in files_of(container)):
-                return dict(json.loads(self._config(container, None, RESOLVE_S, "--format", "json", "")))
+                return dict(json.loads(self._config(container, None, math.inf, "--format", "json", "")))
         return None
 
-    def _method(self, container: Container, overlay: Mapping[str, Any], limit_s: float) -> int | None:
+    def _method(self, container: Container, overlay: Mapping[str, Any], until: float) -> int | None:
         """The position in `_hashes` of the container's own hash, or None."""
         images = dict.fromkeys((unpinned(container.version), container.version))
         candidates = (*({**overlay, "image": image} for image in images), overlay)
-        hashes = (pair for each in candidates for pair in enumerate(self._hashes(container, each, limit_s)))
+        hashes = (pair for each in candidates for pair in enumerate(self._hashes(container, each, until)))
         return next((method for method, found in hashes if found == container.labels.get(CONFIG_HASH)), None)
 
-    def _hashes(self, container: Container, overlay: Mapping[str, Any], limit_s: float) -> Iterator[str]:
+    def _hashes(self, container: Container, overlay: Mapping[str, Any], until: float) -> Iterator[str]:
         """The hashes that `docker compose up` may have given the service, lazily.
 
         Before 5.5, `config --hash` reads no `env_file`, and `up` does. Compose 2 spells out a default of bind mounts.
         """
         name = container.labels.get(f"{COMPOSE}service", "")
-        yield "".join(self._config(container, overlay, limit_s, "--hash", name).split()[-1:])
+        yield "".join(self._config(container, overlay, until, "--hash", name).split()[-1:])
         try:
-            output = self._config(container, overlay, limit_s, "--format", "json", name)
+            output = self._config(container, overlay, until, "--format", "json", name)
             service = json.loads(output.replace("$$", "$"))["services"][name]
             if "volumes_from" in service:  # `up` hashes the containers that it has found for them
                 service["volumes_from"] = json.loads(container.inspection)["HostConfig"]["VolumesFrom"]
@@ -226,7 +227,8 @@ class ComposeFiles:
         except (ValueError, KeyError, TypeError, AttributeError) as error:
             raise _Unresolved(_UNREADABLE) from error
 
-    def _config(self, container: Container, overlay: Mapping[str, Any] | None, limit_s: float, *words: str) -> str:
+    def _config(self, container: Container, overlay: Mapping[str, Any] | None, until: float, *words: str) -> str:
+        limit_s = min(RESOLVE_S, until - time.monotonic())
         command = ("config", *words[:-1], *(["--"] if "--hash" not in words else []), *filter(None, words[-1:]))
         return self._run(container, {words[-1]: overlay} if overlay else None, limit_s, command)
 
