@@ -665,7 +665,9 @@ class Plane:
             self.remedies.updates.registry,
             acting=self.acting,
         )
-        self.wishes = OverrideOperations(self.store, self.configuration, self.wakes, self.sightings.last_of)
+        self.wishes = OverrideOperations(
+            self.store, self.configuration, self.wakes, self.sightings.last_of, self.proposing.propose
+        )
         scaling = settings.fleet_autoscaler and settings.fleet_reconciler
         self.handovers = HandoverOperations(
             self.store, self.configuration, self.sightings, self.wakes, acting=self.acting, autoscaling=scaling

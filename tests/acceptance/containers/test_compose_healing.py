@@ -119,6 +119,17 @@ def test_a_manual_scale_of_a_declared_count_is_drift_until_it_is_reasserted(worl
     eventually(lambda: rig.names() == names[:1])
 
 
+def test_reassert_starts_a_stopped_service_that_declares_no_count(world, rig):
+    project, [name] = rig.compose(replicas=1, probe=False)
+    manage(world, project)
+    await_passes(world)
+    rig.docker("stop", name)
+    eventually(lambda: web(world)["foreign"])
+    assert "It is being started" in world.run("reassert", "web").out
+    eventually(lambda: rig.inspect(".State.Status", name) == ["running"])
+    assert web(world)["overrides"] is None
+
+
 @pytest.mark.deep
 def test_down_stops_a_service_whose_version_has_drifted_and_names_one_that_cannot_be_stopped(world, rig):
     project, names = rig.compose(replicas=1, probe=False)

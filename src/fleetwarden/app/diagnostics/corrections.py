@@ -259,6 +259,13 @@ CORRECTIONS = (
         affects=lambda subject: bool(getattr(subject.service.spec, "swarm", "")),
     ),
     Correction(
+        code="unreverted_stop",
+        release="0.4.0",
+        wrong="reassert left a service without a declared count stopped",
+        right="it proposes its start",
+        affects=lambda subject: subject.service.count_as_found,
+    ),
+    Correction(
         code="broken_dependant",
         release="0.4.0",
         wrong="a release passed its watch although it broke a dependant",

@@ -6,7 +6,7 @@ lock, with a journal entry that records who and why. A request that could have n
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from typing import cast
 
 from fleetwarden.app.auth.commands import CommandGate
@@ -19,7 +19,9 @@ from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.controllers.state.desired import effective_configuration, end_drift, resolve_drift
 from fleetwarden.controllers.state.handovers import with_handovers
 from fleetwarden.controllers.state.overrides import note_override
-from fleetwarden.domain.errors import Misconfigured, NotFound, Refused
+from fleetwarden.domain.actions import Kind
+from fleetwarden.domain.availability.judgement import is_stopped_by_hand
+from fleetwarden.domain.errors import FleetError, Misconfigured, NotFound, Refused
 from fleetwarden.domain.fleet import DesiredState, Mode, ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, JsonValue, rfc3339
 from fleetwarden.domain.policy.commands import (
@@ -83,7 +85,9 @@ class OverrideOperations:
         configuration: ConfigurationSource,
         wakes: Wakeups,
         observed: Callable[[str], ObservedService | None] = lambda _: None,
+        propose: Callable[..., Mapping[str, JsonValue]] | None = None,
     ) -> None:
+        self._propose = propose
         self._commands = CommandGate(store, configuration)
         self._observed = observed
         self._store = store
@@ -209,8 +213,26 @@ class OverrideOperations:
         return self._answer(caller, name, ForeignState.ADOPTED, reason)
 
     def reassert(self, caller: Caller, name: str, *, reason: str) -> responses.ForeignAnswer:
-        """Discard held and adopted drift, so that it is reverted. Raises like `adopt`."""
-        return self._answer(caller, name, ForeignState.REASSERTED, reason)
+        """Discard held and adopted drift, so that it is reverted. Raises like `adopt`.
+
+        The reconciler starts no service without a declared count, so that start is proposed as the caller's.
+        """
+        answer = self._answer(caller, name, ForeignState.REASSERTED, reason)
+        files, seen = self._configuration.current(), self._observed(name)
+        service = self._store.read(lambda tx: effective_configuration(tx, files, [name])).fleet.services.get(name)
+        stopped = service and seen and is_stopped_by_hand(service, seen) and service.state_wish is None
+        if self._propose is None or not (stopped and service and service.desired is DesiredState.RUNNING):
+            return answer
+        try:
+            start = self._propose(caller, kind=Kind.START, target=name, params={}, reason=reason or "revert its stop")
+        except FleetError as error:
+            start = {"reason": error.message}
+        result = f"It stays stopped: {start['reason']}. To try again: fleetwarden start {name}"
+        if start.get("action_id"):
+            result = f"It is being started ({start['action_id']})"
+        elif start.get("approval_id"):
+            result = f"Its start waits for approval {start['approval_id']}"
+        return {**answer, "message": f"{answer['message']}. {result}"}
 
     def _answer(self, caller: Caller, name: str, to: ForeignState, reason: str) -> responses.ForeignAnswer:
         self._require(caller, name)
@@ -230,7 +252,7 @@ class OverrideOperations:
                 if old not in chosen and old.field in fields:
                     end_drift(tx, old, ForeignState.REPLACED, by=caller.person, note="adopted again")
             moved = [end_drift(tx, change, to, by=caller.person, note=reason) for change in chosen]
-            verb = "keeps" if to is ForeignState.ADOPTED else "has put back"
+            verb = "keeps" if to is ForeignState.ADOPTED else "reverts"
             description = "; ".join(f"{change.words} ({change.id})" for change in moved)
             suffix = f": {reason}" if reason else ""
             summary = f"{caller.person} {verb} what was changed in {name}, {description}{suffix}"
