@@ -11,7 +11,7 @@ import inspect
 import json
 import os
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from functools import cached_property
 from pathlib import Path
@@ -23,9 +23,9 @@ import typer
 
 from fleetwarden.cli import invocation
 from fleetwarden.cli.backend import Backend, RemoteBackend, opened
-from fleetwarden.cli.client import PlaneClient
+from fleetwarden.cli.client import PlaneClient, quoted
 from fleetwarden.cli.terminal import Screen
-from fleetwarden.domain.errors import Misconfigured, NotFound, Retryable
+from fleetwarden.domain.errors import FleetError, Misconfigured, NotFound, Retryable
 
 if TYPE_CHECKING:
     from fleetwarden.app.settings import Settings
@@ -157,8 +157,16 @@ class Call:
         """A client for the plane.  Raises NoPlane."""
         client = self.remote()
         if client is None:
-            raise NoPlane("no plane runs here", hint=f"start one: {self.command('up')}")
+            again = " --from docker (or swarm), with its variables" * self.settings.generated
+            raise NoPlane("no plane runs here", hint=f"start one: {self.command('up')}{again}")
         return client
+
+    def versions(self, service: str) -> Mapping[str, Any]:
+        """For the short names of a service's images. Empty without a plane or such a service."""
+        try:
+            return dict(self.plane().get(f"/services/{quoted(service)}/versions"))
+        except FleetError:
+            return {}
 
     def _setting(self, name: str) -> str | None:
         value = getattr(self.settings, name)

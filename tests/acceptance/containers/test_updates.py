@@ -99,7 +99,7 @@ def test_one_label_a_push_and_an_approval_lose_no_request(world, rig, registry, 
         arm.wait_until_serving()
         with Load(arm) as load:
             registry.push("shop", "latest", "2")
-            assert "Version  2" in check(world)
+            assert "New      2\n" in check(world)
             [approval] = wait_for(lambda: world.ask("/approvals")["items"], lambda: world.run("updates").out)
             registry.push("shop", "other", "3")
             assert world.run("approvals", "grant", approval["id"]).code == 0

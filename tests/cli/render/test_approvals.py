@@ -14,14 +14,13 @@ from tests.cli.conftest import Paper
 NOW = parsed(AT)
 
 
-def test_the_list_has_a_line_to_choose_by_and_a_line_to_decide_by(paper: Paper) -> None:
+def test_the_list_has_a_summary_and_a_line_for_each_fact(paper: Paper) -> None:
     show_approvals(paper.screen, [approval(needed={"count": 1, "teams": ["platform"]})], NOW, every_state=False)
     assert paper.lines == [
         "A-17  stop_service  web  requested by reconciler 2 min ago  expires tomorrow 14:02  needs 1 of team platform",
-        (
-            "      because: no rule matches and the shipped default asks a person first"
-            " · need: declared stopped, 2 still running · changes: stop 2 replicas, pids 4711 4712, ports 9100 9101"
-        ),
+        "      changes  stop 2 replicas, pids 4711 4712, ports 9100 9101",
+        "      need     declared stopped, 2 still running",
+        "      because  no rule matches and the shipped default asks a person first",
     ]
 
 
@@ -45,7 +44,7 @@ def test_an_ended_approval_shows_its_outcome_instead_of_its_quorum(paper: Paper,
     ended = approval(status=status, ended_at="2026-12-02T11:58:50Z", note="why")
     show_approvals(paper.screen, [ended], NOW, every_state=True)
     assert paper.lines[0].endswith(told)
-    assert paper.lines[1].endswith(" · why")
+    assert paper.lines[-1].split() == ["note", "why"]
 
 
 def test_votes_count_towards_the_quorum(paper: Paper) -> None:

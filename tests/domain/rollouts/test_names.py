@@ -5,7 +5,7 @@ import pytest
 from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.images import abbreviated
 from fleetwarden.domain.lifecycles import Phase
-from fleetwarden.domain.rollouts.names import named, names_among, names_of
+from fleetwarden.domain.rollouts.names import named, names_among, names_of, version_named
 from fleetwarden.domain.rollouts.releases import History, Origin, Release
 
 SHOP = "registry.example.com:5000/team/shop"
@@ -72,3 +72,9 @@ def test_a_name_does_not_repeat_the_service_before_it():
     text = f"shop {SHOP}:16 failed, as did workshop {SHOP}:16: fleetwarden rollback shop {SHOP}:16"
     expected = f"shop 16 failed, as did workshop shop:16: fleetwarden rollback shop {SHOP}:16"
     assert named(text, {f"{SHOP}:16": "shop:16"}) == expected
+
+
+def test_a_name_leads_to_a_tag_that_may_have_moved_only_in_a_rollback():
+    names = {LATEST: "3.4.0", abbreviated(LATEST + A): "3.5.0", LATEST + A: "3.5.0", f"{SHOP}:3.6": "3.6"}
+    assert [version_named(each, names) for each in ("3.4.0", "3.5.0", "3.6")] == ["3.4.0", LATEST + A, f"{SHOP}:3.6"]
+    assert version_named("3.4.0", names, [LATEST]) == LATEST

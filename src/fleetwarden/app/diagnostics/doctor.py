@@ -82,7 +82,7 @@ def examine_here(config_dir: Path | None, environ: Mapping[str, str]) -> LocalEx
     except Misconfigured as error:
         running = None
         found.append(Finding(check="plane", level="error", told=error.message, hint=error.hint))
-    found += [_plane(running), *_store(settings, running)]
+    found += [_plane(settings, running), *_store(settings, running)]
     # A running plane reports the errors of its observers itself, from its own environment.
     substrates = examine_substrates(settings, environ, fleet := _selected(settings).current().fleet)
     if settings.generated and "FLEET_AUTO" in environ:  # another shell does not have the plane's variables
@@ -276,9 +276,12 @@ def _heartbeat(settings: Settings) -> Finding:
     return Finding(check="heartbeat", level="warning", told=message, hint=hint)
 
 
-def _plane(running: RunningPlane | None) -> Finding:
+def _plane(settings: Settings, running: RunningPlane | None) -> Finding:
     if running is None:
-        return Finding(check="plane", level="warning", told="no plane runs here", hint="fleetwarden up starts one")
+        how = " --from docker (or swarm)" * settings.generated
+        return Finding(
+            check="plane", level="warning", told="no plane runs here", hint=f"fleetwarden up{how} starts one"
+        )
     owner = f"process {running.pid} on {running.host}"
     if not running.url:
         message = f"{owner} holds the data folder and has no address yet"

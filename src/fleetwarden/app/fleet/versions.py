@@ -56,6 +56,7 @@ class VersionViews:
             "known": _known(service, released),
             "note": refusal or older,
             "history": [_ran(row) for row in ran],
+            **({"version_names": names} if (names := self.names(caller, [name])) else {}),
         }
 
     def names(self, caller: Caller, services: Collection[str]) -> dict[str, str]:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import NotRequired
+
 from typing_extensions import TypedDict
 
 from fleetwarden.app.responses.fields import Time
@@ -31,6 +33,7 @@ class Update(TypedDict):
     until: Time | None
     approval: str | None
     command: str
+    version_names: NotRequired[dict[str, str]]  # the short names of `running` and `available`
 
 
 class Updates(TypedDict):

@@ -7,8 +7,10 @@ from collections.abc import Callable, Sequence
 
 from fleetwarden.app.auth.identity import Caller, Role, require, require_somewhere
 from fleetwarden.app.responses import updates as responses
+from fleetwarden.controllers.state.names import version_names
 from fleetwarden.controllers.updates.controller import REQUESTED_AT
 from fleetwarden.domain.identifiers import rfc3339
+from fleetwarden.domain.rollouts.names import Names
 from fleetwarden.domain.updates.model import Repository, Update, UpdateState
 from fleetwarden.ports.stores import Store, Tx
 
@@ -24,10 +26,10 @@ class UpdateOperations:
     def __init__(self, store: Store, wake: Callable[[], None] = lambda: None) -> None:
         self._store, self._wake = store, wake
 
-    def list(self, caller: Caller) -> responses.Updates:
-        """Every service that follows a registry, those that need attention first."""
+    def list(self, caller: Caller, *, named: bool = True) -> responses.Updates:
+        """Every service that follows a registry, those that need attention first. Names cost a read of each history."""
         require(caller, Role.VIEWER)
-        return self._store.read(_listed)
+        return self._store.read(lambda tx: _listed(tx, named=named))
 
     def check(self, caller: Caller) -> responses.Updates:
         """Poll every repository now, except where a registry has asked to wait."""
@@ -59,17 +61,18 @@ def update_problems(tx: Tx) -> Sequence[str]:
     return lines[:PROBLEMS_SHOWN] + ([f"and {more} more problems with updates: fleetwarden updates"] * (more > 0))
 
 
-def _listed(tx: Tx) -> responses.Updates:
+def _listed(tx: Tx, *, named: bool = True) -> responses.Updates:
     repositories, requested_at = tx.updates.repositories(), int(tx.facts.get(REQUESTED_AT) or 0)
     updates = sorted(tx.updates.all().values(), key=lambda each: (_ORDER[each.state], each.service))
     followed = [repositories.get(name) for name in {each.repository for each in updates} - {""}]
+    names = version_names(tx, [each.service for each in updates if named])
     return {
-        "items": [_item(each, repositories.get(each.repository)) for each in updates],
+        "items": [_item(each, repositories.get(each.repository), names.get(each.service, {})) for each in updates],
         "checking": any(each is None or (each.checked_at < requested_at and not each.throttled) for each in followed),
     }
 
 
-def _item(update: Update, repository: Repository | None) -> responses.Update:
+def _item(update: Update, repository: Repository | None, names: Names) -> responses.Update:
     return {
         "service": update.service,
         "group": update.group,
@@ -85,4 +88,5 @@ def _item(update: Update, repository: Repository | None) -> responses.Update:
         "until": rfc3339(update.until),
         "approval": update.approval or None,
         "command": update.command,
+        "version_names": {each: names[each] for each in (update.running, update.available) if each in names},
     }

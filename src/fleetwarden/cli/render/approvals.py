@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 from fleetwarden.cli.terminal import Screen
+from fleetwarden.domain.rollouts.names import Names, named
 from fleetwarden.presentation import labels
 from fleetwarden.presentation.labels import counted, impact_in, status_word
 from fleetwarden.presentation.times import ago, localised, shown
@@ -18,8 +19,10 @@ __all__ = ["changes", "show_approval", "show_approvals"]
 Item = Mapping[str, Any]
 
 
-def show_approvals(screen: Screen, items: Sequence[core.Approval], now: Any, *, every_state: bool) -> None:
-    """Print two lines per approval: a summary and its details."""
+def show_approvals(
+    screen: Screen, items: Sequence[core.Approval], now: Any, *, every_state: bool, names: Mapping[str, Names] = {}
+) -> None:
+    """Print a summary of each approval, and a line for each fact that decides it. `names` are by service."""
     if not items:
         screen.line("no approvals" if every_state else "nothing waits for approval")
         return
@@ -27,7 +30,9 @@ def show_approvals(screen: Screen, items: Sequence[core.Approval], now: Any, *, 
     for approval in items:
         head = f"{str(approval['short_id']).ljust(width)}  {'  '.join(_head(approval, now))}"
         screen.line(head, indent=width + 2)
-        screen.line(" " * (width + 2) + _because(approval, now), indent=width + 2)
+        own = names.get(approval["target"], {})
+        facts = [(term, localised(named(str(text), own), now)) for term, text in _facts(approval).items() if text]
+        screen.table(("", ""), facts, indent=width + 2)
 
 
 def _head(approval: core.Approval, now: Any) -> list[str]:
@@ -51,16 +56,18 @@ def _needs(approval: core.Approval) -> str:
     )
 
 
-def _because(approval: core.Approval, now: Any) -> str:
-    parts = [f"because: {localised(str(approval['reason']), now)}"]
-    if approval.get("request_reason"):
-        parts.append(f"need: {localised(str(approval['request_reason']), now)}")
-    parts.append(f"changes: {changes(approval)}")
-    if impact := impact_in(approval.get("evidence")):
-        parts.append(f"impact: {impact}")
-    if approval.get("note"):
-        parts.append(localised(str(approval["note"]), now))
-    return " · ".join(parts)
+def _facts(approval: core.Approval) -> dict[str, object]:
+    evidence, reason = approval.get("evidence") or {}, approval["reason"].removesuffix(": approve or reject it")
+    impact, risk = evidence.get("impact"), str(evidence.get("approval") or "")
+    return {
+        "changes": changes(approval),
+        "need": approval.get("request_reason"),
+        "data": isinstance(impact, Mapping) and impact.get("data"),
+        "risk": risk not in reason and risk,
+        "impact": impact_in(evidence),
+        "because": reason,
+        "note": approval.get("note"),
+    }
 
 
 def changes(approval: core.Approval) -> str:
@@ -104,15 +111,19 @@ def _places(instances: Sequence[Item]) -> str:
     return text
 
 
-def show_approval(screen: Screen, approval: core.Approval, now: Any, *, grant: str, reject: str) -> None:
+def show_approval(
+    screen: Screen, approval: core.Approval, now: Any, *, grant: str, reject: str, names: Mapping[str, Names] = {}
+) -> None:
     """Print an approval, its votes and, if it is pending, the commands to approve or reject it."""
-    show_approvals(screen, [approval], now, every_state=True)
+    show_approvals(screen, [approval], now, every_state=True, names=names)
     rows = [
         ("status", status_word(approval["status"])),
         ("decision", str(approval["decision_id"])),
         ("digest", f"{approval['digest']} (the approval covers only this request)"),
         ("waived", ", ".join(approval.get("waives") or ()) or "nothing"),
     ]
+    if (version := str(approval["params"].get("version"))) in names.get(approval["target"], {}):
+        rows.append(("image", version))
     if approval.get("superseded_by"):
         rows.append(("instead", str(approval["superseded_by"])))
     for vote in approval.get("votes") or ():

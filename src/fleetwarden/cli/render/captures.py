@@ -6,6 +6,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from fleetwarden.cli.terminal import Screen
+from fleetwarden.domain.images import abbreviated
+from fleetwarden.domain.rollouts.names import named
 from fleetwarden.presentation.times import localised, shown
 
 __all__ = ["show_captured", "show_output", "show_versions"]
@@ -40,7 +42,7 @@ def _show_replicas(screen: Screen, captured: Item, now: Any) -> None:
 def _about(replica: Item, now: Any) -> list[str]:
     parts = [str(replica["status"])]
     parts += [f"pid {replica['pid']}"] if replica.get("pid") else []
-    parts += [f"version {replica['version']}"] if replica.get("version") else []
+    parts += [f"version {abbreviated(replica['version'])}"] if replica.get("version") else []
     parts += [f"started {shown(replica['started_at'], now)}"] if replica.get("started_at") else []
     parts += [str(replica["ended"])] if replica.get("ended") else []
     return parts if replica.get("lines") else [*parts, "no output"]
@@ -48,19 +50,20 @@ def _about(replica: Item, now: Any) -> list[str]:
 
 def show_versions(screen: Screen, body: Item, now: Any) -> None:
     """One service's versions."""
-    declared, running = body.get("declared") or "none", ", ".join(body.get("running") or ()) or "not known"
-    screen.line(f"{body['service']}: version {declared} is declared, running: {running}")
+    names, running = body.get("version_names", {}), ", ".join(body.get("running") or ()) or "not known"
+    declared = f"version {body['declared']}" if body.get("declared") else "no version"
+    screen.line(named(f"{body['service']}: {declared} is declared, running: {running}", names))
     if body.get("note"):
         screen.line(localised(str(body["note"]), now), indent=2)
     known = [
         f"{entry['version']}{' (irreversible)' if entry['irreversible'] else ''}" for entry in body.get("known") or ()
     ]
-    screen.line(f"known: {', '.join(known) or 'none'}")
+    screen.line(f"known: {named(', '.join(known), names) or 'none'}")
     rows = [
         (
             shown(entry["at"], now),
-            entry["version"] if entry["complete"] else f"{entry['version']} (in part)",
-            entry.get("before") or "–",
+            named(entry["version"], names) + " (in part)" * (not entry["complete"]),
+            named(entry.get("before") or "–", names),
             str(entry["kind"]).partition("_")[0],
             entry["action_id"],
         )
@@ -68,3 +71,6 @@ def show_versions(screen: Screen, body: Item, now: Any) -> None:
     ]
     if rows:
         screen.table(("SINCE", "VERSION", "BEFORE", "BY", "ACTION"), rows)
+    shortened = {abbreviated(each) for each in names if abbreviated(each) != each}
+    if images := [(name, version) for version, name in names.items() if version not in shortened]:
+        screen.table(("NAME", "IMAGE"), images)

@@ -9,6 +9,7 @@ from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any
 
 from fleetwarden.cli.terminal import Screen
+from fleetwarden.domain.rollouts.names import Names, named
 from fleetwarden.presentation.labels import amount, asked_for, counted, done_words, state_of, status_word, verdict_word
 from fleetwarden.presentation.times import ago, localised, parsed, shown
 
@@ -74,7 +75,7 @@ _PASSED = {"freeze": "not frozen", "storm": "no storm of failures", "window": "n
 _TIMES_MAX = 5  # budget uses shown, newest first, to fit one line
 
 
-def show_explanation(screen: Screen, body: core.Explanation, words: Words) -> None:
+def show_explanation(screen: Screen, body: core.Explanation, words: Words, names: Mapping[str, str] = {}) -> None:
     """Print an explanation. `words` rewrites the "fleetwarden …" commands in a message so that they can be pasted."""
     now = parsed(body.get("at"))
     _situation(screen, body, now)
@@ -82,11 +83,12 @@ def show_explanation(screen: Screen, body: core.Explanation, words: Words) -> No
     proposed = body.get("proposed")
     decision = body.get("decision")
     if proposed:
-        _proposal(screen, body, now)
+        _proposal(screen, body, now, names)
     else:
-        screen.line(f"Nothing is proposed: {localised(str(body.get('reason') or ''), now)}.", indent=2)
+        reason = localised(named(body.get("reason") or "", names), now)
+        screen.line(f"Nothing {'else ' * bool(body.get('approval'))}is proposed: {reason}.", indent=2)
         if decision:
-            _past(screen, body, now)
+            _past(screen, body, now, names)
     _matching_rules(screen, body)
     for note in body.get("notes") or ():
         screen.line(words(localised(str(note), now)), indent=2)
@@ -123,14 +125,14 @@ def _situation(screen: Screen, body: core.Explanation, now: Any) -> None:
     screen.line(f"Wanted: {desired['state']}, {count}{version} ({desired['source']}).{existing}", indent=2)
 
 
-def _proposal(screen: Screen, body: core.Explanation, now: Any) -> None:
+def _proposal(screen: Screen, body: core.Explanation, now: Any, names: Names) -> None:
     proposed, decision, ruling = body["proposed"] or {}, body.get("decision"), body.get("now") or {}
-    action = asked_for({**proposed, "target": body["service"]})
+    action = named(asked_for({**proposed, "target": body["service"]}), names)
     verdict = verdict_word(body.get("verdict"))
     reason = proposed.get("reason")
     screen.line(f"Proposed: {action}" + (f", because {localised(str(reason), now)}" if reason else "") + ".", indent=2)
     if proposed.get("impact"):
-        screen.line(f"Impact: {proposed['impact']}.", indent=2)
+        screen.line(f"Impact: {named(proposed['impact'], names)}.", indent=2)
     explanation = localised(str(body.get("reason") or ""), now)
     screen.line(
         f"Policy now: {explanation if explanation.startswith(verdict) else f'{verdict}: {explanation}'}.", indent=2
@@ -143,10 +145,10 @@ def _proposal(screen: Screen, body: core.Explanation, now: Any) -> None:
         _evidence(screen, body, now)
 
 
-def _past(screen: Screen, body: core.Explanation, now: Any) -> None:
+def _past(screen: Screen, body: core.Explanation, now: Any, names: Names) -> None:
     """The last decision, where nothing is proposed now."""
     decision = body["decision"] or {}
-    action = asked_for({**decision, "target": body["service"]})
+    action = named(asked_for({**decision, "target": body["service"]}), names)
     screen.line(f"Last decision {_stamp(decision, now)}, {action}: {verdict_word(decision['verdict'])}.", indent=2)
     _rule(screen, decision.get("source"), decision.get("rule"))
     for line in str(decision.get("rule_text") or "").splitlines():

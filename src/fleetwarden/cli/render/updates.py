@@ -7,7 +7,7 @@ from datetime import datetime
 from typing import Any
 
 from fleetwarden.cli.terminal import Screen
-from fleetwarden.domain.images import abbreviated
+from fleetwarden.domain.rollouts.names import short
 from fleetwarden.presentation.labels import UPDATE_TONES
 from fleetwarden.presentation.times import ago, localised, shown
 
@@ -23,7 +23,7 @@ def show_updates(screen: Screen, body: Item, now: datetime | None, words: Callab
         screen.line("no service follows a registry: add follow: digest, patch, minor or major to its entry")
         return
     rows = [
-        [each["service"], each["state"], each["track"], ago(each["checked_at"], now), abbreviated(each["running"])]
+        [each["service"], each["state"], each["track"], ago(each["checked_at"], now), _name(each, "running")]
         for each in items
     ]
     screen.table(("SERVICE", "STATE", "TRACK", "CHECKED", "RUNNING"), rows, tones=UPDATE_TONES)
@@ -33,13 +33,18 @@ def show_updates(screen: Screen, body: Item, now: datetime | None, words: Callab
         reason = localised(each["reason"], now) + (until if each["until"] else "")
         screen.line(f"{each['service']}: {words(reason)}", indent=2, tone=UPDATE_TONES.get(each["state"], ""))
         facts = {
-            "New": abbreviated(each["available"]),
-            "Version": each["version_label"],
+            "New": (new := _name(each, "available")),
+            "Version": each["version_label"] != new and each["version_label"],
             "Source": each["source_label"],
+            "To retry" if " quarantine clear " in each["command"] else "Command": words(each["command"]),
         }
-        for name, value in (facts | {"Command": words(each["command"])}).items():
+        for name, value in facts.items():
             if value:
                 screen.line(f"  {name:<9}{value}", indent=11)
     if body["checking"]:
         screen.line()
         screen.line("a registry has not answered yet")
+
+
+def _name(update: Item, field: str) -> str:
+    return short(update[field], update.get("version_names", {}))

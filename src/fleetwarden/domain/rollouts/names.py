@@ -11,12 +11,14 @@ from collections.abc import Collection, Iterable, Mapping
 from fleetwarden.domain.images import Reference, abbreviated, digest_in, parse_reference
 from fleetwarden.domain.rollouts.releases import History, Origin
 
-__all__ = ["Names", "is_image", "named", "names_among", "names_of", "short"]
+__all__ = ["Names", "is_image", "named", "names_among", "names_of", "short", "version_named"]
 
 Names = Mapping[str, str]  # by version, also with an abbreviated digest
 LABEL_MAX = 32
 _DOTTED = re.compile(r"v?\d+\.\d")
-_WORDS = re.compile(r"(?<!outside )\b(?:fleetwarden|docker|kubectl|helm) [a-z-][^;`\n]*|[\w\[][\w.:/@\[\]-]*\w")
+_WORDS = re.compile(
+    r"(?<!outside )\b(?:fleetwarden|docker|kubectl|helm) [a-z-][^;`\n]*|\bthe tag \S+|[\w\[][\w.:/@\[\]-]*\w"
+)
 
 
 def is_image(version: str) -> bool:
@@ -88,3 +90,10 @@ def named(text: str, names: Names) -> str:
 def short(text: str, names: Names) -> str:
     """`named`, with the remaining digests abbreviated."""
     return abbreviated(named(text, names))
+
+
+def version_named(name: str, names: Names, restorable: Collection[str] = ()) -> str:
+    """The version with this name, or else the name. A tag that may have moved counts only if it is `restorable`."""
+    own = [version for version, short_name in names.items() if short_name == name]
+    fixed = (each for each in own if abbreviated(each) != each or each.endswith(f":{name}"))
+    return next((each for each in own if each in restorable), None) or next(fixed, name)

@@ -152,7 +152,7 @@ def fleet(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> Value
 
 @_page("/updates", "updates.html")
 def updates(plane: ServedPlane, caller: Caller, _: Mapping[str, str]) -> Values:
-    found, status = plane.remedies.updates.operations.list(caller), plane.fleet.overview(caller, limit=0)
+    found, status = plane.remedies.updates.operations.list(caller, named=False), plane.fleet.overview(caller, limit=0)
     names = plane.versions.names(caller, [each["service"] for each in found["items"]])
     return {**found, "status": status, "names": names, "pending": Steps(plane, caller, status).pending}
 
@@ -160,7 +160,7 @@ def updates(plane: ServedPlane, caller: Caller, _: Mapping[str, str]) -> Values:
 def _updates(plane: ServedPlane, caller: Caller) -> Mapping[str, Mapping[str, Any]]:
     """By service, for those that have a new image."""
     updates = plane.remedies.updates
-    items = updates.operations.list(caller)["items"] if updates.in_use() else ()
+    items = updates.operations.list(caller, named=False)["items"] if updates.in_use() else ()
     return {each["service"]: each for each in items if each["available"]}
 
 
@@ -215,12 +215,12 @@ def service(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> Val
         "incidents": [] if current is None else [(current, steps.of(current))],
         "request": item["approval"] and steps.pending.get(item["approval"]["short_id"]),
         "update": _updates(plane, caller).get(name),
-        "names": plane.versions.names(caller, [name]),
+        "versions": (versions := plane.versions.of(caller, name)),
+        "names": versions.get("version_names", {}),
         "releases": plane.versions.releases(caller, name),
         "chart": {"series": plane.trends.of(caller, name, span_s), "marks": marks},
         "figures": figures,
         "usage_problem": usage_problem,
-        "versions": plane.versions.of(caller, name),
         "quarantined": _quarantined(plane, caller, name),
         "rollout": plane.remedies.rollout_progress.of(caller, name, fresh=False)
         if plane.fleet.declares(name)

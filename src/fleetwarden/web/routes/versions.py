@@ -46,6 +46,7 @@ class Versions(BaseModel):
     known: list[KnownVersion]
     note: str | None
     history: list[RanVersion]
+    version_names: dict[str, str] = {}  # the short name of each image
 
 
 @router.get("/services/{name}/versions", response_model=Versions, dependencies=[Depends(no_query)])

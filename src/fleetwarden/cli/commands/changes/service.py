@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import Annotated
 
 import typer
@@ -22,6 +23,12 @@ BreakGlass = Annotated[
 
 def _propose(call: Call, verb: str, service: str, reason: str, wait: bool, break_glass: bool, **params: object) -> None:
     given = {name: value for name, value in params.items() if value is not None}
+    if re.fullmatch(r"v?\d+\.[^:/]*", name := str(given.get("version"))):  # which is no image
+        from fleetwarden.domain.rollouts.names import version_named
+
+        found = call.versions(service)
+        restorable = [each["version"] for each in found.get("known", ()) if verb == "rollback"]
+        given["version"] = version_named(name, found.get("version_names", {}), restorable)
     body = {"kind": SHORT[verb], "target": service, "params": given, "reason": reason}
     submit(call, {**body, "break_glass": True} if break_glass else body, wait=wait)
 

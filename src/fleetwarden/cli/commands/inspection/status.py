@@ -84,4 +84,4 @@ def explain(call: Call, service: ServiceArgument) -> None:
     if call.as_json:
         call.show_json(body)
     else:
-        show_explanation(call.screen, body, call.words)
+        show_explanation(call.screen, body, call.words, call.versions(service).get("version_names", {}))

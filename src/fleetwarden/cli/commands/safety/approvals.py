@@ -54,10 +54,15 @@ def list_(
     if call.as_json:
         call.show_json(body)
         return
-    show_approvals(call.screen, body["items"], now, every_state=wanted is None or wanted != "pending")
+    show_approvals(call.screen, body["items"], now, every_state=wanted != "pending", names=_names(call, body["items"]))
     if body.get("next") is not None:
         more = f"approvals list --state {state} --cursor {body['next']}" + (f" --target {target}" if target else "")
         call.screen.line(f"older ones:  {call.command(more)}")
+
+
+def _names(call: Call, items: list[core.Approval]) -> dict[str, dict[str, str]]:
+    services = {each["target"] for each in items if "version" in each["params"]}
+    return {name: call.versions(name).get("version_names", {}) for name in services}
 
 
 def _known_state(state: str) -> None:
@@ -82,7 +87,7 @@ def show(call: Call, name: IdArgument) -> None:
         return
     short = item["short_id"]
     grant, reject = call.command(f"approvals grant {short}"), call.command(f"approvals reject {short}")
-    show_approval(call.screen, item, now, grant=grant, reject=reject)
+    show_approval(call.screen, item, now, grant=grant, reject=reject, names=_names(call, [item]))
 
 
 @approvals.command("approve", help="Same as grant.")
