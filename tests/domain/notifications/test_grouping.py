@@ -104,3 +104,9 @@ def test_a_message_says_how_many_and_shows_no_secret() -> None:
     assert len(lines) == LINES_MAX + 2
     assert lines[-2].startswith("and 2 more notices")
     assert lines[-1] == "-- fleetwarden on h1, 1970-01-12 13:46:40 UTC, message M-1"
+
+
+def test_a_line_that_a_worse_one_has_overtaken_is_marked_as_earlier() -> None:
+    news = [told(1, severity="info", text="web goes ahead"), told(2, text="web failed"), told(3, text="web is held")]
+    [row] = numbered(fold("oncall", [], news, NOW))
+    assert message_of(row, "h1").body.splitlines()[:3] == ["web failed", "Earlier: web goes ahead", "web is held"]

@@ -80,5 +80,5 @@ def test_the_request_that_ends_an_outage_is_listed_before_an_older_update(user):
 def test_an_outage_is_stated_once_and_its_release_is_not_said_to_run(user):
     user.open("/incidents/INC-1")
     assert user.page.partition("<h1")[2].partition('id="steps"')[0].count("0 of 1 ready") == 1
-    assert "3.5.0 is deployed," in user.open("/services/shop-web")
+    assert "3.5.0 is current," in user.open("/services/shop-web")
     assert 'aria-current="true">Fleet' in user.page

@@ -57,13 +57,23 @@ def _entry(tx: Tx, release: Release) -> TimelineEntry:
     record = record_of(tx, release)
     rollout, outcome = (None, None) if record is None else (record.rollout, record.outcome)
     cancelled = failure_report(rollout, outcome) if outcome is not None and release.phase is Phase.CANCELLED else ""
+    untouched = release.phase is Phase.CANCELLED or (
+        rollout is not None and not (rollout.replacing or rollout.replaced)
+    )
+    how = (
+        "tried" if untouched and not release.runs else _HOW[Origin.ROLLBACK if release.is_rollback else release.origin]
+    )
+    rolling = release.phase is Phase.ROLLING
     return TimelineEntry(
         version=release.revision.version,
         definition=release.revision.definition,
-        how=_HOW[Origin.ROLLBACK if release.is_rollback else release.origin],
+        how="is being rolled out, started" if rolling else how,
         at=rfc3339(release.at),
-        runs=release.runs,
-        milestones=(*(() if rollout is None else _of_rollout(rollout, release)), *_verdict(release)),
+        runs=release.runs and not rolling,
+        milestones=(
+            *(() if rollout is None else _of_rollout(rollout, release)),
+            *_verdict(release, untouched=untouched),
+        ),
         problem=(release.failure.text if release.failure else cancelled) or release.unrestored,
         action="" if release.action_seq is None else show_id("X", release.action_seq),
     )
@@ -85,7 +95,7 @@ def _of_rollout(rollout: Rollout, release: Release) -> Iterator[Milestone]:
         yield Milestone(f"replicas {count}/{rollout.total}", "succeeded" if done else unfinished)
 
 
-def _verdict(release: Release) -> Iterator[Milestone]:
+def _verdict(release: Release, *, untouched: bool) -> Iterator[Milestone]:
     if release.failure is not None:
         yield Milestone("halted" if release.halted else "failed", "failed")
     match release.phase:
@@ -95,9 +105,7 @@ def _verdict(release: Release) -> Iterator[Milestone]:
             yield Milestone("verified", "succeeded")
         case Phase.KEPT:
             yield Milestone("recovered and kept", "succeeded")
-        case Phase.ROLLED_BACK:
-            yield Milestone("rolled back", "")
-        case Phase.CANCELLED:
-            yield Milestone("no replica was changed", "")
+        case Phase.ROLLED_BACK | Phase.CANCELLED:
+            yield Milestone("no replica was changed" if untouched else "rolled back", "")
         case Phase.UNVERIFIED | Phase.SUPERSEDED if release.origin is not Origin.FOUND and release.failure is None:
             yield Milestone("not verified", "")

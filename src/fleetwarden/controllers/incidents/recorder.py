@@ -162,7 +162,9 @@ class FaultRecorder:
             if observed is None or name not in services or len(found) >= CAPTURES_MAX:
                 continue
             stalled = [each for each in observed.instances if fault.overdue and (each.starting_since or each.inactive)]
-            failed = (failed_replicas(observed) or stalled) if fault.healthy_since is None else []
+            crashed = [each for each in observed.instances if each.restarts and each.version == fault.failed_version]
+            crashed = [] if fault.output else crashed  # it runs again, and a rollback will remove its log
+            failed = (failed_replicas(observed) or stalled or crashed) if fault.healthy_since is None else []
             failure = [(each.id, each.identity, each.restarts) for each in failed[:1]]
             if failure and self._captured.get(name) != failure:
                 self._captured[name] = failure

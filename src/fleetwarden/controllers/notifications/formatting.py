@@ -33,7 +33,7 @@ def message_of(delivery: Delivery, sender: str, link: str = "", *, with_output: 
     lines = [f"{summary}{_repeats(first)}" + (f": {action}" if action else "")]
     facts = {"Cause": cause, "Last output": output, "Blocked by": blocked_by}
     lines += [f"{label}: {text}" for label, text in facts.items() if text]
-    lines += [_readable(line.summary) + _repeats(line) for line in others]
+    lines += ["Earlier: " * (line.at < first.at) + _readable(line.summary) + _repeats(line) for line in others]
     if beyond := delivery.count - sum(line.count for line in delivery.lines):
         lines.append(f"and {beyond} more notices: fleetwarden journal list --kind notice")
     at = rfc3339(min(line.at for line in delivery.lines))

@@ -23,7 +23,7 @@ from fleetwarden.domain.fleet import (
     Service,
     ServiceStatus,
 )
-from fleetwarden.domain.identifiers import SECOND, Micros
+from fleetwarden.domain.identifiers import SECOND, Micros, show_id
 from fleetwarden.domain.images import abbreviated, same_tag
 from fleetwarden.domain.incidents import remedies
 from fleetwarden.domain.incidents.model import Fault, IncidentKind, NextStep, Remedy
@@ -61,6 +61,7 @@ RELAPSE = "relapse"  # the code of an escalation that only reports a crash
 REPEATED_FAILURE = "repeated_failure"
 REGISTRY = "registry"  # stands for the observer of services whose entries are invalid
 TEXT_MAX = 500
+_STARTING = "It is starting again"
 _APPROVALS = (Cause.APPROVAL, Cause.WINDOW, Cause.LIMIT)
 _FREEZES = (Cause.FREEZE, Cause.FREEZE_FILE, Cause.RESTORED)
 _PROPOSALS = (Remedy.PROPOSE, Remedy.BREAK_GLASS, Remedy.ROLL_BACK)
@@ -263,7 +264,7 @@ def _assess_observed(
             return fault
         if not (observed.ready and fault.kind is IncidentKind.DOWN):
             fault = replace(fault, cause=_slow_start(observed) or _release_failure(fault, situation) or fault.cause)
-            return replace(fault, **_plan(situation, observed, None))
+            return replace(fault, **_plan(fault, situation, observed, None))
     return _failing(fault, situation, observed, release if unresolved else None, delays)
 
 
@@ -428,7 +429,7 @@ def _failing(
         healthy_since=None,
         withdrawn=False,
         declined=release is not None and release.rejected,
-        **_plan(situation, observed, release),
+        **_plan(fault, situation, observed, release),
     )
 
 
@@ -441,7 +442,8 @@ def _is_on_probation(release: Release | None, observed: ObservedService) -> bool
 def _title(
     fault: Fault, situation: Situation, observed: ObservedService, release: Release | None, *, restored: bool
 ) -> str:
-    watched = situation.watched
+    earlier = situation.watched != fault.failed_version and _release_failure(fault, situation)
+    watched = None if earlier else situation.watched  # a later release has failed, and this one runs again
     if observed.status is ServiceStatus.UNKNOWN and not _exited(observed):
         return f"{fault.service} has failed and cannot be observed"
     if observed.presence is not Presence.STARTED:
@@ -508,7 +510,7 @@ def _left_alone(situation: Situation, observed: ObservedService) -> tuple[str, N
             return why, replace(remedies.roll_back(name, ""), label=remedies.IF_STUCK)
         if running is None and not (replica.incurable or failed):
             if situation.now - (replica.starting_since or 0) < STUCK_MIN and not replica.recovering:
-                return "It is starting again", remedies.inspect(name)
+                return _STARTING, remedies.inspect(name)
             return why, remedies.restart(name, _to_restart(observed, [replica]), "If it is stuck, restart it")
     return None
 
@@ -526,7 +528,7 @@ def _approvals(situation: Situation) -> list[ActionApproval]:
     return sorted(useful, key=lambda each: (each.request.kind != Kind.ROLLBACK, each.id != ref))
 
 
-def _plan(situation: Situation, observed: ObservedService, release: Release | None) -> dict[str, object]:
+def _plan(fault: Fault, situation: Situation, observed: ObservedService, release: Release | None) -> dict[str, object]:
     """The fields that say what blocks the repair, what the plane is doing, and what a person can do."""
     name, block, running = situation.service.name, _block(situation), situation.running
     failed = failed_replicas(observed)
@@ -569,7 +571,8 @@ def _plan(situation: Situation, observed: ObservedService, release: Release | No
         how = "observes" if situation.service.mode is Mode.OBSERVE else "simulates actions on"
         steps = [remedies.inspect(name, f"The plane only {how} it: repair it by hand")]
     elif not (progress or steps) and observed.status is not ServiceStatus.UP:
-        progress = "An automatic repair may follow" if failed else "It is starting again" if _runs(observed) else ""
+        progress = "An automatic repair may follow" if failed else _STARTING if _runs(observed) else ""
+    progress, steps = (progress == _STARTING and _after_revert(fault, situation)) or (progress, steps)
     return {
         "steps": tuple(dict.fromkeys(steps or [remedies.inspect(name)])),
         "requested": next((each.id for each in _approvals(situation)[:1] if each.request.is_manual), ""),
@@ -577,6 +580,15 @@ def _plan(situation: Situation, observed: ObservedService, release: Release | No
         "blocked_by": clipped(blocked_by, TEXT_MAX),
         "waits_for": block.ref if block is not None and block.cause is Cause.DEPENDENCY else "",
     }
+
+
+def _after_revert(fault: Fault, situation: Situation) -> tuple[str, list[NextStep]] | None:
+    """A deploy that has undone itself has removed the failed replicas, so only its outcome has their output."""
+    release = situation.release if _release_failure(fault, situation) else None
+    if not (release and release.undone and release.action_seq):
+        return None
+    step = remedies.read_outcome(fault.service, show_id("X", release.action_seq))
+    return "Its earlier revision is starting again", [step]
 
 
 def _obstacle(block: Block) -> str:
@@ -612,10 +624,9 @@ def _against_rollback(
             steps[0], command=f"fleetwarden rollback {name} {target.params['version']} --reason …"
         )
         return "It has been rolled back once", [named or remedies.inspect(name), *steps[1:]]
-    held = (APPROVAL in each.request.evidence.facts for each in _approvals(situation)[:1])
-    if release is not None and release.halted and any(held):
-        return "The earlier revision may not work with the data of its new replicas", steps
-    return None
+    rollbacks = (each.request for each in _approvals(situation)[:1] if each.request.kind == Kind.ROLLBACK)
+    risk = next((each.evidence.facts.get(APPROVAL) for each in rollbacks), None)
+    return (f"Its rollback requires approval, because {risk}", steps) if risk else None
 
 
 def _of_rollout(situation: Situation, observed: ObservedService) -> tuple[str, list[NextStep]] | None:

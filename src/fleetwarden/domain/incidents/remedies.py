@@ -23,6 +23,7 @@ __all__ = [
     "for_block",
     "inspect",
     "promote",
+    "read_outcome",
     "restart",
     "restore_by_hand",
     "restore_rest",
@@ -63,6 +64,8 @@ def for_block(block: Block, replica: str) -> NextStep:
     label = template.format(action=action, verb=_VERBS.get(kind, f"{action} it"), ref=block.ref)
     if kind == Kind.DEPLOY and remedy in (Remedy.PROPOSE, Remedy.BREAK_GLASS):  # the block does not know its version
         return inspect(block.service, f"Its deploy is blocked until {block.condition}")
+    if block.cause is Cause.INCURABLE:
+        return replace(inspect(block.service, label), kind=kind)
     one = replica if kind == Kind.RESTART and remedy in (Remedy.PROPOSE, Remedy.BREAK_GLASS) else ""
     return NextStep(
         action=remedy,
@@ -168,6 +171,10 @@ def clear_breaker() -> NextStep:
 
 def correct_entry(service: str) -> NextStep:
     return NextStep(action=Remedy.INSPECT, label="Correct its entry", command="fleetwarden status", service=service)
+
+
+def read_outcome(service: str, action: str) -> NextStep:
+    return replace(inspect(service, "Read why it failed"), command=f"fleetwarden executions show {action}")
 
 
 def inspect(service: str, label: str = "Read its logs") -> NextStep:

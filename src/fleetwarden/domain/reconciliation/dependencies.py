@@ -18,6 +18,7 @@ from fleetwarden.domain.fleet import (
     InstanceStatus,
     Mode,
     ObservedService,
+    Presence,
     Service,
     ServiceStatus,
 )
@@ -267,7 +268,9 @@ def _unavailable_reason(
         }
         return next(filter(reasons.get, reasons), None)
     if availability is Availability.STOPPED:
-        return f"which is declared stopped by {service.source}" if service.source else "which is declared stopped"
+        declared = f"is declared stopped by {service.source}" if service.source else "is declared stopped"
+        outside = service.held and observed.presence is Presence.STOPPED_BY_OTHER
+        return f"which {'was stopped outside fleetwarden' if outside else declared}"
     if service.replicas == 0:  # deliberately scaled to zero
         return None
     if found is Availability.NOT_STARTED:

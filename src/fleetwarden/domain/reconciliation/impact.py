@@ -15,7 +15,7 @@ from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedS
 from fleetwarden.domain.identifiers import show_replica
 from fleetwarden.domain.rollouts.restoring import rollback_effect
 from fleetwarden.domain.rollouts.revisions import DEFINITION, applies_edits
-from fleetwarden.domain.rollouts.versions import BACKS_UP, DATA_STAYS, SNAPSHOT
+from fleetwarden.domain.rollouts.versions import BACKS_UP, BEFORE_REPLICAS, DATA_STAYS, SNAPSHOT
 
 __all__ = ["FACT", "summary_of", "with_impact", "with_note"]
 
@@ -91,11 +91,15 @@ def with_note(request: ActionRequest, note: str) -> ActionRequest:
 
 
 def _data_in_deploy(service: Service, observed: ObservedService) -> str:
-    backs_up = BACKS_UP in observed.side_effects.get(Kind.DEPLOY, ())
+    effects = observed.side_effects.get(Kind.DEPLOY, ())
+    backs_up, job = (
+        BACKS_UP in effects,
+        "; a job may migrate it" * any(each.endswith(BEFORE_REPLICAS) for each in effects),
+    )
     if service.rollout.snapshot is not None:
-        return f"{BACKS_UP}; " * backs_up + "a snapshot is taken, which a rollback restores"
-    if backs_up or observed.has_volume or observed.needs_volume:
-        return f"{BACKS_UP if backs_up else 'no backup runs first'}; a rollback does not restore it"
+        return f"{BACKS_UP}; " * backs_up + "a snapshot is taken, which a rollback restores" + job
+    if backs_up or job or observed.has_volume or observed.needs_volume:
+        return f"{BACKS_UP if backs_up else 'no backup runs first'}{job}; a rollback does not restore it"
     return ""
 
 

@@ -16,6 +16,7 @@ __all__ = [
     "BACKS_UP",
     "BACKUP_FAILED",
     "BACKUP_LATER",
+    "BEFORE_REPLICAS",
     "CHECK_FAILED",
     "DATA_STAYS",
     "FORBIDDEN",
@@ -58,6 +59,7 @@ UNRESTORED = "unrestored"  # in a rollback's evidence: a part of the release tha
 DATA_STAYS = "its data stays as the release left it"
 UNCOVERED_DATA = "the data of its dependencies is not in the snapshot, and is not restored"
 BACKS_UP = "a backup runs first"
+BEFORE_REPLICAS = "before it replaces a replica"  # ends the side effect that names the jobs of a deploy
 IMAGE_MISSING = "image_missing"  # the code of a rollout that could not pull its image, and so changed nothing
 BACKUP_FAILED, BACKUP_LATER = "backup_failed", "backup_later"  # as that, after its backup
 JOB_UNAVAILABLE = "job_unavailable"  # as that, since a job could not be created

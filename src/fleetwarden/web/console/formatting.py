@@ -37,7 +37,6 @@ __all__ = [
     "change",
     "clock_time",
     "freeze_in_words",
-    "is_outage",
     "is_web_address",
     "last_action",
     "linked",
@@ -151,7 +150,8 @@ def load_in_words(signal: Item) -> str:
 def service_state(service: core.Service) -> str:
     """Format the observed status, adding the desired state if that is not running."""
     wanted = service["desired"]["state"]
-    if wanted == "stopped":
+    held = any((each["field"], each["state"]) == ("state", "held") for each in service.get("foreign", ()))
+    if wanted == "stopped" and not held:
         return STOPPED if state_of(service) == "stopped" else f"{service['status']}, declared stopped"
     return STOPPED_OUTSIDE if state_of(service) == "stopped" else str(service["status"])
 
@@ -263,13 +263,6 @@ def versions(service: core.Service) -> str:
 def tone(state: str) -> str:
     """The CSS class of a state, verdict, tier or severity."""
     return _TONES.get(state, "quiet")
-
-
-def is_outage(request: Item) -> bool:
-    """Whether it is a deploy that leaves a serving service without a ready replica."""
-    impact, ready = request["evidence"].get("impact"), request["evidence"].get("ready")
-    stops_all = isinstance(impact, Mapping) and impact.get("fewest_ready") == 0
-    return bool(request["kind"] == "deploy_service" and stops_all and ready)
 
 
 def change(request: Item) -> str:

@@ -120,6 +120,8 @@ def _repeats(detail: Item) -> bool:
     """Whether a journal entry only announces an action, its outcome, its watch, an incident or an approval."""
     if detail.get("notification") in (NoticeKind.ACTION, NoticeKind.APPROVAL, NoticeKind.UNKNOWN_OUTCOME):
         return True
+    if detail.keys() == {"decision", "state"}:  # a change of images, whose outcome follows
+        return bool(detail["state"] == "started")
     announcements = ({"action", "code", "state"}, {"action", "decision"}, {"approval", "decision"})
     return set(detail) in announcements or ("watch" in detail and "quarantine" not in detail) or "incident" in detail
 

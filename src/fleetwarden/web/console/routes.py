@@ -238,8 +238,8 @@ def _change_desired_state(request: Request, caller: Caller, form: Form) -> str:
 
 @_form("/page/rollout")
 def _command_rollout(request: Request, caller: Caller, form: Form) -> str:
-    """Pause, resume, promote or abort a rollout."""
-    control, reason = plane_of(request).remedies.rollout_control, form.get("reason", "")[:REASON_MAX]
+    """Pause, resume, promote, abort or accept a rollout."""
+    control, reason = plane_of(request).remedies.rollout_control, _reason(form)[:REASON_MAX]
     return f"{control.command(caller, form.get('target', ''), form.get('command', ''), reason=reason)['message']}."
 
 

@@ -16,6 +16,7 @@ from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.incidents.model import Remedy
 from fleetwarden.domain.incidents.wording import action_phrase
 from fleetwarden.domain.policy import freezes
+from fleetwarden.domain.rollouts.releases import APPROVAL
 from fleetwarden.ports.stores import Page
 from fleetwarden.presentation.labels import act
 from fleetwarden.web.api.context import ServedPlane
@@ -97,8 +98,9 @@ class Steps:
         action, name = Remedy(step["action"]), step["service"] or incident["service"]
         if action is Remedy.APPROVE:
             return self._approval(incident, step)
-        if action is Remedy.INSPECT:
-            return {"service": name}
+        counterpart = _counterpart(step["command"], name) if action is Remedy.INSPECT else {}
+        if action is Remedy.INSPECT and "rollout" not in counterpart:
+            return {"service": name, **counterpart}
         group = None if action is Remedy.CLEAR_BREAKER else self._plane.fleet.group_of(name)
         role = Role.ADMIN if action is Remedy.BREAK_GLASS else Role.OPERATOR
         control: Item = {"service": name, "refusal": "" if self._caller.may(role, group) else _needs(role, group)}
@@ -117,7 +119,7 @@ class Steps:
             query = {"kind": kind, "target": name, "replica": step["ref"], "incident": incident["id"]}
             query["break_glass"] = "yes" if action is Remedy.BREAK_GLASS else ""
             control["query"] = urlencode({key: value for key, value in query.items() if value})
-        return control
+        return control | counterpart
 
     def _approval(self, incident: Mapping[str, Any], step: IncidentStep) -> Item:
         if step["ref"]:
@@ -131,10 +133,29 @@ class Steps:
         kinds = Counter(act(each["kind"]) for each in granted)
         return {
             "approvals": granted or pending,
+            "risk": pending[0]["evidence"].get(APPROVAL) if len(pending) == 1 else None,
             "left_out": len(pending) - len(granted),
             "kinds": ", ".join(f"{kind} ({count})" for kind, count in kinds.most_common()),
             "refusal": pending[0]["refusal"] if pending and not granted else "",
         }
+
+
+def _counterpart(command: str, service: str) -> Item:
+    """The button that does the same as a command: a `rollout` command or a `page`. Empty if the console has none."""
+    match command.split()[1:]:
+        case ["rollout", "accept", _]:
+            return {"rollout": "accept", "button": "Accept the current state"}
+        case ["rollout", "promote", _]:
+            return {"rollout": "promote", "button": "Let it go on"}
+        case ["executions", "show", action]:
+            return {"page": f"/records/{action}", "button": "Open the deploy"}
+        case ["updates"]:
+            return {"page": "/updates", "button": "Open the updates"}
+        case ["snapshots", *_] | ["status"]:
+            return {}
+        case ["rollout", "status", _] | ["explain", _]:
+            return {"page": f"/services/{service}", "button": f"Open {service}"}
+    return {"page": f"/services/{service}/logs", "button": f"Open the logs of {service}"} if service else {}
 
 
 def _needs(role: Role, group: str | None) -> str:

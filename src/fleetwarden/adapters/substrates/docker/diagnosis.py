@@ -88,7 +88,8 @@ def _deploy_risks(
         yield f"a deploy requires approval: {risk}"
     if service.follow and (behind := [each for each in siblings(first, endpoint) if each not in followed]):
         yield left_behind(behind)
-    yield outdated_file(service, first, declared)
+    if first.serving:
+        yield outdated_file(service, first, declared)
 
 
 def _containers(endpoint: Endpoint, services: Sequence[Service]) -> Iterator[str]:

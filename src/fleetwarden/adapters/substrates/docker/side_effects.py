@@ -18,7 +18,7 @@ from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.images import same_tag, unpinned
-from fleetwarden.domain.rollouts.versions import BACKS_UP, DATA_STAYS
+from fleetwarden.domain.rollouts.versions import BACKS_UP, BEFORE_REPLICAS, DATA_STAYS
 from fleetwarden.domain.specs.follow import Track
 
 __all__ = ["outdated_file", "side_effects", "unconfirmed"]
@@ -41,8 +41,9 @@ def side_effects(
 ) -> Mapping[str, tuple[str, ...]]:
     spec, first = spec_of(service), replicas[0].container
     deploy = [_LOST, *[BACKS_UP] * (before_of(service, first) is not None)]
-    if declared is not None and (declared.jobs or declared.pre_start) and (jobs := _jobs(first, declared, endpoint)[0]):
-        deploy.append(f"it runs {jobs} before it replaces a replica")
+    has_jobs = service.rollout.runs_jobs or (declared is not None and (declared.jobs or declared.pre_start))
+    if has_jobs and (jobs := _jobs(first, declared, endpoint)[0]):
+        deploy.append(f"it runs {jobs} {BEFORE_REPLICAS}")
     if service.rollout.snapshot is not None:
         deploy.append("every replica stops while its data is copied")
     if service.follow is not None and service.follow.track is Track.DIGEST and not spec.override_file:
@@ -101,7 +102,7 @@ def outdated_file(service: Service, container: Container, declared: Declared) ->
     ):
         return ""
     files = ", ".join(files_of(container))
-    return f"to keep its update, put {unpinned(container.version)} into {files}, or docker compose up undoes it"
+    return f"once it is verified, put {unpinned(container.version)} into {files}, or docker compose up undoes it"
 
 
 def _jobs(container: Container, declared: Declared | None, endpoint: Endpoint) -> tuple[str, str]:

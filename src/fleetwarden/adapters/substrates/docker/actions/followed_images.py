@@ -98,7 +98,7 @@ def tag_move(endpoint: Endpoint, selector: str) -> Iterator[ImageChange]:
 
     if named != image_id and (not named or definition(named) in earlier):
         yield ImageChange(
-            f"move the tag {reference.name}:{reference.tag} from {named or 'no image'} to {image_id}", move
+            f"move the tag {reference.name}:{reference.tag} from {named[:19] or 'no image'} to {image_id[:19]}", move
         )
     else:
         endpoint.state.record_tagged(selector, image_id)

@@ -1,0 +1,98 @@
+"""The console, the CLI and the messages in the middle of a release, on the simulated engine."""
+
+import os
+import re
+from contextlib import contextmanager
+from dataclasses import replace
+
+import pytest
+
+from tests.guarantees.simulated.world import SimulatedWorld
+from tests.guarantees.story import COMPOSE, Event, single
+from tests.guarantees.test_examples import WEB, application
+from tests.guarantees.world import Build
+from tests.web.console.world import User
+
+pytestmark = pytest.mark.slow
+
+
+@contextmanager
+def released(story, behaviour):
+    with SimulatedWorld(story) as world:
+        user = User(world.start().plane)
+        user.shows(user.http.post("/login", data={"token": os.environ["FLEET_TOKEN"]}))
+        world.begin(Event(0, "release", "web"), Build(2, behaviour))
+        yield world, user
+
+
+def until(world, condition):
+    for _ in range(600):
+        if found := condition():
+            return found
+        world.wait(1)
+    return pytest.fail(str([each["text"] for _, each in world.messages]))
+
+
+def message(world, words):
+    return until(world, lambda: next((each for _, each in world.messages if words in each["text"]), None))
+
+
+def test_a_release_does_not_run_while_its_job_does():
+    with released(application(job=True), "migrates") as (world, user):
+        until(world, lambda: any(each.number == 2 for each in world.jobs()))
+        shown = user.open("/services/web")
+        assert (re.findall(r"(\S+) runs now", shown), "2.0 is being rolled out" in shown) == (["1.0"], True)
+        assert "a job may migrate it" in str(world.get("/decisions?target=web"))
+
+
+def test_an_incident_that_only_a_person_can_close_has_its_button():
+    with released(application(job=True), "crash") as (world, user):
+        incident = message(world, "close this incident")["incident"]
+        user.open(f"/incidents/{incident}")
+        user.press("Accept the current state")
+        until(world, lambda: world.get(f"/incidents/{incident}")["state"] == "resolved")
+
+
+def test_a_reverted_deploy_leads_to_its_own_outcome():
+    with released(single(COMPOSE, replace(WEB, released_by="follow")), "crash") as (world, user):
+        [incident] = until(world, lambda: [each for each in world.get("/incidents")["items"] if each["progress"]])
+        assert incident["progress"] == "Its earlier revision is starting again"
+        code, shown = world.command(*incident["next_steps"][0]["command"].split()[1:])
+        assert (code, "crashed" in shown, "Open the deploy" in user.open("/")) == (0, True, True)
+
+
+def test_the_writes_at_stake_precede_every_way_to_approve_a_restore():
+    with released(application(snapshot=True), "quits") as (world, user):
+        page = message(world, "Approve the rollback")
+        for shown in (page["text"], user.open("/"), world.command("incidents", "show", page["incident"])[1]):
+            assert "sets aside every write since" in shown.partition("Approve the rollback")[0], shown
+        shown = world.command("approvals")[1]
+        assert (shown.count("sets aside every write since"), "version 1.0" in shown) == (1, True), shown
+
+
+def test_commands_show_and_take_short_names():
+    with released(single(COMPOSE, replace(WEB, released_by="follow")), "good") as (world, user):
+        until(world, lambda: world.get("/watches?state=success")["items"])
+        for words in (["updates"], ["explain", "web"], ["versions", "web"]):
+            shown = world.command(*words)[1].partition("NAME")[0]
+            assert (" 2.0" in shown, "@" in shown) == (True, False), shown
+        assert ("the tag 1.0" in user.open("/services/web"), ">1.0</option>" in user.page) == (False, True)
+        assert world.command("rollback", "web", "1.0")[0] == 0
+        until(world, lambda: [each.build.number for each in world.runs("web") if each.ready] == [1])
+
+
+def test_a_crash_during_the_watch_of_a_good_release_is_not_blamed_on_that_one():
+    with released(single(COMPOSE, replace(WEB, released_by="hand")), "good") as (world, _):
+        until(world, lambda: world.get("/watches")["items"])
+        world.wait(20)
+        world.begin(Event(0, "release", "web"), Build(3, "crash"))
+        [incident] = until(world, lambda: world.get("/incidents")["items"])
+        assert re.match(r"web \S*3\S* failed", incident["title"]), incident
+
+
+def test_the_output_of_a_late_crash_outlasts_its_rollback():
+    with released(single(COMPOSE, replace(WEB, released_by="follow")), "good") as (world, _):
+        until(world, lambda: world.get("/watches")["items"])
+        world.wait(40)
+        world.begin(Event(0, "crash_all", "web", 0, 1))
+        assert world.get(f"/incidents/{message(world, 'runs again')['incident']}")["output"]["lines"]
