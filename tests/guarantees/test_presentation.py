@@ -82,7 +82,9 @@ def test_commands_show_and_take_short_names():
 
 
 def test_a_crash_during_the_watch_of_a_good_release_is_not_blamed_on_that_one():
-    with released(single(COMPOSE, replace(WEB, released_by="hand")), "good") as (world, _):
+    db, web, migrate, _ = (story := application(job=True)).shapes
+    shapes = (db, replace(web, released_by="hand"), replace(migrate, released_by="hand"))
+    with released(replace(story, shapes=shapes), "good") as (world, _):
         until(world, lambda: world.get("/watches")["items"])
         world.wait(20)
         world.begin(Event(0, "release", "web"), Build(3, "crash"))

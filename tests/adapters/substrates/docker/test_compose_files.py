@@ -4,6 +4,7 @@ import json
 import os
 import re
 import shutil
+import time
 from collections import Counter
 
 import pytest
@@ -11,6 +12,8 @@ from msgspec.structs import replace
 
 from fleetwarden.adapters.substrates.docker.compose import compose_files
 from fleetwarden.adapters.substrates.docker.compose.compose_files import RUN_S, ComposeFiles
+from fleetwarden.adapters.substrates.docker.observation.events import EventWatcher
+from fleetwarden.adapters.substrates.docker.stepper import DockerStepper
 from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.domain.actions import Evidence, Kind, Revision, Source
 from fleetwarden.domain.fleet import ServiceStatus
@@ -119,6 +122,25 @@ def test_one_slow_compose_command_does_not_leave_the_old_hash(rig, tmp_path, mon
     monkeypatch.setattr(compose_files, "RUN_S", RUN_S)
     (tmp_path / "slow").touch()
     assert files.hash_with(container, NEXT_IMAGE) == wanted != container.labels["com.docker.compose.config-hash"]
+
+
+@pytest.mark.deep
+def test_a_stop_of_a_replaced_replica_is_no_crash_although_its_event_is_late(bench, rig, tmp_path, monkeypatch):
+    handle, view = EventWatcher._handle, DockerStepper.view
+
+    def late(watcher, event):
+        time.sleep(2 * (event["Action"] == "kill"))
+        handle(watcher, event)
+
+    def after_a_stop(stepper, call, rollout):
+        for name in rollout.replaced:
+            monkeypatch.setattr(EventWatcher, "_handle", late)
+            rig.docker("stop", name)
+        return view(stepper, call, rollout)
+
+    up(rig, tmp_path, {"scale": 2})
+    monkeypatch.setattr(DockerStepper, "view", after_a_stop)
+    assert "stopped or recreated outside" in bench.act(Kind.DEPLOY, bench.service(), version=NEXT_IMAGE).detail
 
 
 def test_a_fixed_address_survives_a_deploy_and_a_rollback(bench, rig, tmp_path):

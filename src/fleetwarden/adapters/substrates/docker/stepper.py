@@ -9,6 +9,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from threading import Event
 
 from msgspec.structs import replace
 
@@ -54,6 +55,7 @@ __all__ = ["DockerStepper"]
 
 STABLE_S = 2.0  # how long a new container without a health check must run
 SLACK_S = 5.0  # the engine's own limits come first
+EVENTS_S, POLL_S = 5.0, 0.1  # how long after an exit its events are awaited
 BACKGROUND_S = 86_400.0
 PULL, HOOK = "pull", " hook"
 
@@ -106,7 +108,7 @@ class _Steps:
     def view(self, store_url: str) -> View:
         endpoint, rollout = self._endpoint, self._rollout
         endpoint.in_rollout(self._spec, active=bool(rollout.replica or rollout.stopped))
-        found = [each for each in endpoint.replicas_of(self._spec) if not each.parked]
+        found = self._replicas()
         if any(each.newest.health == "unhealthy" or each.newest.exit_code for each in found):
             found = self._with_latest_probes(found)
         if not found:
@@ -177,7 +179,18 @@ class _Steps:
         """They tell a failure of the release from an outage that is reaching all replicas."""
         for container in (each.container for each in found if each.container.health == "healthy"):
             self._endpoint.inventory.invalidate(container.id)
-        return [each for each in self._endpoint.replicas_of(self._spec) if not each.parked]
+        return self._replicas()
+
+    def _replicas(self) -> list[Found]:
+        """Only events tell a crash of a replaced replica from another tool's stop, and a list can be ahead of them."""
+        clock = self._endpoint.clock
+        while True:
+            found = [each for each in self._endpoint.replicas_of(self._spec) if not each.parked]
+            replaced = (each for each in found if each.name in self._rollout.replaced)
+            ended = (each.container for each in replaced if each.cause is ExitCause.UNKNOWN)
+            if all(each.alive or abs(seconds(clock.now() - each.finished_at)) >= EVENTS_S for each in ended):
+                return found
+            clock.wait(Event(), POLL_S)
 
     def _is_target(self, replica: Found) -> bool:
         if replica.name in (self._rollout.replica, *self._rollout.replaced, *self._rollout.stopped):
