@@ -151,7 +151,7 @@ CAUSES: Mapping[Cause, CauseInfo] = {
     Cause.DRIFT: CauseInfo(
         condition="the external change is adopted or reverted", command="fleetwarden reassert {service}"
     ),
-    Cause.INCURABLE: CauseInfo(condition="the reported cause is removed"),
+    Cause.INCURABLE: CauseInfo(condition="the reported cause is removed", command="fleetwarden logs {service}"),
     Cause.ON_REQUEST: CauseInfo(condition="an operator requests it", command=f"{_PROPOSE} --reason …"),
     Cause.UNKNOWN_OUTCOME: CauseInfo(
         condition="the outcome of {ref} is settled", command="fleetwarden recover settle {ref} --as … --reason …"

@@ -64,8 +64,6 @@ def for_block(block: Block, replica: str) -> NextStep:
     label = template.format(action=action, verb=_VERBS.get(kind, f"{action} it"), ref=block.ref)
     if kind == Kind.DEPLOY and remedy in (Remedy.PROPOSE, Remedy.BREAK_GLASS):  # the block does not know its version
         return inspect(block.service, f"Its deploy is blocked until {block.condition}")
-    if block.cause is Cause.INCURABLE:
-        return replace(inspect(block.service, label), kind=kind)
     one = replica if kind == Kind.RESTART and remedy in (Remedy.PROPOSE, Remedy.BREAK_GLASS) else ""
     return NextStep(
         action=remedy,
