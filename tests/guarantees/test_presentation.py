@@ -6,7 +6,9 @@ from contextlib import contextmanager
 from dataclasses import replace
 
 import pytest
+from msgspec import Raw
 
+from tests.guarantees.simulated.compose import Compose
 from tests.guarantees.simulated.world import SimulatedWorld
 from tests.guarantees.story import COMPOSE, Event, single
 from tests.guarantees.test_examples import WEB, application
@@ -92,9 +94,11 @@ def test_a_crash_during_the_watch_of_a_good_release_is_not_blamed_on_that_one():
         assert re.match(r"web \S*3\S* failed", incident["title"]), incident
 
 
-def test_the_output_of_a_late_crash_outlasts_its_rollback():
+def test_the_output_of_a_late_crash_outlasts_its_rollback(monkeypatch):
+    monkeypatch.setattr(Compose, "get_containers_logs", lambda *_: Raw(b"FATAL: no workers\nlistening again"))
     with released(single(COMPOSE, replace(WEB, released_by="follow")), "good") as (world, _):
         until(world, lambda: world.get("/watches")["items"])
         world.wait(40)
         world.begin(Event(0, "crash_all", "web", 0, 1))
+        assert message(world, "Last output")["output"] == "FATAL: no workers"
         assert world.get(f"/incidents/{message(world, 'runs again')['incident']}")["output"]["lines"]

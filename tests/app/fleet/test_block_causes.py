@@ -38,7 +38,7 @@ ADMIN = local_admin()
 SCALING = {"min": 1, "max": 6, "signal": "load", "target": 1, "scale_up_step": 6, "cooldown_s": 0}
 WATCH = {"window_s": 6, "poll_s": 1, "grace_s": 1}
 DIAGNOSTIC = (
-    *(f"fleetwarden {words}" for words in ("explain", "policy explain", "status", "doctor", "validate")),
+    *(f"fleetwarden {words}" for words in ("explain", "policy explain", "status", "doctor", "validate", "logs")),
     "fleetwarden approvals list",
     "remove the FREEZE file",
 )

@@ -30,6 +30,7 @@ KEPT_FOR: Micros = 90 * 86_400 * SECOND
 KEPT_MAX = 2000
 NAMED_MAX = 50
 _EXHAUSTED = re.compile(r"(?i)no space left|disk (is )?full|quota exceeded|out of memory|too many open files")
+_FATAL = re.compile(r"\bFATAL\b|^panic:|^[\w.]*(Error|Exception): ")
 
 
 class IncidentController:
@@ -104,8 +105,10 @@ def _close(tx: Tx, incident: Incident) -> Incident:
 
 
 def _last_line(incident: Incident) -> str:
-    """A server that runs out of a resource says so, and then logs its shutdown."""
+    """A server that runs out of a resource says so, and then logs its shutdown. A restarted one logs its start."""
     lines = [] if incident.output is None else [line for line in reversed(incident.output.lines) if line.strip()]
+    if incident.release is not None and incident.output is not None and not incident.output.ended:
+        lines.sort(key=lambda line: not _FATAL.search(line))
     return next(filter(_EXHAUSTED.search, lines), lines[0] if lines else "")
 
 

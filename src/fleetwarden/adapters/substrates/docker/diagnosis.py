@@ -21,11 +21,14 @@ from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
 from fleetwarden.adapters.substrates.docker.workloads.swarm import read_services
 from fleetwarden.domain.errors import FleetError, Refused
 from fleetwarden.domain.fleet import Mode, Service
+from fleetwarden.domain.identifiers import seconds
 from fleetwarden.domain.redaction import withheld
 from fleetwarden.domain.updates.sets import left_behind
 from fleetwarden.ports.substrates import Advice
 
 __all__ = ["diagnose"]
+
+RECENT_S = 3600
 
 
 def diagnose(services: Sequence[Service], environment: Mapping[str, str]) -> list[str]:
@@ -88,7 +91,8 @@ def _deploy_risks(
         yield f"a deploy requires approval: {risk}"
     if service.follow and (behind := [each for each in siblings(first, endpoint) if each not in followed]):
         yield left_behind(behind)
-    if first.serving:
+    crashed = first.restart_count and seconds(endpoint.clock.now() - first.started_at) < RECENT_S
+    if first.serving and not crashed:  # a failing update must not get into the files
         yield outdated_file(service, first, declared)
 
 
