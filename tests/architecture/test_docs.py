@@ -148,6 +148,7 @@ def metrics() -> Iterator[str]:
                 yield f"{name}_total" if counts else name
 
 
+@pytest.mark.slow
 def test_every_metric_is_documented() -> None:
     assert [name for name in metrics() if not is_documented(name)] == []
 

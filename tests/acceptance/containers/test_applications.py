@@ -314,8 +314,9 @@ def slow_update(world, shop, **web):
     wait_for(lambda: "web 2" in shop.log(), lambda: world.run("updates").out)
 
 
-@pytest.mark.parametrize("network", ["bridge", pytest.param("none", marks=pytest.mark.deep)])
+@pytest.mark.parametrize("network", ["bridge", "none"])
 @not_on_podman("has no start lock")
+@pytest.mark.deep
 def test_compose_restart_during_an_update_does_not_start_the_old_container(world, rig, shop, network):
     slow_update(world, shop, network_mode=network)
     with pytest.raises(AssertionError, match="locked-by-fleetwarden"):

@@ -37,6 +37,7 @@ def test_an_engine_restart_is_neither_an_operators_stop_nor_a_storm(world, rig):
     assert {kind for kind, *_ in actions(world)} == {"start_service"}
 
 
+@pytest.mark.deep
 def test_a_server_that_exits_with_code_0_is_notified_and_not_restarted(world, rig):
     manage(world, rig, {"web": []}, BLOCKED_PAGE_S="1")
     rig.docker("exec", "--detach", "web", "kill", "1")
@@ -60,6 +61,7 @@ def causes(world):
     return {service["name"]: each["cause"] for each in incidents for service in each["services"]}
 
 
+@pytest.mark.deep
 def test_a_restart_by_hand_whose_start_fails_is_an_incident(world, rig, tmp_path):
     (file := tmp_path / "mounted").touch()
     manage(world, rig, {"web": [f"--mount=type=bind,src={file},dst=/mounted"]})
@@ -73,6 +75,7 @@ def test_a_restart_by_hand_whose_start_fails_is_an_incident(world, rig, tmp_path
 
 
 @not_on_podman("cannot tell a stop from a crash under --rm")
+@pytest.mark.deep
 def test_a_selected_container_that_its_crash_removes_has_an_incident_until_it_runs_again(world, rig):
     def run(name):
         rig.docker("run", "--detach", "--rm", "--label=managed", "--network=none", f"--name={name}", IMAGE)

@@ -31,6 +31,7 @@ def names(world):
     return {service["name"] for service in world.ask("/status")["services"]}
 
 
+@pytest.mark.deep
 def test_only_what_is_labelled_for_it_is_healed_and_files_continue_the_history(bare, rig):
     _, [healed] = rig.compose("a", replicas=1, labels={"autoheal": "true", f"{WATCHTOWER}monitor-only": "true"})
     _, [followed] = rig.compose("b", replicas=1, labels={"fleetwarden.follow": "digest"})
@@ -139,6 +140,7 @@ def test_an_unlabelled_container_gets_its_network_back_after_the_repair_of_its_o
     eventually(lambda: rig.answers(behind))
 
 
+@pytest.mark.deep
 def test_dependencies_are_observed_and_mistyped_labels_are_named(bare, rig):
     def service(labels=(), **more):
         return {"image": IMAGE, "network_mode": "none", "labels": labels, **more}

@@ -87,6 +87,7 @@ def test_from_an_hpa_through_a_crash_and_a_rollback_and_back(proxy, plane, kube)
     assert plane.run("history", "web", "--limit", "200").out.count("handed over") == 2
 
 
+@pytest.mark.deep
 def test_deleting_healthy_workloads_opens_no_storm_and_no_incident(plane, kube):
     def availability():
         return [plane.ask(f"/services/{name}")["availability"] for name in names]
@@ -106,6 +107,7 @@ def test_deleting_healthy_workloads_opens_no_storm_and_no_incident(plane, kube):
     assert plane.items("/incidents") == []
 
 
+@pytest.mark.deep
 def test_an_imported_hpa_scales_on_pod_metrics_and_says_what_blocks_it(proxy, plane, kube):
     kube.create(replicas=1, container={"resources": {"requests": {"cpu": "10m"}}})
     kube.hpa()
@@ -160,6 +162,7 @@ def test_a_discovered_registry_loads_and_leads_to_no_action(proxy, plane, kube):
     assert (kube.replicas(), kube.image()) == (2, V2)
 
 
+@pytest.mark.deep
 def test_a_handover_keeps_the_count_and_ends_when_the_registry_changes(plane, kube):
     kube.create(replicas=1)
     entry = {"name": "web", "replicas": 1, "kubernetes": kube.block()}

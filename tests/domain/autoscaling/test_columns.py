@@ -78,6 +78,7 @@ def model(one: ScalingBlock, current: int, value: float, per_replica: bool, stre
 
 @settings(max_examples=150, deadline=None)
 @given(st.lists(ROW, min_size=1, max_size=12), st.data())
+@pytest.mark.slow
 def test_ticks_of_many_services_are_the_model_of_each_alone(rows: list[tuple[Any, ...]], data: st.DataObject) -> None:
     table = compile_blocks([(str(n), row) for n, (row, _, _) in enumerate(rows)])
     memory = new_memory(table)

@@ -102,6 +102,7 @@ def see(chance: Random, one: ScalingBlock, seen: Seen, glance: TickInput, curren
 
 @settings(max_examples=EXAMPLES, deadline=None)
 @given(st.integers(0, 2**32))
+@pytest.mark.slow
 def test_plain_numbers_and_columns_say_the_same_at_every_tick(seed: int) -> None:
     chance = Random(seed)
     one = any_block(chance)
@@ -129,6 +130,7 @@ def test_plain_numbers_and_columns_say_the_same_at_every_tick(seed: int) -> None
 
 @pytest.mark.parametrize("window", [15, 45, 300, 3600])
 @pytest.mark.parametrize("pace", [1, 5, 15])
+@pytest.mark.slow
 def test_windows_are_the_same_too_to_the_second_and_beyond_what_is_remembered_step_by_step(
     window: int, pace: int
 ) -> None:

@@ -49,6 +49,7 @@ def releases(rig):
     return [rig.version(name) for name in rig.names()]
 
 
+@pytest.mark.deep
 def test_replicas_and_clones_have_one_digest_through_a_rollback_and_an_engine_restart(bench, rig, tmp_path):
     fields = {"environment": {"PASSWORD": "plum-orchard", "B": "2", "C": "3"}, "tmpfs": ["/scratch"]}
     fields |= {"extra_hosts": ["a:127.0.0.2", "b:127.0.0.3"], "labels": {"team": "x"}}
