@@ -146,6 +146,8 @@ class Engine:
         return {"Descriptor": {"digest": self.registry.resolve(name)}}
 
     def get_images_json(self, name, *_):
+        if name is None:
+            return [{"RepoTags": [tag]} for tag in self.tags]
         image = self.image_id(name)
         digests = [f"{HOST}/{self.registry.images[image][0]}@{image}"]
         config = {"Volumes": {"/srv/data": {}}} if self.registry.images[image][1].behaviour == "moves" else {}

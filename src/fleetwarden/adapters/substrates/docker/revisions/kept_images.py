@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterator, Sequence
-from functools import partial
+from functools import cached_property, partial
 
 import structlog
 
@@ -66,11 +66,21 @@ class KeptImages:
         selector = spec_of(service).selector
         wanted, _ = self._checked.get(selector, ((), 0.0))
         for tag in [each for each in self._state.kept_tags(selector) if each not in wanted] if wanted else ():
-            names = (f"{repository}:{tag}" for repository in (REPOSITORY, FORMER_REPOSITORY))
+            names = [f"{repository}:{tag}" for repository in (REPOSITORY, FORMER_REPOSITORY)]
+            if wanted[0].startswith(f"{tag}-") and (listed := self._first_listing) is not None:
+                names = [each for each in names if each in listed]
             if name := next((each for each in names if self._engine.find(f"/images/{each}/json") is not None), ""):
                 yield ImageChange(f"remove the tag {name}", partial(self._untag, selector, tag, name), removes=True)
             else:
                 self._state.forget_kept_tag(selector, tag)
+
+    @cached_property
+    def _first_listing(self) -> frozenset[str] | None:
+        """It has any tag of an earlier release, and spares two slow lookups for each workload."""
+        try:
+            return frozenset(tag for each in self._engine.get("/images/json") for tag in each.get("RepoTags") or ())
+        except EngineError:  # a proxy may deny it
+            return None
 
     def tagged_by_others(self, image: Json) -> bool:
         """Whether an inspection shows a `docker tag` or a build that was not the plane's."""
