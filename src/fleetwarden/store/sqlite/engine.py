@@ -46,6 +46,7 @@ READERS_MAX = 16
 READER_WAIT_S = 10.0
 WAL_BYTES_MAX = 16 * 1024 * 1024  # a larger WAL is truncated when idle
 CHECKPOINT_RETRY_S = 2.0
+SHRINK_S = 60.0
 CLOCK_BEHIND_US = SECOND
 _RESTART = "restart the plane to read the file's actual state"
 
@@ -76,7 +77,7 @@ class SqliteStore:
         self._slow = SlowTransactions()
         self._closed = False
         self._broken = ""
-        self._checkpoint_at = 0.0  # monotonic
+        self._checkpoint_at = self._shrink_at = 0.0  # monotonic
         self._ownership = Ownership(self._path, clock.now())
         try:
             self._connection = connect(self._path, synchronous="OFF" if synchronous_off else "FULL")
@@ -252,6 +253,17 @@ class SqliteStore:
         return lost
 
     def _rest(self) -> None:
+        self._shrink_cache()
+        self._truncate_wal()
+
+    def _shrink_cache(self) -> None:
+        """Otherwise the writer would keep every page that it has ever used, up to its large limit."""
+        if (now := self._clock.monotonic()) >= self._shrink_at:
+            self._shrink_at = now + SHRINK_S
+            with suppress(sqlite3.Error):
+                self._connection.execute("PRAGMA shrink_memory")
+
+    def _truncate_wal(self) -> None:
         """Checkpoint and truncate a large WAL. If a reader blocks it, back off."""
         if self._wal_bytes() <= WAL_BYTES_MAX or self._clock.monotonic() < self._checkpoint_at:
             return
