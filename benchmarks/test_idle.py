@@ -17,7 +17,8 @@ from tests.guarantees.soak.link import serving
 from tests.webhook import Webhook
 
 pytestmark = [pytest.mark.needs("docker"), pytest.mark.skipif(not shutil.which("jq"), reason="the loop needs jq")]
-SETTLE_S, MEASURE_S, ALONE_S = 75, 60, 20
+SETTLE_S, LOOP_S, ALONE_S = 90, 60, 20
+CYCLE_S = 300  # the plane lists and inspects every container once in this time
 LOOP = """
 while :; do
     curl --silent --unix-socket "$0" --get --data-urlencode 'filters={"health":["unhealthy"]}' \
@@ -73,7 +74,7 @@ def test_idle_plane(figures, rig, size, tmp_path):
         }
         plane = world.up("--from", "docker", until="Heals", **settings).process
         time.sleep(SETTLE_S)
-        ours = cpu_percent([*engine, psutil.Process(plane.pid)], MEASURE_S)
+        ours = cpu_percent([*engine, psutil.Process(plane.pid)], CYCLE_S)
         memory_mib = psutil.Process(plane.pid).memory_info().rss / 2**20
         assert [each["status"] for each in world.json("status")["services"]] == ["up"] * size
         assert ntfy.accepted
@@ -81,7 +82,7 @@ def test_idle_plane(figures, rig, size, tmp_path):
     alone = cpu_percent(engine, ALONE_S)
     with subprocess.Popen(["sh", "-c", LOOP, rig.address.removeprefix("unix://")]) as loop:
         try:
-            polled = cpu_percent([*engine, psutil.Process(loop.pid)], MEASURE_S)
+            polled = cpu_percent([*engine, psutil.Process(loop.pid)], LOOP_S)
         finally:
             loop.terminate()
     cpu = {"Idle, % of a core": ours, "Polling loop": polled, "Ratio": ours / polled, "Engine alone": alone}

@@ -181,7 +181,7 @@ def test_a_container_in_the_shard_of_another_host_is_repaired_on_its_own(shared)
     assert not [entry for entry in fakes["h2"].log if entry.what == "called"]
 
 
-def test_an_engine_without_changes_is_listed_once_a_minute(site):
+def test_an_engine_is_listed_after_a_change_when_that_has_settled_and_every_five_minutes(site):
     site.engines["h1", "a"] = {"web": "one"}
     source = site.start().configuration
 
@@ -192,7 +192,10 @@ def test_an_engine_without_changes_is_listed_once_a_minute(site):
         return {each.spec.container for each in source.current().fleet.services.values()}
 
     site.engines["h1", "a"] = {"web": "unheard"}
-    assert containers_after(55, unchanged_s=600) == {"one"}
+    assert containers_after(295, unchanged_s=600) == {"one"}
     assert containers_after(10, unchanged_s=610) == {"unheard"}
     site.engines["h1", "a"] = {"web": "heard"}
     assert containers_after(5, unchanged_s=3) == {"heard"}
+    site.engines["h1", "a"] = {"web": "settled"}
+    assert containers_after(60, unchanged_s=63) == {"heard"}
+    assert containers_after(10, unchanged_s=73) == {"settled"}

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+
 from tests.guarantees.simulated.engine import Engine, Health, health_check, reference_of, refusal, sha, timestamp
 from tests.guarantees.simulated.snapshots import Snapshots
 from tests.guarantees.world import Run
@@ -25,8 +27,7 @@ class Container:
         self.created_at, self.finished_at, self.restarts, self.delay_s = engine.now(), 0, 0, 0
 
     def emit(self, action, **more):
-        actor = {"ID": self.id, "Attributes": {**self.config["Labels"], "name": self.name, **more}}
-        self.engine.events.append({"Action": action, "Actor": actor, "timeNano": round(self.engine.now() * 1e6) * 1000})
+        self.engine.emit("container", action, self.id, {**self.config["Labels"], "name": self.name, **more})
 
     @property
     def faults(self):
@@ -125,6 +126,10 @@ class Container:
         address = self.address if self.state in ("running", "paused") and "lost_address" not in self.faults else ""
         own = {"shop_default": {"IPAddress": address, "NetworkID": "1", "Aliases": None}}
         return {"Networks": own | self.missing_networks}
+
+    def matches(self, filters):
+        own = {"status": self.state, "health": self.health.status if self.health else "none"}
+        return all(value in filters[key] for key, value in own.items() if key in filters)
 
     def listed(self):
         return {
@@ -295,7 +300,16 @@ class Compose(Engine):
         for container in self.of(shape.name):
             container.set_paused(False)
 
+    def begin_lost_address(self, shape, action="disconnect"):
+        for container in self.of(shape.name):
+            self.emit("network", action, "1", {"container": container.id})
+
+    def end_lost_address(self, shape):
+        self.begin_lost_address(shape, "connect")
+
     def begin_prune(self, _):
+        for image in sorted(self.images - {each.image for each in self.containers}):
+            self.emit("image", "delete", image, {})
         self.images &= {each.image for each in self.containers}
 
     def begin_volume_prune(self, _):
@@ -329,8 +343,11 @@ class Compose(Engine):
     def get_containers_changes(self, *_):
         return []
 
-    def get_containers_json(self, name, *_):
-        return self._named(name).inspected() if name else [each.listed() for each in self.containers]
+    def get_containers_json(self, name, _body, query):
+        if name:
+            return self._named(name).inspected()
+        filters = json.loads(query.get("filters", "{}"))
+        return [each.listed() for each in self.containers if each.matches(filters)]
 
     def get_containers_logs(self, name, *_):
         process = self._named(name).process

@@ -110,6 +110,12 @@ class Engine:
         handler = getattr(self, "_".join(filter(None, (method.lower(), collection, verb))))
         return handler(name, body, query)
 
+    def emit(self, kind, action, actor, attributes):
+        at = round(self.now() * 1e6) * 1000
+        self.events.append(
+            {"Type": kind, "Action": action, "Actor": {"ID": actor, "Attributes": attributes}, "timeNano": at}
+        )
+
     @property
     def can_pull(self):
         return self.registry.available and self.has_layers
@@ -118,6 +124,7 @@ class Engine:
         self.images.add(image := self.registry.resolve(reference))
         if "@" not in reference:
             self.tags[reference] = image
+        self.emit("image", "pull", reference, {})
         return image
 
     def image_id(self, reference):

@@ -30,7 +30,7 @@ _GENERATED_NAME = re.compile(r"[a-z]+_[a-z]+\d?")
 VANISHED_KEPT = 86_400 * SECOND
 POLL_S = 5.0
 SETTLED_S = 70.0  # after a change; until then a result also depends on how recent that is
-REUSED_S = 60.0  # at most, in case a change went unheard
+REUSED_S = 300.0  # at most, in case a change went unheard
 WAIT_S = 1.0  # a slower query finishes in the background, so that it cannot delay a policy reload
 
 
@@ -132,7 +132,8 @@ class SelectedConfiguration:
         source, options = selector.query
         key, now = key_of(selector), self._clock.monotonic()
         at, discovered = self._discovered.pop(key, (now, None))
-        if discovered is None or now - at > min(REUSED_S, self.unchanged_s(source, dict(options)) - SETTLED_S):
+        changed = now - self.unchanged_s(source, dict(options))
+        if discovered is None or at <= changed or at < changed + SETTLED_S <= now or now - at > REUSED_S:
             at, discovered = now, discover(source, self._environment, **dict(options))
         self._discovered[key] = at, discovered
         return discovered

@@ -21,7 +21,7 @@ def test_a_former_tag_is_removed_also_where_images_cannot_be_listed(listing, loo
     engine = Mock(get=Mock(side_effect=[listing]), find=Mock(side_effect={f"/images/{FORMER}/json": {}}.get))
     state = EndpointState(None)
     state.needed_images = lambda *_: ["sha256:" + "1" * 64]
-    kept = KeptImages(engine, state, FakeClock())
+    kept = KeptImages(engine, state, FakeClock(), lambda _: 0)
     for service in SERVICES:
         kept.keep(service, str)
     engine.find.reset_mock()

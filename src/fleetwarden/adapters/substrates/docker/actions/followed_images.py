@@ -28,8 +28,8 @@ REMOVE_S = 60.0
 
 
 @lru_cache(maxsize=2_048)
-def _inspected(engine: Engine, image_id: str, version: str, platform: str, _minute: int) -> RunningImage:
-    """It is read again each minute, since a pull can give an image another digest.
+def _inspected(engine: Engine, image_id: str, version: str, platform: str, _epoch: int) -> RunningImage:
+    """It is read again in each image epoch, since a pull can give an image another digest.
 
     With the containerd image store, an image that has lost its tag has no digests, or no record, but its id is one.
     """
@@ -43,15 +43,15 @@ def _inspected(engine: Engine, image_id: str, version: str, platform: str, _minu
     )
 
 
-def _minute(endpoint: Endpoint) -> int:
-    return int(endpoint.clock.monotonic() // 60)
+def _running(endpoint: Endpoint, image_id: str, version: str, platform: str) -> RunningImage:
+    return _inspected(endpoint.engine, image_id, version, platform, endpoint.events.image_epoch(image_id))
 
 
 def image_of_containers(endpoint: Endpoint, replicas: Sequence[Replica]) -> RunningImage:
     """That of the oldest replica. A proxy may hide images."""
     oldest = min((each.settled for each in replicas), key=lambda container: container.created_at)
     try:
-        image = _inspected(endpoint.engine, oldest.image_id, oldest.version, oldest.platform, _minute(endpoint))
+        image = _running(endpoint, oldest.image_id, oldest.version, oldest.platform)
     except EngineError as error:
         refused = f"{endpoint.engine.address} refuses GET /images/ID/json: give its proxy the rules for updates"
         return RunningImage(unproven=True, problem=refused if error.status in (401, 403) else "")
@@ -72,7 +72,7 @@ def image_of_swarm(endpoint: Endpoint, swarm: SwarmService) -> RunningImage:
     with suppress(EngineError):
         local = (endpoint.inventory.inspect(container_of(task)) for task in swarm.running if not digests)
         if container := next(filter(None, local), None):
-            found = _inspected(endpoint.engine, container.image_id, swarm.image, "", _minute(endpoint))
+            found = _running(endpoint, container.image_id, swarm.image, "")
             image = RunningImage(digests=found.digests, unproven=found.unproven)
         platforms = {_node_platform(endpoint.engine, task["NodeID"]) for task in swarm.running}
         return replace(image, platforms=tuple(sorted(platforms)))

@@ -36,6 +36,7 @@ READ_TIMEOUT_S = 8  # below the observer port's bound of 10 s
 API_MAX = "1.51"  # later versions cannot tell a declared MAC address from a generated one
 OUTPUT_MAX = 131_072  # bytes
 STREAM_IDLE_S = 300  # a silent stream may be a dead connection
+_NETWORK_AND_IMAGE_EVENTS = ("connect", "disconnect", "pull", "push", "load", "tag", "untag", "delete")
 
 
 class EngineError(Retryable):
@@ -167,14 +168,16 @@ class Engine:
     def events(self, actions: Sequence[str]) -> Iterator[CancellableStream[Json]]:
         """Stream container events, beginning with those that the engine still has (at most 256 of any type).
 
+        Docker's stream also has the changes of networks and images.
         Podman has a whole journal of them, so its stream begins after the last one that was seen, or a day ago.
         """
         with self._client() as client:
             from docker.types import CancellableStream
 
             since = (self._last_event_s or "24h") if self.is_podman else 1
-            actions = [*actions, *podman.OWN_EVENTS * self.is_podman]
-            query = {"since": since, "filters": json.dumps({"type": ["container"], "event": actions})}
+            actions = [*actions, *(podman.OWN_EVENTS if self.is_podman else _NETWORK_AND_IMAGE_EVENTS)]
+            types = ["container"] if self.is_podman else ["container", "network", "image"]
+            query = {"since": since, "filters": json.dumps({"type": types, "event": actions})}
             timeout = (READ_TIMEOUT_S, STREAM_IDLE_S)
             response = _request(client, "GET", "/events", params=query, stream=True, timeout=timeout)
         with response:  # the stream's `close` only ends a read, and leaves the socket open if there is none

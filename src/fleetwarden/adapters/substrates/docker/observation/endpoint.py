@@ -60,14 +60,14 @@ class Endpoint:
         self.revision_files = RevisionFiles(state_file, clock)
         self.served = ServedRevisions(engine, self.compose, self.revision_files)
         self.templates = ServedTemplates(self.revision_files)
-        self.kept_images = KeptImages(engine, self.state, clock)
         self.pruned: dict[str, set[str]] = {}  # by selector, as of its latest read alone
         self.uninspectable: set[str] = set()  # the ids of images whose defaults are unknown
         self.resolving: dict[str, bool] = {}  # by selector: its latest observation lacked its Compose files
         self.sharers: dict[str, str] = {}  # by selector: a container that shares a namespace with it
         self._rolling: dict[str, float] = {}  # by selector: until when a replacement counts as in progress
         self.inventory = Inventory(engine, self.checks.applied_to)
-        self.events = EventWatcher(engine, self.inventory, self.state, on_change)
+        self.events = EventWatcher(engine, self.inventory, self.state, clock, on_change)
+        self.kept_images = KeptImages(engine, self.state, clock, self.events.tag_epoch)
         self.listed: Sequence[Listed] = ()
         self._jobs: Collection[DockerSpec] = ()
         self.healers: Sequence[Container] = ()
@@ -81,9 +81,13 @@ class Endpoint:
     def replicas(
         self, selectors: Collection[str], *, probe_at: Micros | None = None
     ) -> Mapping[str, Sequence[Replica]]:
-        """The replicas of each selector, in the order of their numbers. With `probe_at`, declared checks run first."""
+        """The replicas of each selector, in the order of their numbers. With `probe_at`, declared checks run first.
+
+        An action reads its workload alone, and so never relies on an earlier list.
+        """
         acting, remembered = self._in_action(), self.state.container_ids()
-        self.listed = listed = self.inventory.list()
+        idle = len(selectors) > 1 and self.events.quiet and not acting
+        self.listed = listed = self.inventory.confirmed_list() if idle else self.inventory.list()
         self._jobs = jobs_among(listed)
         self._forget(remembered.difference(entry.id for entry in listed))
         self.healers = [healer for entry in listed if entry.is_healer and (healer := self.inventory.details(entry))]

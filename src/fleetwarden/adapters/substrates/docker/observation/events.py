@@ -9,11 +9,13 @@ So a stop is an operator's only if the same engine process serves a new connecti
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from threading import Event, Lock, Thread
 from time import monotonic
 from typing import TYPE_CHECKING
+from zlib import crc32
 
 import structlog
 
@@ -21,6 +23,7 @@ from fleetwarden.adapters.substrates.docker.client.engine import STREAM_IDLE_S, 
 from fleetwarden.adapters.substrates.docker.labels import SWARM_SERVICE, specs_of
 from fleetwarden.adapters.substrates.docker.workloads.inventory import Inventory
 from fleetwarden.adapters.substrates.docker.workloads.state import EndpointState
+from fleetwarden.ports.system import Clock
 
 if TYPE_CHECKING:
     from docker.types import CancellableStream
@@ -29,6 +32,7 @@ __all__ = ["EventWatcher"]
 
 log = structlog.get_logger(__name__)
 RECONNECT_S = 1.0
+QUIET_S = 20.0  # changes come in bursts, and their events lag
 _ACTIONS = ("start", "kill", "stop", "die", "destroy", "update", "unpause", "health_status", "create", "rename")
 _SIGINT, _SIGKILL = "2", "9"
 
@@ -37,8 +41,9 @@ class EventWatcher:
     """One thread, started by the first `watch`.  `on_change` receives the name of a service to reconcile."""
 
     def __init__(
-        self, engine: Engine, inventory: Inventory, state: EndpointState, on_change: Callable[[str], None]
+        self, engine: Engine, inventory: Inventory, state: EndpointState, clock: Clock, on_change: Callable[[str], None]
     ) -> None:
+        self._clock = clock
         self._engine = engine
         self._inventory = inventory
         self._state = state
@@ -50,12 +55,34 @@ class EventWatcher:
         self._cancel: Callable[[], None] = lambda: None
         self._services: dict[str, str] = {}  # by selector
         self._connected = False
-        self._last_event_ns, self._changed_s = 0, monotonic()
+        self._heard = deque[tuple[int, str, str]](maxlen=256)  # as many as the engine replays
+        self._changed_s = self._images_changed_s = clock.monotonic()
+        self._tag_removals = 0  # a gap in the stream counts as one
 
     @property
     def unchanged_s(self) -> float:
         """For how long no container is known to have changed, other than in its health."""
-        return monotonic() - self._changed_s if self._connected else 0.0
+        return self._clock.monotonic() - self._changed_s if self._connected else 0.0
+
+    @property
+    def quiet(self) -> bool:
+        """Whether nothing has changed lately, and the next change would be announced. Podman omits some."""
+        return self.unchanged_s > QUIET_S and not self._engine.is_podman
+
+    def image_epoch(self, image: str) -> int:
+        """It changes when that image may have, but at most once a minute."""
+        heard = min(self._clock.monotonic(), self._images_changed_s + 60)
+        return max(int(heard // 60), self._due_minute(image))
+
+    def tag_epoch(self, owner: str) -> object:
+        """It changes when a tag may have been removed."""
+        return self._tag_removals, self._due_minute(owner)
+
+    def _due_minute(self, key: str) -> int:
+        """The last in which to read again, in case an event was lost. The keys are spread over the hour."""
+        minute = int(self._clock.monotonic() // 60)
+        announced = self._connected and not self._engine.is_podman
+        return minute - (minute + crc32(key.encode())) % 60 if announced else minute
 
     def watch(self, services: Mapping[str, str]) -> None:
         """Report changes of these services, given by selector."""
@@ -78,20 +105,23 @@ class EventWatcher:
         while not self._closed.is_set():
             try:
                 with self._engine.events(_ACTIONS) as stream:
-                    self._follow(stream)
+                    if self._follow(stream):
+                        continue
             except Exception as error:  # noqa: BLE001 -- the SDK leaks transport errors; the observer reports outages
                 report = log.debug if self._attempted.is_set() else log.warning
                 report("Docker event stream failed", error=str(error))
+            self._resync(connected=False)
             self._attempted.set()
             self._closed.wait(RECONNECT_S)
 
-    def _follow(self, stream: CancellableStream[Json]) -> None:
+    def _follow(self, stream: CancellableStream[Json]) -> bool:
+        """Return whether it has ended only because it was idle."""
         last_event_s = monotonic()
         try:
             with self._lock:
                 self._cancel = stream.close
                 if self._closed.is_set():
-                    return
+                    return False
             self._resync(connected=True)
             self._attempted.set()
             for event in stream:
@@ -99,8 +129,9 @@ class EventWatcher:
                 self._handle(event)
         finally:
             self._disconnect()
-            self._resolve_doubts(shutdown=monotonic() - last_event_s < STREAM_IDLE_S)  # otherwise it was only idle
-            self._resync(connected=False)
+            idle = monotonic() - last_event_s >= STREAM_IDLE_S
+            self._resolve_doubts(shutdown=not idle)
+        return idle
 
     def _resolve_doubts(self, *, shutdown: bool) -> None:
         for container_id in () if shutdown else self._state.doubtful:
@@ -113,17 +144,32 @@ class EventWatcher:
 
     def _resync(self, *, connected: bool) -> None:
         self._inventory.reset(caching=connected)
+        if connected == self._connected:
+            return
+        self._changed_s = self._images_changed_s = self._clock.monotonic()
+        self._tag_removals += 1
         self._connected = connected
         if self._attempted.is_set() and not self._closed.is_set():
             for service in self._services.values():
                 self._on_change(service)
 
     def _handle(self, event: Json) -> None:
+        kind, actor = event["Type"], event["Actor"]
+        self._inventory.invalidate(actor["Attributes"].get("container", "") if kind == "network" else actor["ID"])
+        replayed = (identity := (event["timeNano"], actor["ID"], event["Action"])) in self._heard
+        if not replayed:
+            self._heard.append(identity)
+            if kind == "image":
+                self._images_changed_s = self._clock.monotonic()
+                self._tag_removals += event["Action"] in ("untag", "delete")
+            elif not event["Action"].startswith("health_status"):
+                self._changed_s = self._clock.monotonic()
+        if kind == "container":
+            self._record(event, replayed=replayed)
+
+    def _record(self, event: Json, *, replayed: bool) -> None:
         action, container_id, attributes = event["Action"], event["Actor"]["ID"], event["Actor"]["Attributes"]
         at, history = event["timeNano"] // 1000, self._state.history(container_id)
-        self._inventory.invalidate(container_id)
-        if event["timeNano"] > self._last_event_ns and not action.startswith("health_status"):  # not a replay
-            self._last_event_ns, self._changed_s = event["timeNano"], monotonic()
         if SWARM_SERVICE in attributes:  # Swarm replaces its own tasks
             return
         if action == "destroy":
@@ -136,7 +182,7 @@ class EventWatcher:
             self._state.advance(container_id, "started_at" if action == "start" else "unpaused_at", at)
         elif action == "health_status: healthy":
             self._state.advance(container_id, "healthy_run", at)
-        if action == "health_status: unhealthy" or (action == "die" and at > history.died_at):
+        if not replayed and (action == "health_status: unhealthy" or (action == "die" and at > history.died_at)):
             for spec in specs_of(attributes.get("name", ""), attributes):
                 if spec.selector in self._services:
                     self._on_change(self._services[spec.selector])

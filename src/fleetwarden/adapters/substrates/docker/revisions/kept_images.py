@@ -33,8 +33,9 @@ REMOVE_S = 60.0
 
 
 class KeptImages:
-    def __init__(self, engine: Engine, state: EndpointState, clock: Clock) -> None:
-        self._engine, self._state, self._clock = engine, state, clock
+    def __init__(self, engine: Engine, state: EndpointState, clock: Clock, tag_epoch: Callable[[str], object]) -> None:
+        self._engine, self._state, self._clock, self._tag_epoch = engine, state, clock, tag_epoch
+        self._confirmed: dict[str, object] = {}  # by selector: the epoch in which it had all its tags
         self._checked: dict[str, tuple[Sequence[str], float]] = {}  # by selector: the tags, and until when
         self._unresponsive_until = 0.0
         self._denied = False
@@ -50,14 +51,18 @@ class KeptImages:
         images = map(definition, self._state.needed_images(selector, image_of))
         wanted = {f"{prefix}-{image.removeprefix('sha256:')}": image for image in images}
         checked, until = self._checked.get(selector, ((), now))
-        if not wanted or now < self._unresponsive_until or (checked == list(wanted) and now < until and not recheck):
+        epoch = self._tag_epoch(selector)
+        current = checked == list(wanted) and (now < until or self._confirmed.get(selector) == epoch)
+        if not wanted or now < self._unresponsive_until or (current and not recheck):
             return
+        self._confirmed.pop(selector, None)
         self._checked[selector] = list(wanted), now + CHECK_S
         before = self._state.kept_tags(selector) or [prefix]  # earlier releases had one tag, without the image's id
         self._state.record_kept_tags(selector, list(dict.fromkeys([*wanted, *before])))
         try:
             for tag, image in wanted.items():
                 self._tag(image, tag)
+            self._confirmed[selector] = epoch
         except EngineError as error:
             self._failed(service, error)
 

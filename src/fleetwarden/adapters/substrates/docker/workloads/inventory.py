@@ -1,24 +1,26 @@
 """The containers of an engine: one list call, plus an inspection of each container that has changed.
 
 An inspection is reused only while the event stream is connected, no event has named the container, and its list entry
-is the same.
+is the same. A whole list is reused only until the next event, and while the engine confirms every state in it.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from time import monotonic
 
 import msgspec
 
 from fleetwarden.adapters.substrates.docker import labels
-from fleetwarden.adapters.substrates.docker.client.engine import Engine, Json
+from fleetwarden.adapters.substrates.docker.client.engine import STREAM_IDLE_S, Engine, Json
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec
 from fleetwarden.adapters.substrates.docker.workloads.container import Container
 
 __all__ = ["Inventory", "Listed", "jobs_among"]
 
 EXITED_S = 30  # an exited container is inspected again, in case somebody has failed to start it
+_NOT_RUNNING = '{"status": ["created", "restarting", "removing", "paused", "exited", "dead"]}'
+_NOT_HEALTHY = '{"status": ["running"], "health": ["starting", "unhealthy"]}'
 
 
 class _Network(msgspec.Struct):
@@ -57,6 +59,11 @@ class Listed(msgspec.Struct, rename="pascal"):
     def spec(self) -> DockerSpec:
         """That of its workload."""
         return labels.specs_of(self.name, self.labels or {})[-1]
+
+    @property
+    def condition(self) -> str:
+        """Its health or its exit code, or ""."""
+        return self.status.partition("(")[2].partition(")")[0]
 
     @property
     def linked_from(self) -> list[str]:
@@ -106,9 +113,29 @@ class Inventory:
         # Invalidation drops the inner dict, so an inspection that raced with an event is stored where nobody reads.
         self._cache: dict[str, dict[str, tuple[object, Container]]] = {}
         self._omitted: dict[str, tuple[_HostConfig, bool]] = {}  # by id; they never change
+        self._reusable: dict[object, tuple[float, Sequence[Listed]]] = {}  # by the states that confirm it
 
-    def list(self) -> list[Listed]:
+    def confirmed_list(self) -> Sequence[Listed]:
+        """The previous list, if the same containers as then are stopped or not healthy. Otherwise a new one.
+
+        With the containerd image store, each container that a list returns costs the engine milliseconds of CPU.
+        """
+        reads = (self._engine.read("/containers/json", all=1, filters=each) for each in (_NOT_RUNNING, _NOT_HEALTHY))
+        states = frozenset((each.id, each.state, each.condition) for body in reads for each in _LIST.decode(body))
+        if (kept := self._reusable.get(states)) is not None and monotonic() < kept[0]:
+            return kept[1]
+        slot = self._reusable = {}
+        slot[states] = monotonic() + STREAM_IDLE_S, self._list()
+        return slot[states][1]
+
+    def list(self) -> Sequence[Listed]:
         """Newest first."""
+        try:
+            return self._list()
+        finally:
+            self._reusable = {}  # no later read may return an older list
+
+    def _list(self) -> Sequence[Listed]:
         listed, inspected = _LIST.decode(self._engine.read("/containers/json", all=1)), {}
         for entry in (entry for entry in listed if entry.host_config is None):
             inspected[entry.id] = self._omitted.get(entry.id) or self._omitted_by_podman(entry.id)
@@ -137,7 +164,7 @@ class Inventory:
         slot = self._cache.setdefault(entry.id, {}) if self._caching else {}
         period = monotonic() // EXITED_S if entry.state == "exited" else 0
         # Podman lists no endpoint id, so only the uptime shows a restart.
-        status = entry.status if self._engine.is_podman else entry.status.partition("(")[2].partition(")")[0]
+        status = entry.status if self._engine.is_podman else entry.condition
         fingerprint = (entry.names, status, entry.network_settings, period)
         if (cached := slot.get(entry.state)) is not None and cached[0] == fingerprint:
             return self._with_health(cached[1])
@@ -155,6 +182,7 @@ class Inventory:
 
     def invalidate(self, container_id: str) -> None:
         self._cache.pop(container_id, None)
+        self._reusable = {}
 
     def reset(self, *, caching: bool) -> None:
-        self._cache, self._caching = {}, caching
+        self._cache, self._reusable, self._caching = {}, {}, caching

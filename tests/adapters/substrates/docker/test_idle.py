@@ -1,0 +1,120 @@
+"""A pass over an idle engine reads little, and still sees every change."""
+
+from contextlib import closing
+
+import pytest
+
+from fleetwarden.adapters.substrates.docker.client import engine
+from fleetwarden.adapters.substrates.docker.observation import events
+from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver
+from fleetwarden.adapters.substrates.docker.revisions.kept_images import CHECK_S, REPOSITORY
+from fleetwarden.domain.fleet import ServiceStatus
+from fleetwarden.testing import FakeClock
+from tests.acceptance.cli.world import eventually
+from tests.adapters.substrates.docker.benches import container
+from tests.docker_rig import IMAGE
+
+pytestmark = pytest.mark.needs("docker")
+WHOLE_LIST = "/containers/json?all=1"
+
+
+class Passes:
+    """An observer of two containers. The health check of `app` fails once it has the file /sick."""
+
+    def __init__(self, bench, proxy):
+        checked = ("--network=bridge", "--health-cmd=test ! -e /sick", "--health-interval=1s", "--health-retries=1")
+        container(bench, *checked)
+        container(bench, name="other")
+        self.services = [bench.service(name, docker={"container": name}) for name in ("app", "other")]
+        self.clock, self.proxy, self.woken = FakeClock(bench.clock.now() + 10**8), proxy, []
+        self.observer = DockerFleetObserver(
+            bench.environment, clock=self.clock, keep_images=True, on_change=self.woken.append
+        )
+        self.endpoint = self.observer.endpoint(self.services[0].spec)
+
+    def app(self):
+        return self.observer.observe(self.services, self.clock.now())["app"]
+
+    def requests(self, after_s=events.QUIET_S + 1):
+        self.clock.advance(after_s)
+        self.proxy.requests.clear()
+        self.app()
+        return [path for _, path in self.proxy.requests]
+
+    def settle(self):
+        eventually(lambda: self.app().status is ServiceStatus.UP)
+        if self.endpoint.engine.is_podman:
+            pytest.skip("Podman's events are incomplete, so every pass lists all containers")
+        eventually(lambda: WHOLE_LIST not in self.requests())
+
+
+@pytest.fixture
+def passes(bench, proxy):
+    made = Passes(bench, proxy)
+    with closing(made.observer):
+        yield made
+
+
+def test_a_failure_is_seen_without_its_event(passes, rig, monkeypatch):
+    passes.settle()
+    monkeypatch.setattr(events.EventWatcher, "_handle", lambda *_: None)
+    rig.docker("exec", "app", "touch", "/sick")
+    eventually(lambda: rig.inspect(".State.Health.Status", "app") == ["unhealthy"])
+    assert passes.app().status is ServiceStatus.DOWN
+    for command, state in (("pause", "paused"), ("unpause", "running"), ("kill", "exited")):
+        rig.docker(command, "other")
+        eventually(lambda state=state: passes.app() and passes.endpoint.listed[0].state == state)
+
+
+def test_a_lost_network_and_a_removal_are_seen(passes, rig):
+    passes.settle()
+    rig.docker("network", "disconnect", "bridge", "app")
+    eventually(lambda: passes.app() and not passes.endpoint.last[passes.services[0].spec.selector][0].container.address)
+    passes.settle()
+    rig.docker("rm", "--force", "app")
+    eventually(lambda: passes.app().missing)
+
+
+def test_a_service_that_is_observed_alone_gets_a_new_list(passes, rig, monkeypatch):
+    passes.settle()
+    monkeypatch.setattr(events.EventWatcher, "_handle", lambda *_: None)
+    rig.docker("rm", "--force", "app")
+    assert passes.observer.observe(passes.services[:1], passes.clock.now())["app"].missing
+    assert passes.app().missing
+
+
+def test_rollback_tags_are_checked_hourly_and_after_a_removal(passes, rig):
+    def tags():
+        return set(rig.docker("images", "--format={{.Tag}}", REPOSITORY).split())
+
+    passes.settle()
+    passes.requests(CHECK_S)
+    hour = [path for _ in range(12) for path in passes.requests(CHECK_S) if path.startswith("/images")]
+    assert len(hour) == len(passes.services)
+    [own], epoch = [each for each in tags() if each.startswith("app-")], passes.endpoint.events.tag_epoch("")
+    rig.docker("rmi", f"{REPOSITORY}:{own}")
+    eventually(lambda: passes.endpoint.events.tag_epoch("") != epoch)
+    passes.requests(CHECK_S)
+    assert own in tags()
+
+
+def test_an_image_is_read_again_after_it_has_changed(passes, rig):
+    passes.settle()
+    epochs = {passes.clock.advance(60) or passes.endpoint.events.image_epoch(IMAGE) for _ in range(30)}
+    assert len(epochs) <= 2
+    passes.clock.advance(60)
+    rig.docker("tag", IMAGE, "localhost/idle:1")
+    eventually(lambda: passes.endpoint.events.image_epoch(IMAGE) not in epochs)
+    rig.docker("rmi", "localhost/idle:1")
+
+
+def test_an_idle_stream_is_renewed_without_waking_any_service(passes, rig, proxy, monkeypatch):
+    for module in (engine, events):
+        monkeypatch.setattr(module, "STREAM_IDLE_S", 0.5)
+    passes.settle()
+    proxy.requests.clear()
+    passes.woken.clear()
+    eventually(lambda: sum(path.startswith("/events") for _, path in proxy.requests) > 2)
+    assert (passes.woken, passes.endpoint.events.quiet) == ([], True)
+    rig.docker("exec", "app", "touch", "/sick")
+    eventually(lambda: "app" in passes.woken)
