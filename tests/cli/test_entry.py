@@ -181,8 +181,9 @@ def test_help_loads_no_heavy_library(words: list[str]) -> None:
 
 
 @pytest.mark.parametrize("words", [["status"], ["down"], ["decisions"], ["policy", "check"]])
-def test_commands_without_a_store_import_neither_database_nor_web(words: list[str]) -> None:
-    assert not set(loaded_by(*words)) & {"sqlalchemy", "fastapi", "starlette", "uvicorn", "psutil", "httpx2"}
+def test_commands_without_a_store_import_no_database_web_or_logging_library(words: list[str]) -> None:
+    logging = {"structlog", "rich"} if words[0] == "policy" else set()  # the readers of files log
+    assert set(loaded_by(*words)) <= {"pydantic", "ssl", *logging}
 
 
 def test_the_options_of_watchtower_lead_to_their_page(shell: Shell) -> None:

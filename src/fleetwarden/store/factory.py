@@ -7,7 +7,6 @@ required driver is imported.
 from __future__ import annotations
 
 from collections.abc import Callable
-from pathlib import Path
 from typing import TYPE_CHECKING
 
 from fleetwarden.domain.errors import Misconfigured
@@ -15,6 +14,7 @@ from fleetwarden.ports.stores import Page, Tx
 from fleetwarden.ports.system import Clock
 from fleetwarden.store.capabilities import require_capabilities
 from fleetwarden.store.sqlite.lock import LockHolder, lock_holder, refuse_network_file_system
+from fleetwarden.store.urls import sqlite_path
 
 if TYPE_CHECKING:
     from fleetwarden.store.postgresql.engine import PostgresqlStore
@@ -30,23 +30,6 @@ __all__ = [
     "require_capabilities",
     "sqlite_path",
 ]
-
-_POSTGRESQL = ("postgresql://", "postgres://")
-_SQLITE = "sqlite:///"
-_FORMS = "sqlite:///relative/path, sqlite:////absolute/path, a plain path, or postgresql://user@host/database"
-
-
-def sqlite_path(url: str) -> Path | None:
-    """The database file that `url` (or a plain path) names, or None if it names a PostgreSQL database.
-
-    Raises Misconfigured for anything else.
-    """
-    if url.startswith(_POSTGRESQL):
-        return None
-    text = url.removeprefix(_SQLITE) if url.startswith(_SQLITE) else url
-    if not text or "://" in text or text.startswith(("sqlite:", ":memory:")) or "?" in text or "\0" in text:
-        raise Misconfigured(f"{url!r} names no store", hint=_FORMS)
-    return Path(text)
 
 
 def open_store(

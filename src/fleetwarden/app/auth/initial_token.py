@@ -9,7 +9,7 @@ from __future__ import annotations
 from fleetwarden.app.auth.identity import Role, secret_digest
 from fleetwarden.app.auth.rotation import FROM_SETTINGS, live_admins
 from fleetwarden.app.settings import Settings
-from fleetwarden.app.settings.secret_files import AdminTokenFile
+from fleetwarden.app.settings.rotating_secrets import AdminTokenFile
 from fleetwarden.app.settings.validators import long_enough
 from fleetwarden.ports.stores import Store, Tx
 

@@ -28,7 +28,7 @@ from pydantic import (
 from fleetwarden.adapters.files.documents import find_yaml, read_document
 from fleetwarden.adapters.files.yaml_tree import decode
 from fleetwarden.app.settings import validators
-from fleetwarden.app.settings.secret_files import FILE_SUFFIX, StoreAddress, read_secret
+from fleetwarden.app.settings.secret_files import FILE_SUFFIX, read_secret
 from fleetwarden.app.settings.sections import (
     ApprovalSettings,
     CircuitBreakerSettings,
@@ -373,6 +373,8 @@ class Settings(
         from fleetwarden.store.postgresql.session import place
 
         start = self.fleet_store_url_file.parent
+        from fleetwarden.app.settings.rotating_secrets import StoreAddress  # its logger would slow every command
+
         return StoreAddress(
             self.fleet_store_url_file, self.store_url, normal=lambda address: _address(address, start), place=place
         )

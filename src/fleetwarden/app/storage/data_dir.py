@@ -15,15 +15,14 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from fleetwarden._ready import ADDRESS_FILE
-from fleetwarden.adapters.files.checkpoints import KEY_FILE
 from fleetwarden.adapters.system import SystemClock
 from fleetwarden.app.settings import Settings
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.records import Record
 from fleetwarden.ports.system import Clock
-from fleetwarden.store.factory import sqlite_path
 from fleetwarden.store.sqlite.lock import Ownership, lock_holder
+from fleetwarden.store.urls import sqlite_path
 
 __all__ = [
     "Announcement",
@@ -171,6 +170,8 @@ def keep_self_signed(settings: Settings, clock: Clock) -> str:
 
 def ledger_key_file(settings: Settings) -> Path:
     """Return the path of the ledger's checkpoint signing key."""
+    from fleetwarden.adapters.files.checkpoints import KEY_FILE  # too slow to import for every command
+
     return settings.fleet_data_dir / KEY_FILE
 
 
