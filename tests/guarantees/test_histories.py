@@ -82,7 +82,8 @@ def test_the_guarantees_hold_through_several_releases(seeds):
 @pytest.mark.parametrize(
     "seeds",
     [
-        pytest.param(range(12), marks=pytest.mark.slow),
+        pytest.param(range(4), marks=pytest.mark.slow),
+        pytest.param(range(4, 12), marks=pytest.mark.deep),
         *(pytest.param(range(first, first + 50), marks=pytest.mark.deep) for first in range(12, 212, 50)),
         *(pytest.param(seeds, marks=pytest.mark.deep) for seeds in OF_APPLICATIONS),
     ],

@@ -26,6 +26,7 @@ def test_a_crash(scenario):
     expect(scenario, scenario.repairs("web"))
 
 
+@pytest.mark.deep
 def test_a_crash_loop(scenario):
     scenario.start()
     scenario.stage.set_fault("web", active=True)

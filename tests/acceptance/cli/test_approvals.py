@@ -67,6 +67,7 @@ def test_an_approved_action_runs_once_and_a_rejected_one_never(asking: World) ->
     assert "pending, granted, rejected" in wrong.err
 
 
+@pytest.mark.deep
 def test_a_freeze_holds_while_it_lasts_and_is_seen_everywhere(world: World) -> None:
     plane = world.up(until="Try:")
     on = world.run("freeze", "on", "--reason", "lunch [b]", "--for", "2h")
@@ -154,6 +155,7 @@ def test_a_rotated_secret_expires_at_once_unless_an_overlap_is_requested(world: 
     assert world.run("status", FLEET_TOKEN=second).code == 0
 
 
+@pytest.mark.deep
 def test_a_token_grants_its_role_until_it_is_revoked(world: World) -> None:
     plane = world.up()
     made = world.run("token", "create", "eve", "--role", "viewer", "--for", "1h")
@@ -282,6 +284,7 @@ def test_python_m_is_the_same_program(world: World) -> None:
     assert "→ start one: python -m fleetwarden up" in ran.err
 
 
+@pytest.mark.deep
 def test_a_storm_is_shown_denied_and_closed_by_a_person(world: World) -> None:
     names = ("one", "two", "three")
     services = "".join(f"  - {{name: {name}, process: {{command: [sleep, '600']}}}}\n" for name in names)

@@ -111,6 +111,7 @@ def test_a_version_that_never_comes_up_stops_at_its_first_replica_and_goes_back(
     assert (len(broken.asked("deploy_service")), len(broken.asked("rollback_service"))) == (1, 1)
 
 
+@pytest.mark.deep
 def test_a_rollback_that_requires_approval_waits_and_notifies(broken: Broken, world: World) -> None:
     world.write("policy.yml", ROLLBACK_ASKS)
     broken.verified()

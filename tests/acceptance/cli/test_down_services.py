@@ -39,6 +39,7 @@ def test_the_offered_command_stops_everything_in_order(world, app):
     assert actions(world) == [("stop_service", name) for name in NAMES]
 
 
+@pytest.mark.deep
 def test_stops_that_are_granted_out_of_order_run_in_order_and_are_not_undone(world):
     start(world, **dict.fromkeys(NAMES, "approval_required"))
     world.run("down", "--services")

@@ -79,6 +79,7 @@ def follows_its_queue(world: World) -> None:
     assert own["roles"] == ["ingest"]
 
 
+@pytest.mark.deep
 def test_the_quickstart_starts_from_nothing_repairs_a_killed_replica_and_follows_its_load(world: World) -> None:
     ports = bring(world, "01-quickstart")
     hurried(world)

@@ -234,8 +234,9 @@ def world_in(folder: Path) -> Iterator[World]:
 
 
 def eventually(holds: Callable[[], object], told: object = "") -> None:
-    """Wait until something holds; fails after a long while."""
-    until = time.monotonic() + PATIENCE_S
+    """Wait until something holds; fails after a long while. A costly check is repeated less often."""
+    until = (began := time.monotonic()) + PATIENCE_S
     while not holds():
         assert time.monotonic() < until, told
-        time.sleep(0.1)
+        time.sleep(min(1, max(0.1, time.monotonic() - began)))
+        began = time.monotonic()

@@ -39,6 +39,7 @@ def test_a_discovered_registry_loads_and_causes_no_action(world, rig):
     assert actions(world) == []
 
 
+@pytest.mark.deep
 def test_init_from_docker_only_simulates(world, rig):
     _, [name] = rig.compose("shop", replicas=1)
     policy = (world.config / "policy.yml").read_text()
@@ -56,6 +57,7 @@ def test_init_from_docker_only_simulates(world, rig):
     assert not rig.answers(name)
 
 
+@pytest.mark.deep
 def test_the_compose_example_follows_labelled_containers_and_heals_them(world, rig):
     (compose_up, _), (break_one, explain) = example(world, "04-compose-healing")
     rig.compose("unlabelled", replicas=1, probe=False)

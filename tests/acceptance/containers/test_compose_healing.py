@@ -70,6 +70,7 @@ def test_under_the_built_in_policy_the_restart_waits_for_approval(world, rig):
     assert rig.started(*names)[1:] == before[1:]
 
 
+@pytest.mark.deep
 def test_an_engine_outage_leaves_the_service_unobserved_and_healing_resumes_afterwards(world, rig):
     project, names = rig.compose(replicas=2, restart="always")
     manage(world, project)
@@ -87,6 +88,7 @@ def test_an_engine_outage_leaves_the_service_unobserved_and_healing_resumes_afte
     await_restart(world, names[0])
 
 
+@pytest.mark.deep
 def test_scaling_redeploying_and_stopping_by_hand_cause_no_action_and_do_not_end_healing(world, rig):
     project, _ = rig.compose(replicas=1)
     manage(world, project)

@@ -108,6 +108,7 @@ def test_each_cautious_label_keeps_its_container_from_an_update(bare, rig, tmp_p
         eventually(lambda: "the plane has no login" in " ".join(bare.run("doctor").out.split()))
 
 
+@pytest.mark.deep
 def test_the_variables_of_watchtower_and_autoheal_choose_the_same_containers(bare, rig):
     scope = f"{WATCHTOWER}scope"
     labels = {

@@ -67,6 +67,7 @@ def shards_by_plane(kube):
     return [len(shards) for shards in json.loads(cli(kube, "status", "--json"))["shards"]["planes"].values()]
 
 
+@pytest.mark.deep
 def test_the_example_scales_a_deployment(install, volume, kube):
     install()
     scales_to(kube, 3)

@@ -137,6 +137,7 @@ def test_an_imported_hpa_scales_on_pod_metrics_and_says_what_blocks_it(proxy, pl
     assert len(plane.items("/intents")) == 2
 
 
+@pytest.mark.deep
 def test_a_discovered_registry_loads_and_leads_to_no_action(proxy, plane, kube):
     kube.create(replicas=2, wait=False)
     kube.create("db", 0, "StatefulSet", sidecar=True)
@@ -198,6 +199,7 @@ def test_a_declared_image_replaces_a_failing_one_without_a_restart(plane, kube):
     assert kube.image() == V2
 
 
+@pytest.mark.deep
 def test_a_service_grows_while_another_tools_rollout_is_stuck(plane, kube):
     kube.create(replicas=1)
     kube.kubectl("set", "image", "deployment/web", f"main={MISSING}")
@@ -227,6 +229,7 @@ def test_an_imported_cron_trigger_wakes_a_workload_from_zero(plane, kube):
     assert plane.until(kube.replicas) == 2
 
 
+@pytest.mark.deep
 def test_a_rule_still_applies_to_a_selected_workload_after_a_namesake_appears(plane, kube):
     def create(kind):
         kube.create("ledger", 0, kind)

@@ -15,6 +15,7 @@ from tests.postgresql import pgbouncer
 pytestmark = pytest.mark.needs("postgresql")
 
 
+@pytest.mark.deep
 def test_a_process_is_repaired_on_its_host_whichever_plane_owns_its_shard(make_hosts):
     homes = {"web": "h1", "db": "h1", "api": "h2", "far": "h2"}
     assert {shard_of(name, 2) for name in ("web", "db")} == {shard_of(name, 2) for name in ("api", "far")} == {0, 1}
@@ -38,6 +39,7 @@ def test_a_process_is_repaired_on_its_host_whichever_plane_owns_its_shard(make_h
 
 
 @pytest.mark.needs("pgbouncer")
+@pytest.mark.deep
 def test_shards_are_placed_and_fail_over_behind_a_transaction_pooler(tmp_path, postgresql):
     with pgbouncer(postgresql, "transaction") as port:
         url = postgresql.url(postgresql.database()).replace(f":{postgresql.port}/", f":{port}/")

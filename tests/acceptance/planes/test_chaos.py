@@ -70,8 +70,9 @@ def cause_incidents(planes, affected, stop):
 
 @pytest.mark.parametrize(
     ("size", "seconds", "settings"),
-    [pytest.param(500, 0, {}, id="short"), pytest.param(10_000, 600, FULL, id="full", marks=pytest.mark.deep)],
+    [pytest.param(500, 0, {}, id="short"), pytest.param(10_000, 600, FULL, id="full")],
 )
+@pytest.mark.deep
 def test_no_action_is_lost_or_doubled_and_no_shard_has_two_owners(tmp_path, size, seconds, settings):
     with network(["h1", "h2", "h3"]) as wires, cluster(wires.address, wires.subnet) as server:
         url = server.url(server.database()).replace("127.0.0.1", wires.address)

@@ -7,7 +7,7 @@ import pytest
 from fleetwarden.adapters.deadlines import DeadlineActuator
 from fleetwarden.adapters.substrates.docker.actuator import DockerActuator
 from fleetwarden.adapters.substrates.dry_run import DryRunActuator
-from fleetwarden.domain.actions import ACTUATED_KINDS
+from fleetwarden.domain.actions import ACTUATED_KINDS, Kind
 from tests.adapters.substrates.conformance.benches import OrchestratorBench, ProcessBench
 from tests.adapters.substrates.docker.benches import DockerBench, SwarmBench
 from tests.adapters.substrates.kubernetes.bench import ConformanceBench
@@ -29,11 +29,18 @@ MARKS = {
     "swarm": [pytest.mark.needs("docker"), pytest.mark.deep, not_on_podman("has no Swarm")],
     "kubernetes": pytest.mark.needs("kubernetes"),
 }
+# On a real engine, CI runs these for every kind, and the other tests only for a restart.
+EVERY_KIND = ("test_an_outcome_is_ok_and_true", "test_an_unknown_outcome_is_judged_done_only_if_the_call_took_effect")
+
+
+def case(test, name, kind):
+    deep = name in ("docker", "kubernetes") and kind != Kind.RESTART and test not in EVERY_KIND
+    return pytest.param(name, kind, marks=[MARKS[name], pytest.mark.deep] if deep else MARKS.get(name, ()))
 
 
 def pytest_generate_tests(metafunc):
     if "kind" in metafunc.fixturenames:
-        cases = [pytest.param(name, kind, marks=MARKS.get(name, ())) for name in KINDS for kind in sorted(KINDS[name])]
+        cases = [case(metafunc.function.__name__, name, kind) for name in KINDS for kind in sorted(KINDS[name])]
         metafunc.parametrize(("bench", "kind"), cases, indirect=["bench"])
     elif "bench" in metafunc.fixturenames:
         metafunc.parametrize("bench", [pytest.param(name, marks=MARKS.get(name, ())) for name in KINDS], indirect=True)
