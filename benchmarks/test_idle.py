@@ -17,7 +17,7 @@ from tests.guarantees.soak.link import serving
 from tests.webhook import Webhook
 
 pytestmark = [pytest.mark.needs("docker"), pytest.mark.skipif(not shutil.which("jq"), reason="the loop needs jq")]
-SETTLE_S, LOOP_S, ALONE_S = 90, 60, 20
+SETTLE_S, LOOP_S, ALONE_S = 120, 60, 20
 CYCLE_S = 300  # the plane lists and inspects every container once in this time
 LOOP = """
 while :; do
@@ -78,6 +78,7 @@ def test_idle_plane(figures, rig, size, tmp_path):
         memory_mib = psutil.Process(plane.pid).memory_info().rss / 2**20
         assert [each["status"] for each in world.json("status")["services"]] == ["up"] * size
         assert ntfy.accepted
+        assert "observation timed out" not in (world.data / "plane.log").read_text()
         in_use_mib = psutil.Process(plane.pid).memory_info().rss / 2**20
     alone = cpu_percent(engine, ALONE_S)
     with subprocess.Popen(["sh", "-c", LOOP, rig.address.removeprefix("unix://")]) as loop:

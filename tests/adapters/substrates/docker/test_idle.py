@@ -6,7 +6,7 @@ import pytest
 
 from fleetwarden.adapters.substrates.docker.client import engine
 from fleetwarden.adapters.substrates.docker.observation import events
-from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver
+from fleetwarden.adapters.substrates.docker.observer import IMAGES_S, DockerFleetObserver
 from fleetwarden.adapters.substrates.docker.revisions.kept_images import CHECK_S, REPOSITORY
 from fleetwarden.domain.fleet import ServiceStatus
 from fleetwarden.testing import FakeClock
@@ -96,6 +96,21 @@ def test_rollback_tags_are_checked_hourly_and_after_a_removal(passes, rig):
     eventually(lambda: passes.endpoint.events.tag_epoch("") != epoch)
     passes.requests(CHECK_S)
     assert own in tags()
+
+
+def test_slow_image_lookups_are_spread_over_several_passes(passes, rig, proxy):
+    def slow(_method, path):
+        passes.clock.advance(IMAGES_S * path.startswith("/images"))
+
+    def tagged():
+        return [bool(passes.endpoint.state.kept_tags(each.spec.selector)) for each in passes.services]
+
+    eventually(lambda: rig.inspect(".State.Health.Status", "app") == ["healthy"])
+    proxy.fault = slow
+    seen = passes.observer.observe(passes.services, passes.clock.now())
+    assert ([each.status for each in seen.values()], tagged()) == ([ServiceStatus.UP] * 2, [True, False])
+    passes.app()
+    assert tagged() == [True, True]
 
 
 def test_an_image_is_read_again_after_it_has_changed(passes, rig):

@@ -50,6 +50,8 @@ from fleetwarden.ports.system import Clock
 
 __all__ = ["DockerFleetObserver"]
 
+IMAGES_S = 4.0  # of a pass's 10 s. The images of the remaining workloads are kept by later passes, or before an action
+
 
 class DockerFleetObserver:
     """A `FleetObserver` and `EvidenceSource` for services with a `docker:` block.
@@ -162,6 +164,7 @@ class DockerFleetObserver:
         endpoint.events.watch(names)
         endpoint.checks.declare(services)
         found = endpoint.replicas(names, probe_at=at)
+        images_left_s = IMAGES_S
         followers = followers_by_workload(endpoint.listed)
         suspects = {
             name
@@ -182,7 +185,8 @@ class DockerFleetObserver:
                 yield replace(self._unknown(service, endpoint.not_found(spec), at), missing=True)
                 continue
             self._keep_revision(endpoint, service, replicas)
-            record_defaults(endpoint, replicas, retry=len(services) == 1)
+            if images_left_s > 0:
+                images_left_s -= self._record_images(endpoint, service, replicas, alone=len(services) == 1)
             endpoint.pruned[spec.selector] = pruned(endpoint, spec.selector, replicas) if len(services) == 1 else set()
             declared = _declared(endpoint, service, replicas, alone=len(services) == 1)
             endpoint.resolving[spec.selector] = declared is not None and declared.pending
@@ -212,11 +216,19 @@ class DockerFleetObserver:
     def _keep_revision(self, endpoint: Endpoint, service: Service, replicas: Sequence[Replica]) -> None:
         selector, store = spec_of(service).selector, service.mode is not Mode.OBSERVE
         record_stable(endpoint.state, selector, replicas, self._clock.now())
-        record_source(endpoint, selector)
         serving = {each.name: each.container for each in replicas if each.container.serving and not each.leftover}
         endpoint.served.record(selector, serving, endpoint.state.revisions(selector), store=store)
+
+    def _record_images(
+        self, endpoint: Endpoint, service: Service, replicas: Sequence[Replica], *, alone: bool
+    ) -> float:
+        """Note their origins and defaults, and tag them for rollbacks. Return the seconds that this took."""
+        began = self._clock.monotonic()
+        record_source(endpoint, spec_of(service).selector)
         if self._keep_images and service.mode is Mode.LIVE:
             keep(endpoint, service)
+        record_defaults(endpoint, replicas, retry=alone)
+        return self._clock.monotonic() - began
 
     def _swarm(self, endpoint: Endpoint, services: Sequence[Service], at: Micros) -> Iterator[ObservedService]:
         found = read_services(endpoint.engine, {spec_of(service).swarm for service in services}, endpoint.state)
