@@ -94,7 +94,7 @@ def test_a_target_that_does_not_go_with_its_unit_is_named_and_its_samples_move_n
     )
     views = ScalingViews(on=True, declared=lambda *_: definition)
     fleet = a_fleet(a_service("web", scaling=block(target)))
-    told = views.warnings(fleet, reconciler_on=True)
+    told = views.warnings(list(fleet.services.values()), reconciler_on=True)
     assert bool(told) is wrong
     if wrong:
         assert "signal cpu" in told[0]
@@ -124,7 +124,7 @@ def test_a_sample_of_which_its_source_is_not_sure_shrinks_nothing() -> None:
 
 def test_sources_whose_attestation_fails_are_named_in_the_warnings_of_status() -> None:
     counts = {("a", "attestation"): 3, ("a", "unattested"): 1, ("b", "stale"): 9, ("c", "unattested"): 1}
-    told = ScalingViews(rejections=lambda: counts).warnings(a_fleet(), reconciler_on=True)
+    told = ScalingViews(rejections=lambda: counts).warnings([], reconciler_on=True)
     assert told == [
         "4 pushed samples of source a had no valid attestation",
         "1 pushed sample of source c had no valid attestation",

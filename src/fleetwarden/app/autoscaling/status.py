@@ -15,7 +15,7 @@ from fleetwarden.controllers.autoscaler.report import ServiceEvaluation
 from fleetwarden.domain.autoscaling.parser import NATIVE
 from fleetwarden.domain.autoscaling.tracking.reasons import Reason
 from fleetwarden.domain.errors import Problem
-from fleetwarden.domain.fleet import Fleet, Mode, Service
+from fleetwarden.domain.fleet import Mode, Service
 from fleetwarden.domain.identifiers import JsonValue, rfc3339
 from fleetwarden.domain.lifecycles import IntentState
 from fleetwarden.domain.signals.attestation import Rejection
@@ -87,23 +87,22 @@ class ScalingViews:
             if scaling["code"] in _CHANGES_NOTHING and (pending := _pending_count(item)):
                 item["reason"], item["reason_code"] = pending, "waiting_for_approval"
 
-    def warnings(self, fleet: Fleet, *, reconciler_on: bool) -> list[str]:
+    def warnings(self, scaled: Sequence[Service], *, reconciler_on: bool) -> list[str]:
         """Return warnings about conditions that prevent autoscaling."""
         warnings = [f"signals.yml is rejected, {self._stays()}: {problem}" for problem in self._problems()]
-        warnings += self._units(fleet)
+        warnings += self._units(scaled)
         warnings += self._unattested()
-        native = any(service.scaling is not None for service in fleet.services.values())
-        if self.on and native and not reconciler_on:
+        if self.on and scaled and not reconciler_on:
             warnings.append(
                 "the autoscaler is on and the reconciler is off: accepted intents wait (FLEET_RECONCILER=1)"
             )
         return warnings
 
-    def _units(self, fleet: Fleet) -> list[str]:
+    def _units(self, scaled: Sequence[Service]) -> list[str]:
         """Warn about targets that do not fit their signal's unit."""
         return [
             f"{service.source}: scaling: signal {target.signal}: {problem}: its count is unchanged"
-            for service in fleet.services.values()
+            for service in scaled
             if service.scaling is not None
             for target in service.scaling.signals
             if (declared := self._declared(service.name, target.signal)) is not None

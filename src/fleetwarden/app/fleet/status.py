@@ -8,6 +8,7 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import cached_property
+from itertools import chain
 from pathlib import Path
 
 import msgspec
@@ -133,6 +134,18 @@ class _Index:
             name: f"{name} {service.group} {service.owner} {service.substrate} {service.version}".casefold()
             for name, service in self.services.items()
         }
+
+    @cached_property
+    def names(self) -> Sequence[str]:
+        return sorted(self.services)
+
+    @cached_property
+    def applications(self) -> Mapping[str, str]:
+        return {name: service.application for name, service in self.services.items()}
+
+    @cached_property
+    def scaled(self) -> Sequence[Service]:
+        return [service for service in self.services.values() if service.scaling is not None]
 
     @cached_property
     def groups(self) -> Sequence[str]:
@@ -369,18 +382,18 @@ class FleetViews:
         desired = {override.service: override.state for override in overrides}
         oldest, last = now - int(self.facts.evidence_age_s * SECOND), self._observations.last()
         by_state: dict[str, list[str]] = {name: [] for name in STATES}
-        for name, service in services.items():
+        for name in self._index(services).names:
             seen = last.get(name)
             if seen is None or seen.observed_at < oldest:
                 by_state["unknown"].append(name)
             elif not seen.existing and (
-                (desired.get(name) or service.desired) is DesiredState.STOPPED
+                (desired.get(name) or services[name].desired) is DesiredState.STOPPED
                 or seen.presence is Presence.STOPPED_BY_OTHER
             ):
                 by_state["stopped"].append(name)
             else:
                 by_state[seen.status].append(name)
-        names = [name for key, members in by_state.items() if state in ("", key) for name in sorted(members)]
+        names = [*chain(*(members for key, members in by_state.items() if state in ("", key)))]
         if words := search.casefold().split():
             texts = self._index(services).texts
             for word in words:
@@ -389,7 +402,8 @@ class FleetViews:
             names = [name for name in names if services[name].group == group]
         if not sort and limit:
             waiting = {each.request.target for each in self._store.read(_pending)}
-            names = _by_application(names, services, {*by_state["down"], *by_state["degraded"], *waiting})
+            urgent = {*by_state["down"], *by_state["degraded"], *waiting}
+            names = _by_application(names, self._index(services).applications, urgent)
         elif column == "name":
             names.sort()
         elif column == "group":  # services without one come last
@@ -495,7 +509,7 @@ class FleetViews:
         ]
         warnings += [str(warning) for warning in configuration.fleet.warnings]
         fleet = configuration.last_good_fleet
-        known = {*fleet.services, *fleet.rejected}
+        known = {*fleet.services, *fleet.rejected} if fleet.rejected else fleet.services
         warnings += [
             f"{name} is not in the registry: {count} of its processes still run, unmanaged"
             for name, count in sorted(self._unmanaged(known).items())
@@ -513,7 +527,7 @@ class FleetViews:
             )
         if configuration.policy.options.allow_self_approval:
             warnings.append("the policy allows people to approve their own requests")
-        warnings += self._scaling.warnings(fleet, reconciler_on=self.facts.reconciler_on)
+        warnings += self._scaling.warnings(self._index(fleet.services).scaled, reconciler_on=self.facts.reconciler_on)
         warnings += self._neighbours()
         warnings += [] if self._shards is None else self._shards.warnings()
         if not self._stale():  # every pass would repeat it
@@ -567,11 +581,11 @@ def _add_names(item: core.Service, service: Service, names: Names) -> None:
         item["version_names"] = own
 
 
-def _by_application(names: list[str], services: Mapping[str, Service], first: Collection[str]) -> list[str]:
+def _by_application(names: list[str], applications: Mapping[str, str], first: Collection[str]) -> list[str]:
     """Keep each application together, in the place of its most urgent service. Those in `first` lead the others."""
     members: dict[str, list[str]] = {}
-    for name in sorted(names, key=lambda name: name not in first):
-        members.setdefault(services[name].application, []).append(name)
+    for name in sorted(names, key=first.__contains__, reverse=True):
+        members.setdefault(applications[name], []).append(name)
     return [name for each in members.values() for name in each]
 
 
