@@ -16,6 +16,7 @@ from tests.guarantees.story import (
     generate_outages,
     generate_rare_passes,
     generate_releases,
+    generate_sequels,
     shrink,
 )
 
@@ -61,6 +62,7 @@ if __name__ == "__main__":
         ("--fixes", generate_fixes, "failing fixes of a release with a snapshot"),
         ("--decisions", generate_decisions, "a bad release, a fix that may need a person, and what they decide"),
         ("--outages", generate_outages, "a release whose database has outages"),
+        ("--sequels", generate_sequels, "a second event right after a failure"),
         ("--rare-passes", generate_rare_passes, "the general histories under the reconciler's built-in interval"),
     ):
         parser.add_argument(flag, dest="generator", action="store_const", const=generator, help=f"play {subject}")

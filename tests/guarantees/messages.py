@@ -13,6 +13,8 @@ _FLAWS = {
     "an action that is stated twice": r"replica (\S+) is done: restarted \1 \(",
     "an exit as the reason of a reason": r"did not come up: (it crashed|exited)",
     "a singular verb for several replicas": r"#\d+, #\d+ is ",
+    "the logs of another revision": r"failed, .* The rollback to \S+ is in progress. Read its logs",
+    "an approval that is its own reason": r"waits for approval.* it requires approval",
     "two lists of ids": r"[A-Z]-\d+\) \((watch )?[A-Z]-\d",
 }
 

@@ -51,6 +51,9 @@ RULES = {
     "false_success": 4,
     "false_failure": 4,
     "bad_step": 4,
+    "stale_cause": 4,
+    "stale_request": 4,
+    "repeated_message": 4,
 }  # with the guarantee that each checks
 
 
@@ -303,6 +306,9 @@ class Oracle:
         self._check_abandoned(actions)
         self._check_snapshots(actions, incidents)
         self._check_messages()
+        self._check_causes()
+        self._check_requests()
+        self._check_repetition()
         self._check_watches(actions)
         for shape in self._services:
             self._check_moved_data(shape)
@@ -590,6 +596,41 @@ class Oracle:
                 self._require(
                     true or self._was_warned_of_guess(self.story.shape(name)), "false_resolve", name, message["summary"]
                 )
+
+    def _check_causes(self):
+        """A failure after a recovery is not described by the one before it."""
+        for event, (first, last) in self._periods.items():
+            for name in (each.name for each in self._services if (event.kind, event.service) == ("stop", each.needs)):
+                self._check_cause_of_dependant(name, first, last)
+
+    def _check_cause_of_dependant(self, name, first, last):
+        """Its dependency was stopped in this period."""
+        for listed in self.world.get(f"/incidents?target={name}")["items"]:
+            incident = self.world.get(f"/incidents/{listed['id']}")
+            titles = [(_time(each["at"]), each["text"]) for each in incident["timeline"]]
+            titles = [(at, text) for at, text in titles if re.match(rf"{name} .* of \d+ ready", text)]
+            recovered = any(" failed and " in text for text in [text for at, text in titles if at < first][-1:])
+            blamed = any(first < at < last and "fails too" in text for at, text in titles)
+            blamed = blamed and not self._kinds(name, first, last)
+            self._require(not (recovered and blamed), "stale_cause", name, "blames a release for its dependency's stop")
+            released = (self._kinds(name, last) | self._kinds_needed(name, last + 1)) - {"plane_outage"} == {"release"}
+            failed = released and any(at > last and re.search(r"\d\S* failed", text) for at, text in titles[-1:])
+            quoted = "could not translate host" in str(incident["output"]) and "crashed" in incident["cause"]
+            self._require(not (failed and quoted), "stale_cause", name, "quotes the output of an earlier failure")
+
+    def _check_requests(self):
+        for at, message in self.world.messages:
+            for approval in re.findall(r"waits for approval (A-\d+)", message["text"]) * (message["kind"] == "watch"):
+                votes = self.world.get(f"/approvals/{approval}")["votes"]
+                late = any(_time(each["at"]) < at - 1 for each in votes)
+                self._require(not late, "stale_request", message["service"], f"requests {approval} after its answer")
+
+    def _check_repetition(self):
+        waits = [(at, each) for at, each in self.world.messages if "the rollout waits" in each["summary"]]
+        for (first, one), (last, other) in pairwise(waits):
+            unchanged = len(self._runs_between(one["service"], first - PAGE_S, last)) == 1
+            repeated = unchanged and one["summary"] == other["summary"]
+            self._require(not repeated, "repeated_message", one["service"], one["summary"])
 
     def _is_worth_a_page(self, shape, at):
         kinds = {kind for name in self.story.application(shape.name) for kind in self._kinds(name, 0, at)}

@@ -380,6 +380,20 @@ def generate_interruptions(seed):
     return story
 
 
+def generate_sequels(seed):
+    """A bad release, and a second event while its incident or its messages are still open."""
+    delay_s = Random(f"sequels {seed}").choice((0, 3, 6))
+    web = Shape("web", needs="db", exits_alone=True, released_by="hand")
+    first, second = (
+        (Event(3, "release", "web", 0, "crash"), Event(35, "stop", "db", 100)),
+        (Event(3, "stop", "db", 100), Event(145, "release", "web", 0, "crash")),
+        (Event(3, "release", "web", 0, "late"), Event(65, "vote", "web", 0, "grant")),
+        (Event(3, "release", "web", 0, "mute"), Event(1000, "rollout", "web", 0, "pause")),
+    )[seed % 4]
+    shapes, events = (Shape("db", volume=True), web), (first, replace(second, at=second.at + delay_s))
+    return Story(COMPOSE, shapes, events, needs_approval=("rollback",))
+
+
 def generate_outages(seed):
     """A release of a service that exits without its database, which has outages before the verdict."""
     random = Random(f"outages {seed}")

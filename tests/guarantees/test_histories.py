@@ -18,6 +18,7 @@ from tests.guarantees.story import (
     generate_outages,
     generate_rare_passes,
     generate_releases,
+    generate_sequels,
     shrink,
 )
 
@@ -146,6 +147,16 @@ def test_the_guarantees_hold_when_a_job_or_a_snapshot_is_interrupted(seeds):
 def test_the_guarantees_hold_when_a_person_decides_between_a_restore_and_a_fix(seeds):
     for seed in seeds:
         check(generate_decisions(seed), f"--decisions {seed}")
+
+
+@pytest.mark.parametrize(
+    "seeds",
+    [pytest.param(range(4), marks=pytest.mark.slow), pytest.param(range(4, 24), marks=pytest.mark.deep)],
+    ids=str,
+)
+def test_the_guarantees_hold_when_a_second_event_follows_a_failure(seeds):
+    for seed in seeds:
+        check(generate_sequels(seed), f"--sequels {seed}")
 
 
 def test_the_fixed_seeds_have_every_kind_of_event():
