@@ -102,3 +102,13 @@ def test_the_output_of_a_late_crash_outlasts_its_rollback(monkeypatch):
         world.begin(Event(0, "crash_all", "web", 0, 1))
         assert message(world, "Last output")["output"] == "FATAL: no workers"
         assert world.get(f"/incidents/{message(world, 'runs again')['incident']}")["output"]["lines"]
+
+
+def test_a_failure_after_an_accepted_release_does_not_name_it():
+    with released(application(job=True), "crash") as (world, _):
+        path = f"/incidents/{message(world, 'close this incident')['incident']}"
+        world.command("rollout", "accept", "web")
+        until(world, lambda: world.get(path)["state"] == "recovering")
+        world.begin(Event(0, "failing_starts", "web", 100, "crash"))
+        until(world, lambda: world.get(path)["state"] == "open")
+        assert ("2.0" in world.get(path)["title"], world.get(path)["kind"]) == (False, "down")

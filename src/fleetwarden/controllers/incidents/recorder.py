@@ -72,7 +72,8 @@ class FaultRecorder:
         """Return the number of faults that changed. Raises StoreUnavailable, or Fenced if the lease is lost."""
         files, seen = self._configuration.current(), self._seen()
         known, escalated = self._store.read(lambda tx: (tx.faults.all(), tx.blocked.all()))
-        self._captured = {name: failure for name, failure in self._captured.items() if name in known}
+        failing = {name for name, fault in known.items() if fault.healthy_since is None}
+        self._captured = {name: failure for name, failure in self._captured.items() if name in failing}
         statuses = None if self._statuses is None else self._statuses()
         lasting = self._follow_shortages(files, seen, statuses or {})
         names = {*known, *escalated, *lasting, *_suspects(statuses or {}, seen, files.fleet.services)}

@@ -92,6 +92,7 @@ def situations(
             remedy=target,
             rollback=_rollback(history) if judged else None,
             superseded=release is not None and history.latest is not None and _supersedes(history.latest, release),
+            accepted=history.current is not None and history.current.split_accepted,
             shared=_shared_approval(tx, release, files.fleet.services),
             application=next((each.application for each in (history.rolling, history.watched) if each), ""),
             split=split_of(tx, history, files.fleet.services) if judged else "",

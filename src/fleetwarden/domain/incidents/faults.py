@@ -91,6 +91,7 @@ class Situation(Record):
     - `running`: the request that is being executed. `changing`: the observation may show that, and no failure.
     - `release`: its last release that failed. `remedy`: the rollback for that one.
     - `rollback`: its latest release, if that is a rollback. `superseded`: it is a newer one than `release`.
+    - `accepted`: a person has accepted the state that `release` has left.
     - `outage`: names a dependency that is down.
     - `shared`: the pending approval of another member's rollback, which covers this one's.
     - `application`: the id of the release of several services that it is being updated or judged in.
@@ -121,6 +122,7 @@ class Situation(Record):
     remedy: Target | NoRollback | None = None
     rollback: Release | None = None
     superseded: bool = False
+    accepted: bool = False
     shared: ActionApproval | None = None
     application: str = ""
     split: str = ""
@@ -200,6 +202,7 @@ def _with_shortage(fault: Fault | None, situation: Situation, delays: Delays) ->
         fault = known if was_failing else _unobserved(known, situation, delays)
     elif fault is None or fault.healthy_since is not None or not has_failed(observed):
         release = situation.release if _is_unresolved(situation, observed) else None
+        known = _after_recovery(known, situation)
         fault = _failing(_measured(known, situation, observed), situation, observed, release, delays)
     return replace(
         fault,
@@ -247,12 +250,16 @@ def _assess_observed(
             return None
         since = now if situation.escalation is None else min(now, situation.escalation.at)
         known = _new(situation, since, opens_at=since + delays.other)
-    fault = _measured(known, situation, observed)
+    fault = _measured(_after_recovery(known, situation) if has_failed(observed) else known, situation, observed)
     release, unresolved = situation.release, _is_unresolved(situation, observed)
-    if release is not None and not unresolved and _failed_at(release) < fault.since - SHOWN_MIN:
-        release = None  # it failed before this fault began
+    if (
+        release is not None
+        and not unresolved
+        and _failed_at(release) < max(fault.since - SHOWN_MIN, fault.unrelated_until)
+    ):
+        release = None  # it failed before this failure began
     if release is not None:
-        fault = replace(fault, failed_version=release.revision.version, release=release.action_seq)
+        fault = _caused_by(fault, release)
     application = situation.application or (release and release.application)
     fault = replace(fault, application=application or fault.application)
     lasts = unresolved or _is_undeployed(fault, situation, observed) or _is_on_migrated_data(situation)
@@ -266,6 +273,24 @@ def _assess_observed(
             fault = replace(fault, cause=_slow_start(observed) or _release_failure(fault, situation) or fault.cause)
             return replace(fault, **_plan(fault, situation, observed, None))
     return _failing(fault, situation, observed, release if unresolved else None, delays)
+
+
+def _after_recovery(fault: Fault, situation: Situation) -> Fault:
+    """A recovering service fails again. That has its own output, and its release only if nothing else explains it."""
+    if fault.healthy_since is None:
+        return fault
+    if fault.failed_version is not None and (situation.outage or situation.accepted or situation.superseded):
+        fault = replace(fault, failed_version=None, release=None, application="", escalation="", cause="")
+        fault = replace(fault, unrelated_until=fault.healthy_since)
+    return replace(fault, output=None)
+
+
+def _caused_by(fault: Fault, release: Release) -> Fault:
+    """Attribute the fault to a failed release, which the earlier output of another version does not explain."""
+    version = release.revision.version
+    new = (fault.failed_version, fault.release) != (version, release.action_seq) and not release.halted
+    stale = new and fault.output is not None and fault.output.version not in ("", version)
+    return replace(fault, failed_version=version, release=release.action_seq, output=None if stale else fault.output)
 
 
 def _is_unresolved(situation: Situation, observed: ObservedService) -> bool:

@@ -113,9 +113,11 @@ def _with_cause(incident: Incident, group: Group) -> Incident:
     single = len(roots) == 1 and (incident.affected == len(group.faults) or incident.subject == root.service)
     if single and not stormy:
         worst = incident.seq and incident.subject == root.service and root.kind is IncidentKind.DEGRADED
-        kind, output = incident.kind if worst else root.kind, root.output or incident.output
+        kind = incident.kind if worst and incident.kind is not IncidentKind.FAILED_RELEASE else root.kind
         kind = kind if root.failed_version is None else IncidentKind.FAILED_RELEASE
-        return replace(incident, subject=root.service, kind=kind, cause=root.cause, output=output, release=root.release)
+        return replace(
+            incident, subject=root.service, kind=kind, cause=root.cause, output=root.output, release=root.release
+        )
     if group.storms and incident.paged_at is None:  # an earlier failure may have joined it first
         onset = min(breaker.since for breaker in group.storms.values()) - ONSET
         roots = [fault for fault in roots if fault.since >= onset] or roots

@@ -116,6 +116,7 @@ class Fault(Record):
     escalated_at: Micros | None = None
     healthy_since: Micros | None = None
     observed_at: Micros = 0
+    unrelated_until: Micros = 0  # a release that had failed by then is not the cause of its current failure
     relapsed: bool = False
     withdrawn: bool = False
     declined: bool = False
