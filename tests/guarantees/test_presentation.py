@@ -112,3 +112,12 @@ def test_a_failure_after_an_accepted_release_does_not_name_it():
         world.begin(Event(0, "failing_starts", "web", 100, "crash"))
         until(world, lambda: world.get(path)["state"] == "open")
         assert ("2.0" in world.get(path)["title"], world.get(path)["kind"]) == (False, "down")
+
+
+def test_a_request_for_approval_has_one_reason():
+    with released(single(COMPOSE, replace(WEB, released_by="follow"), needs_approval=("deploy",)), "good") as (
+        world,
+        _,
+    ):
+        expected = "web: the deploy of 2.0 waits for approval: a new image is available (1.0 → 2.0) (A-1)"
+        assert message(world, "waits for approval")["summary"] == expected

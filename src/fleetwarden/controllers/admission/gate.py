@@ -42,7 +42,7 @@ from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import SECOND, Micros, canonical_json, digest
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
 from fleetwarden.domain.notifications.kinds import NoticeKind, pending_approval
-from fleetwarden.domain.notifications.wording import headline
+from fleetwarden.domain.notifications.wording import approval_request, headline
 from fleetwarden.domain.policy import engine as policies
 from fleetwarden.domain.policy.approvers import Approvers, describe_needed, needed_for
 from fleetwarden.domain.policy.budgets import ACCOUNT, CHARGED
@@ -380,15 +380,14 @@ def request_approval(
         )
     )
     tx.decisions.link(decision.seq, approval_seq=approval.seq)
-    purpose = "" if decision.request.reason in reason else decision.request.reason
-    why = prose(purpose, reason.removesuffix(": approve or reject it"), describe_needed(approval.needed))
+    summary, cause = approval_request(approval)
     tx.journal.write(
         topic="notice",
         actor=decision.request.asked_by,
         subject=decision.request.target,
         severity="warning",
-        summary=f"{headline(decision.request)} waits for approval: {why} ({approval.id})",
-        detail={**pending_approval(approval.id), "decision": decision.id},
+        summary=f"{prose(summary, describe_needed(approval.needed))} ({approval.id})",
+        detail={**pending_approval(approval.id), "decision": decision.id, "cause": cause},
     )
     return approval
 

@@ -14,7 +14,7 @@ from threading import Lock
 import structlog
 
 from fleetwarden.controllers.notifications.formatting import message_of
-from fleetwarden.controllers.notifications.needless import why_needless
+from fleetwarden.controllers.notifications.needless import why_needless, without_answered
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.errors import Conflict, FleetError
 from fleetwarden.domain.identifiers import SECOND, Micros
@@ -108,8 +108,9 @@ class NotificationSender:
         now = tx.now()
         waiting = list(tx.deliveries.open(name, limit=LOOKED_AT))
         while (due := self._backoffs[name].choose(waiting, now)) is not None:
-            claimed = tx.deliveries.claim(due.seq, until=now + CLAIM)
-            if not (reason := why_needless(tx, name, claimed.fields)):
+            claimed = without_answered(tx, tx.deliveries.claim(due.seq, until=now + CLAIM))
+            answered = "" if claimed.lines else f"{due.lines[0].awaits} is no longer pending"
+            if not (reason := answered or why_needless(tx, name, claimed.fields)):
                 return claimed
             tx.deliveries.finish(claimed, state=DeliveryState.WITHDRAWN, not_before=claimed.not_before, error=reason)
             waiting.remove(due)

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+from msgspec.structs import replace
+
 from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.identifiers import parse_id
 from fleetwarden.domain.incidents.faults import is_repair
 from fleetwarden.domain.lifecycles import ApprovalState
-from fleetwarden.domain.notifications.grouping import Fields
+from fleetwarden.domain.notifications.grouping import Delivery, Fields
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.ports.stores import Tx
 
-__all__ = ["why_needless"]
+__all__ = ["why_needless", "without_answered"]
 
 
 def why_needless(tx: Tx, target: str, fields: Fields) -> str:
@@ -29,3 +31,19 @@ def why_needless(tx: Tx, target: str, fields: Fields) -> str:
     if seq and target in tx.deliveries.unresolved((incident := tx.incidents.get(seq)).key):
         return f"{incident.id} has notified this target"
     return ""
+
+
+def without_answered(tx: Tx, delivery: Delivery) -> Delivery:
+    """Drop the lines that report an approval as pending which no longer is. None may be left."""
+    answered = [line for line in delivery.lines if line.awaits and _is_answered(tx, line.awaits)]
+    lines, count = tuple(line for line in delivery.lines if line not in answered), sum(line.count for line in answered)
+    if not lines and count < delivery.count:  # it also counts notices that it has no room for
+        return delivery
+    return replace(delivery, lines=lines, count=delivery.count - count)
+
+
+def _is_answered(tx: Tx, approval: str) -> bool:
+    try:
+        return tx.approvals.get(parse_id("A", approval)).status is not ApprovalState.PENDING
+    except NotFound:
+        return False

@@ -19,7 +19,7 @@ from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.identifiers import JsonValue, Micros
 from fleetwarden.domain.incidents.model import Incident
 from fleetwarden.domain.notifications.grouping import CRITICAL, WINDOW, Fields, RoutedNotice, fold
-from fleetwarden.domain.notifications.kinds import ABOUT_HEALTH, UNCOVERED, NoticeKind, kind_of
+from fleetwarden.domain.notifications.kinds import ABOUT_HEALTH, AWAITS, UNCOVERED, NoticeKind, kind_of
 from fleetwarden.domain.notifications.parser import SEVERITIES
 from fleetwarden.domain.rollouts.names import Names, is_image, named, names_among
 from fleetwarden.ports.notices import NotifySource
@@ -148,6 +148,7 @@ def _routed_notice(entry: JournalEntry, covered: Collection[str], names: Names) 
         kind=_text(detail, "incident") or entry.actor,
         summary=named(entry.summary, names),
         key=key,
+        awaits=_text(detail, AWAITS),
         fields=Fields(
             kind=kind.value,
             resolved=resolved,
@@ -155,7 +156,7 @@ def _routed_notice(entry: JournalEntry, covered: Collection[str], names: Names) 
             incident=_text(incident, "id"),
             approval=_text(detail, "approval"),
             command=command if incident or command.startswith("fleetwarden ") else "",
-            cause=_text(incident, "cause"),
+            cause=named(_text(detail, "cause"), names) if kind is NoticeKind.APPROVAL else _text(incident, "cause"),
             output=_text(incident, "output"),
             blocked_by=named(_text(incident, "blocked_by"), names),
         ),

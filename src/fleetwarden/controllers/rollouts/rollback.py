@@ -310,7 +310,8 @@ class WatchFollowUp:
         if put.answer in (WriteStatus.ACCEPTED, WriteStatus.PROPOSED, WriteStatus.SAME):
             waits = f", waits for approval {put.approval.id}" if put.approval is not None else ""
             row = "" if put.row is None else f" as {put.row.id}"
-            return self._result_with_notice(watch, "warning", f"{description} is requested{row}{waits}")
+            result = self._result_with_notice(watch, "warning", f"{description} is requested{row}{waits}")
+            return replace(result, approval=put.approval and put.approval.seq)
         if put.answer in (WriteStatus.DENIED, WriteStatus.REPEATED, WriteStatus.UNIT, WriteStatus.SUSPENDED):
             return self._escalated(watch, f"{description}: {put.reason}")
         wait = AGAIN_S

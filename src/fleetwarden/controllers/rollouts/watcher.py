@@ -228,7 +228,7 @@ class DeployWatches:
                 if isinstance(step, FollowUpResult) and step.key:
                     releases.rollback_decided(tx, watch.service, step.rollback)
                 if isinstance(step, FollowUpResult) and step.notice:
-                    notify_watch(tx, watch, step.severity, step.notice)
+                    notify_watch(tx, watch, step.severity, step.notice, awaits=step.approval)
                 tx.work.complete(item.seq, item.token, {"status": watch.status.value, "note": step.note})
             else:
                 due = tx.now() + int(step.after_s * SECOND)

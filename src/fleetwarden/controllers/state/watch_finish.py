@@ -19,7 +19,7 @@ from fleetwarden.domain.identifiers import show_id
 from fleetwarden.domain.incidents.faults import RELAPSE
 from fleetwarden.domain.incidents.wording import action_phrase
 from fleetwarden.domain.lifecycles import Phase
-from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.notifications.kinds import AWAITS, NoticeKind
 from fleetwarden.domain.redaction import split_output
 from fleetwarden.domain.rollouts.releases import EXTERNAL, FailureCause, Origin, Release, Rollback
 from fleetwarden.domain.rollouts.versions import ROLLOUTS
@@ -143,7 +143,7 @@ def _occasion(watch: DeployWatch) -> str:
     return f"its {action_phrase(watch.kind, {})}"
 
 
-def notify_watch(tx: Tx, watch: DeployWatch, severity: str, summary: str) -> None:
+def notify_watch(tx: Tx, watch: DeployWatch, severity: str, summary: str, *, awaits: int | None = None) -> None:
     """Write a notice that cites the watch. A critical one escalates the service, whose incident sends the page."""
     action = {} if watch.action_seq is None else {"action": show_id("X", watch.action_seq)}
     if severity == "critical":
@@ -157,6 +157,7 @@ def notify_watch(tx: Tx, watch: DeployWatch, severity: str, summary: str) -> Non
         detail={
             "watch": watch.id,
             **action,
+            **({} if awaits is None else {AWAITS: show_id("A", awaits)}),
             "status": watch.status.value,
             "looks": watch.made,
             "usable": watch.usable,

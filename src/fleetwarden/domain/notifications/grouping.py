@@ -55,12 +55,13 @@ class DeliveryState(StrEnum):
     WITHDRAWN = "withdrawn"
 
 
-class Line(Record):
-    """A summary with its first occurrence and count."""
+class Line(Record, omit_defaults=True):
+    """A summary with its first occurrence and count. It is true only while the approval that it `awaits` is pending."""
 
     at: Micros
     summary: str
     count: int = 1
+    awaits: str = ""
 
 
 class Fields(Record, omit_defaults=True):
@@ -88,6 +89,11 @@ class RoutedNotice(Record):
     summary: str
     key: str = ""
     fields: Fields = Fields()
+    awaits: str = ""
+
+    @property
+    def line(self) -> Line:
+        return Line(at=self.at, summary=self.summary, awaits=self.awaits)
 
 
 class Delivery(Record):
@@ -231,7 +237,7 @@ def _message(target: str, notice: RoutedNotice, due: Micros, now: Micros) -> Del
         kind=notice.kind,
         subject=notice.subject,
         severity=notice.severity,
-        lines=(Line(at=notice.at, summary=notice.summary),),
+        lines=(notice.line,),
         count=1,
         first_entry=notice.entry,
         last_entry=notice.entry,
@@ -249,7 +255,7 @@ def _joined(message: Delivery, notice: RoutedNotice) -> Delivery:
             break
     else:
         place = len(lines) if worst == message.severity else 0  # the title is the first line
-        lines.insert(place, Line(at=notice.at, summary=notice.summary))
+        lines.insert(place, notice.line)
     return msgspec.structs.replace(
         message,
         lines=tuple(lines[:LINES_MAX]),

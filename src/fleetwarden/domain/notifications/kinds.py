@@ -11,9 +11,10 @@ from typing import Final
 
 from fleetwarden.domain.identifiers import JsonValue
 
-__all__ = ["ABOUT_HEALTH", "UNCOVERED", "NoticeKind", "kind_of", "pending_approval"]
+__all__ = ["ABOUT_HEALTH", "AWAITS", "UNCOVERED", "NoticeKind", "kind_of", "pending_approval"]
 
 
+AWAITS = "awaits"  # in a notice's detail: the approval that it reports as pending
 UNCOVERED = "uncovered"  # in a notice's detail: no incident pages for it, since its service is gone or looks healthy
 
 
@@ -79,7 +80,7 @@ _BY_NAME: Final = {kind.value: kind for kind in NoticeKind}
 def pending_approval(approval: str) -> dict[str, JsonValue]:
     """The detail of a notice that asks for this approval."""
     command, link = f"fleetwarden approvals grant {approval}", f"/approvals?id={approval}"
-    return {**NoticeKind.APPROVAL.detail(), "approval": approval, "link": link, "command": command}
+    return {**NoticeKind.APPROVAL.detail(), "approval": approval, AWAITS: approval, "link": link, "command": command}
 
 
 def kind_of(actor: str, detail: Mapping[str, JsonValue]) -> NoticeKind:
