@@ -149,6 +149,7 @@ class Rollout(Record):
     waiting: str = ""  # for what
     until: Micros | None = None  # the end of a timed pause
     needs_person: bool = False  # the wait has no end of its own
+    notified: tuple[int, str] | None = None  # `steps` and `waiting` when such a wait was last notified
     protected: bool = False  # its new copy is within its start allowance
     blind: bool = False  # no health check reaches its new copy
     log: tuple[str, ...] = ()  # routine steps, which only its outcome lists

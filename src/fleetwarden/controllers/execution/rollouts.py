@@ -265,8 +265,10 @@ class RolloutController:
             end_rollout(tx, record, rollout, turn.service, self._watch_window_s, turn.view.caveat)
             tx.after_commit(self._wakes.reconciler(turn.service.name))
             return None
-        if rollout.needs_person and not (record.rollout and record.rollout.needs_person):
+        stalls = rollout.needs_person and not (record.rollout and record.rollout.needs_person)
+        if stalls and rollout.notified != (wait := (rollout.steps, rollout.waiting)):  # a pause only interrupts a wait
             _notify_stalled(tx, record, rollout)
+            rollout = replace(rollout, notified=wait)
         return tx.outbox.roll(replace(record, rollout=rollout))
 
     def _call(self, record: OutboxRecord, service: Service) -> ActuationCall:

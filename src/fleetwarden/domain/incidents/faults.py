@@ -62,6 +62,7 @@ REPEATED_FAILURE = "repeated_failure"
 REGISTRY = "registry"  # stands for the observer of services whose entries are invalid
 TEXT_MAX = 500
 _STARTING = "It is starting again"
+_RETURNING = "Its earlier revision is starting again"
 _APPROVALS = (Cause.APPROVAL, Cause.WINDOW, Cause.LIMIT)
 _FREEZES = (Cause.FREEZE, Cause.FREEZE_FILE, Cause.RESTORED)
 _PROPOSALS = (Remedy.PROPOSE, Remedy.BREAK_GLASS, Remedy.ROLL_BACK)
@@ -597,7 +598,8 @@ def _plan(fault: Fault, situation: Situation, observed: ObservedService, release
         steps = [remedies.inspect(name, f"The plane only {how} it: repair it by hand")]
     elif not (progress or steps) and observed.status is not ServiceStatus.UP:
         progress = "An automatic repair may follow" if failed else _STARTING if _runs(observed) else ""
-    progress, steps = (progress == _STARTING and _after_revert(fault, situation)) or (progress, steps)
+    if progress == _STARTING or set(steps) <= {remedies.inspect(name)}:
+        progress, steps = _on_return(fault, situation, progress) or (progress, steps)
     return {
         "steps": tuple(dict.fromkeys(steps or [remedies.inspect(name)])),
         "requested": next((each.id for each in _approvals(situation)[:1] if each.request.is_manual), ""),
@@ -607,13 +609,15 @@ def _plan(fault: Fault, situation: Situation, observed: ObservedService, release
     }
 
 
-def _after_revert(fault: Fault, situation: Situation) -> tuple[str, list[NextStep]] | None:
-    """A deploy that has undone itself has removed the failed replicas, so only its outcome has their output."""
-    release = situation.release if _release_failure(fault, situation) else None
-    if not (release and release.undone and release.action_seq):
-        return None
-    step = remedies.read_outcome(fault.service, show_id("X", release.action_seq))
-    return "Its earlier revision is starting again", [step]
+def _on_return(fault: Fault, situation: Situation, progress: str) -> tuple[str, list[NextStep]] | None:
+    """A return to the earlier revision removes the failed replicas, so the service's logs do not show their failure."""
+    name, running = fault.service, situation.running
+    if running is not None and running.kind == Kind.ROLLBACK:
+        return progress, [remedies.follow_rollback(name)]
+    release = situation.release if progress == _STARTING and _release_failure(fault, situation) else None
+    if release and release.undone and release.action_seq:
+        return _RETURNING, [remedies.read_outcome(name, show_id("X", release.action_seq))]
+    return (_RETURNING, [remedies.follow_rollback(name)]) if release and _is_restoring(situation) else None
 
 
 def _obstacle(block: Block) -> str:
@@ -678,7 +682,7 @@ def _of_rollout(situation: Situation, observed: ObservedService) -> tuple[str, l
     if situation.split and not has_failed(observed):
         return "The services of its application run different versions", remedies.reunite(name)
     if rollback is not None and _is_restoring(situation) and observed.template:  # its platform is at work
-        return f"It is being rolled back to {abbreviated(rollback.revision.version)}", [remedies.inspect(name)]
+        return f"It is being rolled back to {abbreviated(rollback.revision.version)}", [remedies.follow_rollback(name)]
     return None
 
 

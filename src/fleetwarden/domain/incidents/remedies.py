@@ -20,6 +20,7 @@ __all__ = [
     "confirm",
     "correct_entry",
     "fix_forward",
+    "follow_rollback",
     "for_block",
     "inspect",
     "promote",
@@ -173,6 +174,10 @@ def correct_entry(service: str) -> NextStep:
 
 def read_outcome(service: str, action: str) -> NextStep:
     return replace(inspect(service, "Read why it failed"), command=f"fleetwarden executions show {action}")
+
+
+def follow_rollback(service: str) -> NextStep:
+    return replace(inspect(service, "Follow the rollback"), command=f"fleetwarden rollout status {service}")
 
 
 def inspect(service: str, label: str = "Read its logs") -> NextStep:
