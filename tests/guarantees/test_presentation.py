@@ -1,5 +1,6 @@
 """The console, the CLI and the messages in the middle of a release, on the simulated engine."""
 
+import json
 import os
 import re
 from contextlib import contextmanager
@@ -8,6 +9,7 @@ from dataclasses import replace
 import pytest
 from msgspec import Raw
 
+from fleetwarden.adapters.notifications.channel import AppriseService
 from tests.guarantees.simulated.compose import Compose
 from tests.guarantees.simulated.world import SimulatedWorld
 from tests.guarantees.story import COMPOSE, Event, single
@@ -101,6 +103,7 @@ def test_the_output_of_a_late_crash_outlasts_its_rollback(monkeypatch):
         world.wait(40)
         world.begin(Event(0, "crash_all", "web", 0, 1))
         assert message(world, "Last output")["output"] == "FATAL: no workers"
+        assert message(world, "Last output")["command"] == "fleetwarden rollout status web"
         assert world.get(f"/incidents/{message(world, 'runs again')['incident']}")["output"]["lines"]
 
 
@@ -121,3 +124,25 @@ def test_a_request_for_approval_has_one_reason():
     ):
         expected = "web: the deploy of 2.0 waits for approval: a new image is available (1.0 → 2.0) (A-1)"
         assert message(world, "waits for approval")["summary"] == expected
+
+
+def test_a_verdict_that_repeats_an_incident_reaches_only_programs_and_subscribers(monkeypatch):
+    monkeypatch.setattr(AppriseService, "send", lambda *_: None)
+    routes = {
+        "chat": {},
+        "program": {},
+        "subscriber": {"kind": ["incident", "watch"]},
+        "low": {"severity": ["warning"]},
+    }
+    targets = {name: {"url": f"{'http' if name == 'program' else 'gotify'}://127.0.0.1:9/token"} for name in routes}
+    notify = {"version": 1, "targets": targets, "routes": [{"to": [name], **each} for name, each in routes.items()]}
+    with SimulatedWorld(single(COMPOSE, replace(WEB, released_by="hand"))) as world:
+        (world.start().folder / "notify.yml").write_text(json.dumps(notify))
+        world.wait(40)
+        world.begin(Event(0, "release", "web"), Build(2, "crash"))
+        message(world, "In quarantine: Q-1")
+        world.wait(40)
+        states = {
+            each["target"]: each["state"] for each in world.get("/messages")["items"] if each["route_kind"] == "watch"
+        }
+        assert states == dict.fromkeys(routes, "delivered") | {"chat": "withdrawn"}

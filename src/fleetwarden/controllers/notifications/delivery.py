@@ -12,9 +12,10 @@ from functools import partial
 from threading import Lock
 
 import structlog
+from msgspec.structs import replace
 
 from fleetwarden.controllers.notifications.formatting import message_of
-from fleetwarden.controllers.notifications.needless import why_needless, without_answered
+from fleetwarden.controllers.notifications.needless import repeated_by, why_needless, without_answered
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.errors import Conflict, FleetError
 from fleetwarden.domain.identifiers import SECOND, Micros
@@ -116,6 +117,12 @@ class NotificationSender:
             waiting.remove(due)
         return None
 
+    def _repeats(self, claimed: Delivery) -> str:
+        only_verdict = claimed.count == 1 and claimed.lines[0].quarantine and not claimed.key
+        if not only_verdict or self._source.current().subscribes(claimed.target, claimed.fields.kind):
+            return ""
+        return self._store.read(partial(repeated_by, claimed))
+
     def _send(self, claimed: Delivery) -> None:
         target = self._source.current().targets.get(claimed.target)
         if target is None:
@@ -125,7 +132,7 @@ class NotificationSender:
         error, rejected, withheld = "", False, None
         try:
             message = message_of(claimed, self._sender, self._link(claimed), with_output=target.output)
-            withheld = self._channel.send(target, message)
+            withheld = self._channel.send(target, replace(message, repeats=self._repeats(claimed)))
         except Exception as raised:  # noqa: BLE001 - may be third-party code
             detail = str(raised) if isinstance(raised, FleetError) else f"{type(raised).__name__}: {raised}"
             error = redact(" ".join(detail.split()))[:ERROR_CHARACTERS_MAX]

@@ -1,4 +1,4 @@
-"""A message about an approval waits to be grouped, and by then it may be answered or be part of an incident."""
+"""A message waits to be grouped. By then its approval may be answered, or an incident may have reported the same."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.identifiers import parse_id
 from fleetwarden.domain.incidents.faults import is_repair
 from fleetwarden.domain.lifecycles import ApprovalState
-from fleetwarden.domain.notifications.grouping import Delivery, Fields
+from fleetwarden.domain.notifications.grouping import WINDOW, Delivery, DeliveryState, Fields
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.ports.stores import Tx
 
-__all__ = ["why_needless", "without_answered"]
+__all__ = ["repeated_by", "why_needless", "without_answered"]
 
 
 def why_needless(tx: Tx, target: str, fields: Fields) -> str:
@@ -40,6 +40,13 @@ def without_answered(tx: Tx, delivery: Delivery) -> Delivery:
     if not lines and count < delivery.count:  # it also counts notices that it has no room for
         return delivery
     return replace(delivery, lines=lines, count=delivery.count - count)
+
+
+def repeated_by(delivery: Delivery, tx: Tx) -> str:
+    """The id of the delivered message of an incident that has reported the same failure and quarantine, or ""."""
+    recent = tx.deliveries.recent(delivery.target, delivery.at - WINDOW)
+    told = (each for each in recent if each.fields.incident and each.state is DeliveryState.DELIVERED)
+    return next((each.id for each in told if each.lines[0].quarantine == delivery.lines[0].quarantine), "")
 
 
 def _is_answered(tx: Tx, approval: str) -> bool:

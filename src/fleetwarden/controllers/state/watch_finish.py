@@ -19,7 +19,7 @@ from fleetwarden.domain.identifiers import show_id
 from fleetwarden.domain.incidents.faults import RELAPSE
 from fleetwarden.domain.incidents.wording import action_phrase
 from fleetwarden.domain.lifecycles import Phase
-from fleetwarden.domain.notifications.kinds import AWAITS, NoticeKind
+from fleetwarden.domain.notifications.kinds import AWAITS, QUARANTINED, NoticeKind
 from fleetwarden.domain.redaction import split_output
 from fleetwarden.domain.rollouts.releases import EXTERNAL, FailureCause, Origin, Release, Rollback
 from fleetwarden.domain.rollouts.versions import ROLLOUTS
@@ -95,7 +95,8 @@ def end_watch(tx: Tx, watch: DeployWatch, verdict: WatchVerdict) -> DeployWatch:
         crashed = not (follows or ended.changes_version) and ended.last is Sight.DOWN
         if crashed:  # its repair goes on, so this alone wakes nobody
             escalate_service(tx, ended.service, RELAPSE, verdict.reason)
-        notify_watch(tx, ended, "error" if crashed or (follows and not ended.changes_version) else "critical", summary)
+        severity = "error" if crashed or (follows and not ended.changes_version) else "critical"
+        notify_watch(tx, ended, severity, summary, quarantined=quarantined.id if quarantined else "")
         if ended.kind == Kind.RESTART and ended.action_seq is not None:
             escalate(tx, tx.outbox.get(ended.action_seq), Outcome(ok=False, detail="down again within its watch"))
     elif verdict.status is WatchStatus.UNOBSERVED and not (release and release.due and release.resumed):
@@ -143,7 +144,9 @@ def _occasion(watch: DeployWatch) -> str:
     return f"its {action_phrase(watch.kind, {})}"
 
 
-def notify_watch(tx: Tx, watch: DeployWatch, severity: str, summary: str, *, awaits: int | None = None) -> None:
+def notify_watch(
+    tx: Tx, watch: DeployWatch, severity: str, summary: str, *, awaits: int | None = None, quarantined: str = ""
+) -> None:
     """Write a notice that cites the watch. A critical one escalates the service, whose incident sends the page."""
     action = {} if watch.action_seq is None else {"action": show_id("X", watch.action_seq)}
     if severity == "critical":
@@ -157,6 +160,7 @@ def notify_watch(tx: Tx, watch: DeployWatch, severity: str, summary: str, *, awa
         detail={
             "watch": watch.id,
             **action,
+            **({QUARANTINED: quarantined} if quarantined else {}),
             **({} if awaits is None else {AWAITS: show_id("A", awaits)}),
             "status": watch.status.value,
             "looks": watch.made,

@@ -62,6 +62,7 @@ class Line(Record, omit_defaults=True):
     summary: str
     count: int = 1
     awaits: str = ""
+    quarantine: str = ""  # that it reports, with the failure that has caused it
 
 
 class Fields(Record, omit_defaults=True):
@@ -90,10 +91,11 @@ class RoutedNotice(Record):
     key: str = ""
     fields: Fields = Fields()
     awaits: str = ""
+    quarantine: str = ""
 
     @property
     def line(self) -> Line:
-        return Line(at=self.at, summary=self.summary, awaits=self.awaits)
+        return Line(at=self.at, summary=self.summary, awaits=self.awaits, quarantine=self.quarantine)
 
 
 class Delivery(Record):

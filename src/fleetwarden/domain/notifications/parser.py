@@ -70,6 +70,10 @@ class NotifyDocument(Record):
         matching = [route for route in self.routes if route.matches(groups, severity, kind)]
         return tuple(dict.fromkeys(name for route in matching for name in route.to))
 
+    def subscribes(self, target: str, kind: str) -> bool:
+        """Whether a route to this target names the kind."""
+        return any(target in route.to and kind in route.kind for route in self.routes)
+
 
 def is_http(url: str) -> bool:
     return url.lower().startswith(("http://", "https://"))
