@@ -598,8 +598,7 @@ def _plan(fault: Fault, situation: Situation, observed: ObservedService, release
         steps = [remedies.inspect(name, f"The plane only {how} it: repair it by hand")]
     elif not (progress or steps) and observed.status is not ServiceStatus.UP:
         progress = "An automatic repair may follow" if failed else _STARTING if _runs(observed) else ""
-    if progress == _STARTING or set(steps) <= {remedies.inspect(name)}:
-        progress, steps = _on_return(fault, situation, progress) or (progress, steps)
+    progress, steps = _on_return(fault, situation, progress, steps) or (progress, steps)
     return {
         "steps": tuple(dict.fromkeys(steps or [remedies.inspect(name)])),
         "requested": next((each.id for each in _approvals(situation)[:1] if each.request.is_manual), ""),
@@ -609,10 +608,12 @@ def _plan(fault: Fault, situation: Situation, observed: ObservedService, release
     }
 
 
-def _on_return(fault: Fault, situation: Situation, progress: str) -> tuple[str, list[NextStep]] | None:
+def _on_return(
+    fault: Fault, situation: Situation, progress: str, steps: list[NextStep]
+) -> tuple[str, list[NextStep]] | None:
     """A return to the earlier revision removes the failed replicas, so the service's logs do not show their failure."""
     name, running = fault.service, situation.running
-    if running is not None and running.kind == Kind.ROLLBACK:
+    if running is not None and running.kind == Kind.ROLLBACK and set(steps) <= {remedies.inspect(name)}:
         return progress, [remedies.follow_rollback(name)]
     release = situation.release if progress == _STARTING and _release_failure(fault, situation) else None
     if release and release.undone and release.action_seq:
