@@ -12,8 +12,10 @@ from fleetwarden.app.diagnostics.doctor import examine_files
 from fleetwarden.app.diagnostics.generated import examine_generated
 from fleetwarden.app.settings import load_settings
 from fleetwarden.domain.errors import Misconfigured
-from fleetwarden.domain.fleet import Fleet
+from fleetwarden.domain.fleet import Fleet, Service
 from fleetwarden.domain.identifiers import SECOND
+from fleetwarden.domain.specs.follow import FollowBlock
+from fleetwarden.ports.substrates import Advice, ApprovalAdvice
 
 EVERYTHING = {
     "FLEET_AUTO": "heal, Update",
@@ -146,3 +148,13 @@ def test_the_certificate_is_kept_until_it_lacks_a_host_or_is_about_to_expire(tmp
     ensure_certificate(file, ["nas"], now)
     ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(file)
     assert file.stat().st_mode & 0o777 == 0o600
+
+
+def test_a_service_that_always_needs_approval_is_not_listed_as_updated_unasked(tmp_path):
+    settings = load_settings(None, {"FLEET_AUTO": "update"}, working_dir=tmp_path)
+    fleet = Fleet(services={name: Service(name=name, follow=FollowBlock(track="digest")) for name in ("shop", "wiki")})
+    findings = examine_generated(settings, {}, fleet, [ApprovalAdvice("shop: it runs a job"), Advice("wiki: a hint")])
+    assert [each.told for each in findings[1:3]] == [
+        "Updates unasked: wiki",
+        "Updates after an approval, as the warnings explain: shop",
+    ]

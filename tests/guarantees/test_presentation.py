@@ -10,6 +10,8 @@ import pytest
 from msgspec import Raw
 
 from fleetwarden.adapters.notifications.channel import AppriseService
+from fleetwarden.adapters.substrates.docker.compose.compose_files import ComposeFiles, Declared
+from fleetwarden.cli.context import Call
 from tests.guarantees.simulated.compose import Compose
 from tests.guarantees.simulated.world import SimulatedWorld
 from tests.guarantees.story import COMPOSE, Event, single
@@ -146,3 +148,20 @@ def test_a_verdict_that_repeats_an_incident_reaches_only_programs_and_subscriber
             each["target"]: each["state"] for each in world.get("/messages")["items"] if each["route_kind"] == "watch"
         }
         assert states == dict.fromkeys(routes, "delivered") | {"chat": "withdrawn"}
+
+
+def test_doctor_names_an_incident_and_does_not_advise_keeping_its_release(monkeypatch):
+    with released(single(COMPOSE, replace(WEB, released_by="follow"), needs_approval=("rollback",)), "good") as (
+        world,
+        _,
+    ):
+        until(world, lambda: world.get("/watches")["items"])
+        monkeypatch.setattr(ComposeFiles, "declared", lambda *_, **__: Declared(image="web:0.9"))
+        monkeypatch.setattr(Call, "names_a_plane", False)
+        doctor = ("doctor", "--config", str(world.folder))
+        assert "once it is verified" in world.command(*doctor)[1]
+        world.command("rollout", "abort", "web")
+        message(world, "Approve the rollback")
+        shown = world.command(*doctor)[1]
+        texts = ("once it is verified", "incidents show INC-1", "web runs 2.0, which is in quarantine (Q-1)")
+        assert [each in shown for each in texts] == [False, True, True], shown

@@ -26,12 +26,14 @@ from fleetwarden.ports.updates import ImageChange
 
 __all__ = [
     "Advice",
+    "ApprovalAdvice",
     "ChangeWatcher",
     "Discoverer",
     "Discovery",
     "ImageChange",
     "ImageKeeper",
     "ImagePlanner",
+    "KeepAdvice",
     "ReplicaUsage",
     "ReplicaUsageSource",
     "SnapshotKeeper",
@@ -45,6 +47,23 @@ __all__ = [
 
 class Advice(str):
     """A finding of `diagnose` that is only a warning."""
+
+    __slots__ = ()
+
+    @property
+    def service(self) -> str:
+        """Advice about one service begins with its name and a colon."""
+        return self.partition(": ")[0]
+
+
+class KeepAdvice(Advice):
+    """How to keep the release that a service runs. It is not shown if that release has failed."""
+
+    __slots__ = ()
+
+
+class ApprovalAdvice(Advice):
+    """Why every update of a service requires approval, whatever the policy allows."""
 
     __slots__ = ()
 

@@ -14,18 +14,32 @@ from fleetwarden.app.auth.rotation import OLD
 from fleetwarden.controllers.cluster.shards import ShardMember
 from fleetwarden.controllers.observation.health import DependencyHealthMonitor
 from fleetwarden.controllers.runtime.scheduler import TickState
+from fleetwarden.controllers.state.names import incident_names, version_names
+from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.errors import FleetError
 from fleetwarden.domain.health import HealthStatus
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, rfc3339, show_id
 from fleetwarden.domain.lifecycles import OutboxState, WorkState
 from fleetwarden.domain.records import Record
+from fleetwarden.domain.rollouts.names import short
 from fleetwarden.ports.stores import Lease, Page, Store, StoreHealth, Tx
 from fleetwarden.ports.system import Clock
 
-__all__ = ["Diagnosis", "Finding", "Level", "examine_store", "plain", "store_unreachable"]
+__all__ = [
+    "FAILED_RELEASE",
+    "Diagnosis",
+    "Finding",
+    "Level",
+    "examine_store",
+    "failed_releases",
+    "plain",
+    "store_unreachable",
+]
 
 T = TypeVar("T")
 Level: TypeAlias = Literal["ok", "warning", "error"]
+FAILED_RELEASE = "release"  # the name of that check
+INCIDENTS_MAX = 5
 QUEUE_WAITS_S = 120  # due work normally starts within a second or two
 STEPS_LOOKED_AT = 500
 LEASE_GRACE_S = 30
@@ -41,6 +55,7 @@ class Finding(Record):
     level: Level
     told: str
     hint: str = ""
+    service: str = ""  # whose release has failed
 
 
 def plain(findings: Sequence[Finding]) -> dict[str, JsonValue]:
@@ -48,6 +63,7 @@ def plain(findings: Sequence[Finding]) -> dict[str, JsonValue]:
     return {
         "findings": [
             {"check": finding.check, "level": finding.level, "told": finding.told, "hint": finding.hint or None}
+            | ({"service": finding.service} if finding.service else {})
             for finding in findings
         ],
         "errors": sum(1 for finding in findings if finding.level == "error"),
@@ -85,7 +101,45 @@ def examine_store(store: Readable, clock: Clock) -> list[Finding]:
 
 def _in_store(tx: Tx, clock: Clock) -> list[Finding]:
     now = tx.now()
-    return [*_skew(now, clock.now()), *_freezes(tx), *_queue(tx, now), *_unknown(tx), *_tokens(tx, now)]
+    of_plane = [*_skew(now, clock.now()), *_freezes(tx), *_queue(tx, now), *_unknown(tx), *_tokens(tx, now)]
+    return [*_incidents(tx), *failed_releases(tx), *of_plane]
+
+
+def _incidents(tx: Tx) -> list[Finding]:
+    """Only warnings, since the plane itself works."""
+    incidents = [each for each in tx.incidents.open() if each.failing or each.storms]
+    names = incident_names(tx, shown := incidents[:INCIDENTS_MAX])
+    lines = [(short(each.title, names[each.seq]), f"fleetwarden incidents show {each.id}") for each in shown]
+    if more := len(incidents) - len(shown):
+        lines.append((f"and {more} more", "fleetwarden incidents"))
+    return [Finding(check="incident", level="warning", told=told, hint=hint) for told, hint in lines]
+
+
+def failed_releases(tx: Tx) -> list[Finding]:
+    """The services that run a release which has failed or is in quarantine."""
+    failed = {
+        name: f"{release.revision.version or 'a release'}, which has failed"
+        for name, history in tx.releases.open().items()
+        for release in history.releases
+        if release.runs and release.has_failed and not (release.accepted or release.is_rollback)
+    }
+    quarantines = tx.quarantines.standing()
+    histories = tx.releases.these(sorted({row.service for row in quarantines}))
+    for row in (row for row in quarantines if row.service in histories):
+        revision = Revision(version=row.version, definition=row.definition)
+        if any(each.runs and each.revision.matches(revision) for each in histories[row.service].releases):
+            failed[row.service] = f"{row.version or 'a release'}, which is in quarantine ({row.id})"
+    names = version_names(tx, failed)
+    return [
+        Finding(
+            check=FAILED_RELEASE,
+            level="warning",
+            told=short(f"{name} runs {release}", names.get(name, {})),
+            hint=f"fleetwarden rollout status {name}",
+            service=name,
+        )
+        for name, release in sorted(failed.items())
+    ]
 
 
 def _skew(theirs: Micros, ours: Micros) -> list[Finding]:

@@ -10,7 +10,7 @@ import contextlib
 import os
 import shutil
 import stat
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from pathlib import Path
 
 from fleetwarden.adapters.disk import RESERVE_BYTES, WARNING_BYTES
@@ -34,14 +34,14 @@ from fleetwarden.domain.errors import FleetError, Misconfigured
 from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.policy.lint import target_warnings, throttle_warnings
 from fleetwarden.domain.policy.overlaps import overlap_warnings
-from fleetwarden.ports.substrates import Advice
+from fleetwarden.ports.substrates import Advice, KeepAdvice
 from fleetwarden.presentation.labels import counted
 from fleetwarden.store.factory import open_store
 from fleetwarden.store.sqlite.engine import outdated_sqlite
 from fleetwarden.store.sqlite.lock import network_file_system
 from fleetwarden.store.sqlite.readonly import ReadOnlyStore
 
-__all__ = ["LocalExamination", "examine_files", "examine_here", "examine_substrates"]
+__all__ = ["LocalExamination", "diagnose_substrates", "examine_files", "examine_here"]
 
 _MIB = 1024 * 1024
 
@@ -71,8 +71,8 @@ def examine_files(config_dir: Path | None, environ: Mapping[str, str], *, select
     return LocalExamination(found, settings, None)
 
 
-def examine_here(config_dir: Path | None, environ: Mapping[str, str]) -> LocalExamination:
-    """Run all checks that do not need a running plane."""
+def examine_here(config_dir: Path | None, environ: Mapping[str, str], failed: Collection[str] = ()) -> LocalExamination:
+    """Run all checks that do not need a running plane. `failed` are the services whose release one reports as failed."""
     files = examine_files(config_dir, environ, select=True)
     if (settings := files.settings) is None:
         return files
@@ -83,11 +83,12 @@ def examine_here(config_dir: Path | None, environ: Mapping[str, str]) -> LocalEx
         running = None
         found.append(Finding(check="plane", level="error", told=error.message, hint=error.hint))
     found += [_plane(settings, running), *_store(settings, running)]
-    # A running plane reports the errors of its observers itself, from its own environment.
-    substrates = examine_substrates(settings, environ, fleet := _selected(settings).current().fleet)
+    fleet = _selected(settings).current().fleet
+    problems = diagnose_substrates(settings, environ, fleet, {*failed, *(each.service for each in found)})
     if settings.generated and "FLEET_AUTO" in environ:  # another shell does not have the plane's variables
-        found += examine_generated(settings, environ, fleet)
-    found += [each for each in substrates if running is None or each.level == "warning"]
+        found += examine_generated(settings, environ, fleet, problems)
+    # A running plane reports the errors of its observers itself, from its own environment.
+    found += [_of_substrate(each) for each in problems if running is None or isinstance(each, Advice)]
     found += sso.examine_issuers(system_clock(), settings) if running is None else []
     return LocalExamination(found, settings, running)
 
@@ -96,8 +97,10 @@ def _selected(settings: Settings) -> SelectedConfiguration:
     return SelectedConfiguration(configuration_of(settings, system_clock()), system_clock(), settings.client_variables)
 
 
-def examine_substrates(settings: Settings, environ: Mapping[str, str], fleet: Fleet) -> list[Finding]:
-    """Check the substrates that this host's services use."""
+def diagnose_substrates(
+    settings: Settings, environ: Mapping[str, str], fleet: Fleet, failed: Collection[str]
+) -> list[str]:
+    """Check the substrates that this host's services use. `failed` are the services that run a failed release."""
     services = fleet.services.values()
     local = [service for service in services if service.host in (None, "", settings.fleet_host)]
     problems: list[str] = []
@@ -105,13 +108,14 @@ def examine_substrates(settings: Settings, environ: Mapping[str, str], fleet: Fl
     for name, provider in providers(problems.append).items():
         if used := [service for service in local if service.substrate == name]:
             problems += provider.diagnose(used, {**environ, **settings.client_variables, "FLEET_ACTUATOR": acting})
+    return [each for each in problems if not (isinstance(each, KeepAdvice) and each.service in failed)]
+
+
+def _of_substrate(problem: str) -> Finding:
+    if isinstance(problem, Advice):
+        return Finding(check="substrate", level="warning", told=str(problem), hint="nothing else is blocked by this")
     hint = "until this is fixed, nothing acts on the services concerned"
-    return [
-        Finding(check="substrate", level="warning", told=str(problem), hint="nothing else is blocked by this")
-        if isinstance(problem, Advice)
-        else Finding(check="substrate", level="error", told=problem, hint=hint)
-        for problem in problems
-    ]
+    return Finding(check="substrate", level="error", told=problem, hint=hint)
 
 
 def _settings(settings: Settings) -> list[Finding]:

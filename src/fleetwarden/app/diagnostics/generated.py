@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path
 
 from fleetwarden.app.config.generated import time_zone
@@ -11,6 +11,7 @@ from fleetwarden.app.diagnostics.checks import Finding
 from fleetwarden.app.settings import Settings
 from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.registry.labels import HEAL, UPDATE
+from fleetwarden.ports.substrates import ApprovalAdvice
 
 __all__ = ["examine_generated"]
 
@@ -18,21 +19,27 @@ NAMED_MAX = 30
 WATCHTOWER_LOGINS = Path("/config.json")
 
 
-def examine_generated(settings: Settings, environment: Mapping[str, str], fleet: Fleet) -> list[Finding]:
+def examine_generated(
+    settings: Settings, environment: Mapping[str, str], fleet: Fleet, problems: Collection[str] = ()
+) -> list[Finding]:
+    """`problems` are those that the substrates have diagnosed."""
     carried = CarriedOver(settings, environment)
     warnings = [
         *["no container is managed"] * (not fleet.services),
         *_unset(settings, environment),
         *carried.warnings(),
     ]
-    managed = _managed(settings, carried, fleet, time_zone(environment))
+    guarded = {each.service for each in problems if isinstance(each, ApprovalAdvice)}
+    managed = _managed(settings, carried, fleet, time_zone(environment), guarded)
     return [
         *(Finding(check="managed", level="ok", told=line) for line in managed),
         *(Finding(check="managed", level="warning", told=warning) for warning in warnings),
     ]
 
 
-def _managed(settings: Settings, carried: CarriedOver, fleet: Fleet, zone: str) -> Iterator[str]:
+def _managed(
+    settings: Settings, carried: CarriedOver, fleet: Fleet, zone: str, guarded: Collection[str]
+) -> Iterator[str]:
     services = sorted(fleet.services.items())
     followed = [(name, each.follow) for name, each in services if each.follow]
     groups = {
@@ -40,13 +47,18 @@ def _managed(settings: Settings, carried: CarriedOver, fleet: Fleet, zone: str) 
         UPDATE: [name for name, follow in followed if not (follow.notify_only or follow.held)],
     }
     labels = {HEAL: "fleetwarden.heal=true", UPDATE: "fleetwarden.follow=digest"}
-    if carried.notify_only:
+    automatic = UPDATE in settings.fleet_auto and not carried.guards
+    approved = [name for name in groups[UPDATE] if automatic and name in guarded]
+    groups[UPDATE] = [name for name in groups[UPDATE] if name not in approved]
+    if carried.notify_only or (approved and not groups[UPDATE]):
         del groups[UPDATE]
     for kind, names in groups.items():
         none = f"none yet; label a container {labels[kind]}, or add {kind} to FLEET_UNLABELLED"
         yield f"{kind.title()}s {_how(kind, settings, carried, zone)}: {_listed(names) or none}"
     if notified := [name for name, follow in followed if follow.notify_only]:
         yield f"Only notifies of updates: {_listed(notified)}"
+    if approved:
+        yield f"Updates after an approval, as the warnings explain: {_listed(approved)}"
 
 
 def _how(kind: str, settings: Settings, carried: CarriedOver, zone: str) -> str:

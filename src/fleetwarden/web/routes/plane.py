@@ -27,6 +27,7 @@ class Diagnosed(BaseModel):
     level: Literal["ok", "warning", "error"]
     told: str
     hint: str | None
+    service: str = ""  # with the check `release`
 
 
 class Diagnosis(BaseModel):

@@ -143,16 +143,6 @@ def test_a_stop_of_a_replaced_replica_is_no_crash_although_its_event_is_late(ben
     assert "stopped or recreated outside" in bench.act(Kind.DEPLOY, bench.service(), version=NEXT_IMAGE).detail
 
 
-@pytest.mark.deep
-def test_doctor_does_not_advise_keeping_an_update_that_has_crashed(bench, rig, tmp_path):
-    up(rig, tmp_path, {"restart": "always"})
-    succeeds(bench.act(Kind.DEPLOY, service := bench.service(follow="major"), version=NEXT_IMAGE))
-    assert f"put {NEXT_IMAGE} into" in str(bench.provider.diagnose([service], bench.environment))
-    rig.crash("web-web-1")
-    eventually(lambda: rig.docker("inspect", "-f", "{{.RestartCount}} {{.State.Status}}", "web-web-1") == "1 running")
-    assert f"put {NEXT_IMAGE} into" not in str(bench.provider.diagnose([service], bench.environment))
-
-
 def test_a_fixed_address_survives_a_deploy_and_a_rollback(bench, rig, tmp_path):
     web = {"network_mode": None, "networks": {"lan": {"ipv4_address": "10.98.0.77"}}}
     up(rig, tmp_path, web, networks={"lan": {"ipam": {"config": [{"subnet": "10.98.0.0/24"}]}}})

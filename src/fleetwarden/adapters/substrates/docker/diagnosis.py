@@ -21,14 +21,11 @@ from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
 from fleetwarden.adapters.substrates.docker.workloads.swarm import read_services
 from fleetwarden.domain.errors import FleetError, Refused
 from fleetwarden.domain.fleet import Mode, Service
-from fleetwarden.domain.identifiers import seconds
 from fleetwarden.domain.redaction import withheld
 from fleetwarden.domain.updates.sets import left_behind
-from fleetwarden.ports.substrates import Advice
+from fleetwarden.ports.substrates import Advice, ApprovalAdvice, KeepAdvice
 
 __all__ = ["diagnose"]
-
-RECENT_S = 3600
 
 
 def diagnose(services: Sequence[Service], environment: Mapping[str, str]) -> list[str]:
@@ -88,12 +85,11 @@ def _deploy_risks(
     record_defaults(endpoint, replicas, retry=True)
     declared = endpoint.compose.declared(first := replicas[0].container)
     if risk := unconfirmed(service, replicas, declared, endpoint):
-        yield f"a deploy requires approval: {risk}"
+        yield (Advice if declared.pending else ApprovalAdvice)(f"{service.name}: a deploy requires approval: {risk}")
     if service.follow and (behind := [each for each in siblings(first, endpoint) if each not in followed]):
-        yield left_behind(behind)
-    crashed = first.restart_count and seconds(endpoint.clock.now() - first.started_at) < RECENT_S
-    if first.serving and not crashed:  # a failing update must not get into the files
-        yield outdated_file(service, first, declared)
+        yield (ApprovalAdvice if service.rollout.runs_jobs else Advice)(f"{service.name}: {left_behind(behind)}")
+    if first.serving and (outdated := outdated_file(service, first, declared)):
+        yield KeepAdvice(f"{service.name}: {outdated}")
 
 
 def _containers(endpoint: Endpoint, services: Sequence[Service]) -> Iterator[str]:
@@ -110,8 +106,7 @@ def _containers(endpoint: Endpoint, services: Sequence[Service]) -> Iterator[str
             routes = (missing_route(spec.health, each.container, each.container.address) for each in replicas[:1])
             yield from (f"{service.name}: {problem}" for problem in routes if problem)
             if replicas and (service.version or service.follow):
-                risks = filter(None, _deploy_risks(endpoint, service, replicas, followed))
-                yield from (Advice(f"{service.name}: {each}") for each in risks)
+                yield from _deploy_risks(endpoint, service, replicas, followed)
             if service.mode is Mode.LIVE:
                 guards.check_other_healer(endpoint, replicas)
         except Refused as error:

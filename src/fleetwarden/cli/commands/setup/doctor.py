@@ -47,14 +47,16 @@ def _report(call: Call, findings: list[dict[str, Any]], *, exit_code: int) -> No
 
 
 def _findings(call: Call) -> list[dict[str, Any]]:
-    from fleetwarden.app.diagnostics.checks import plain
+    from fleetwarden.app.diagnostics.checks import FAILED_RELEASE, plain
     from fleetwarden.app.diagnostics.doctor import examine_here
 
-    examined = examine_here(call.config, os.environ)
+    of_plane = _of_plane(call)
+    failed = {each["service"] for each in of_plane if each["check"] == FAILED_RELEASE}
+    examined = examine_here(call.config, os.environ, failed)
     here = list(plain(examined.findings)["findings"])
     if examined.settings is None:
         return here
-    return _of_plane(call) if call.names_a_plane else [*here, *_of_plane(call)]
+    return of_plane if call.names_a_plane else [*here, *of_plane]
 
 
 def _of_plane(call: Call) -> list[dict[str, Any]]:

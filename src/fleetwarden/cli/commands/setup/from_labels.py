@@ -64,18 +64,23 @@ def prepare(call: Call, source: str) -> None:
 def report(call: Call, plane: Plane) -> None:
     """It resolves Compose files, which may take a while."""
     from fleetwarden.app.config.discover import discover
-    from fleetwarden.app.diagnostics.doctor import examine_substrates
+    from fleetwarden.app.diagnostics.checks import failed_releases
+    from fleetwarden.app.diagnostics.doctor import diagnose_substrates
     from fleetwarden.app.diagnostics.generated import examine_generated
 
     settings, fleet = plane.settings, plane.configuration.current().fleet
-    for finding in examine_generated(settings, os.environ, fleet):
+    failed = set(fleet.services)
+    with suppress(FleetError):  # without the store, no release is known to be good
+        failed = {each.service for each in plane.store.read(failed_releases)}
+    problems = diagnose_substrates(settings, os.environ, fleet, failed)
+    for finding in examine_generated(settings, os.environ, fleet, problems):
         fine = finding.level == "ok"
         call.progress(finding.told if fine else f"! {finding.told}", tone="" if fine else "warn")
     with suppress(FleetError):  # the warnings above have it
         for source, options in (each.query for each in fleet.selectors):
             for note in discover(source, os.environ, **dict(options)).found.notes[-NOTES_MAX:]:
                 call.progress(note)
-    for warning in (*_unreached(plane), *(each.told for each in examine_substrates(settings, os.environ, fleet))):
+    for warning in (*_unreached(plane), *problems):
         call.progress(f"! {warning}", tone="warn")
 
 
