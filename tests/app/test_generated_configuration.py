@@ -6,16 +6,21 @@ import pytest
 import yaml
 
 from fleetwarden.adapters.files.certificate import ensure_certificate
+from fleetwarden.adapters.files.yaml_tree import parse
 from fleetwarden.app.config.generated import generate
 from fleetwarden.app.config.predecessors import CarriedOver
 from fleetwarden.app.diagnostics.doctor import examine_files
 from fleetwarden.app.diagnostics.generated import examine_generated
-from fleetwarden.app.settings import load_settings
+from fleetwarden.app.offline import configuration_of
+from fleetwarden.app.plugins.substrates import BUILT_IN
+from fleetwarden.app.settings import GENERATED, load_settings
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.fleet import Fleet, Service
 from fleetwarden.domain.identifiers import SECOND
+from fleetwarden.domain.registry.selectors import Selected, with_selected
 from fleetwarden.domain.specs.follow import FollowBlock
 from fleetwarden.ports.substrates import Advice, ApprovalAdvice
+from fleetwarden.testing import FakeClock
 
 EVERYTHING = {
     "FLEET_AUTO": "heal, Update",
@@ -158,3 +163,14 @@ def test_a_service_that_always_needs_approval_is_not_listed_as_updated_unasked(t
         "Updates unasked: wiki",
         "Updates after an approval, as the warnings explain: shop",
     ]
+
+
+def test_a_plane_without_files_cites_labels(tmp_path):
+    (folder := tmp_path / "a b/.fleetwarden" / GENERATED).mkdir(parents=True)
+    for name, text in generated(tmp_path).items():
+        (folder / name).write_text(text)
+    entry = {"name": "web", "docker": {"container": "web"}, "labels": {"follow": "digets"}}
+    fleet = configuration_of(load_settings(folder, {}), FakeClock()).current().fleet
+    fleet = with_selected(fleet, [[Selected(name="web", entry=entry)]], BUILT_IN, (), parse)
+    assert str(fleet.warnings[0]).startswith("labels  web: label follow is ignored")
+    assert fleet.services["web"].source == "labels"

@@ -35,6 +35,7 @@ def configuration_of(settings: Settings, clock: Clock) -> ConfigurationFolder:
         policy=settings.action_policy_path,
         folder=settings.config_dir,
         freeze_folders=(settings.config_dir, settings.fleet_data_dir),
+        generated=settings.generated,
     )
 
 

@@ -61,7 +61,7 @@ class ConfigurationFolder:
 
     Explicit `override` and `policy` paths must exist; by default, the folder's `desired-state.yml` and `policy.yml` are
     read if present. `folder` is the base for relative process paths and defaults to the folder of `registry`.
-    `freeze_folders` are checked for a FREEZE file.
+    `freeze_folders` are checked for a FREEZE file. Nobody edits a `generated` registry, so its selectors cite labels.
     """
 
     def __init__(
@@ -74,7 +74,9 @@ class ConfigurationFolder:
         policy: Path | None = None,
         folder: Path | None = None,
         freeze_folders: Sequence[Path] = (),
+        generated: bool = False,
     ) -> None:
+        self._generated = generated
         self._clock = clock
         self._folder = (folder or registry.parent).absolute()
         self._registry = registry
@@ -253,6 +255,9 @@ class ConfigurationFolder:
             layer = trees[1] if layered else None
             fleet = read_fleet(trees[0], layer, str(self._folder), text_digest, self._good_fleet, parsers=self._parsers)
             fleet = self._env_files.checked(fleet)
+        if self._generated:
+            selectors = tuple(msgspec.structs.replace(each, file="labels", line=0) for each in fleet.selectors)
+            fleet = msgspec.structs.replace(fleet, selectors=selectors)
         if fleet.error and (good := self._good_fleet) is not None:
             fleet = msgspec.structs.replace(good, outdated=True, problems=(*fleet.problems, *good.problems))
         elif not fleet.error:

@@ -69,7 +69,7 @@ class Node(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def where(self) -> str:
-        return f"{self.file}:{self.line}"
+        return f"{self.file}:{self.line}" if self.line else self.file
 
     @property
     def shape(self) -> str:

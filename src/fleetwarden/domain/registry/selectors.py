@@ -152,7 +152,7 @@ def with_selected(
                 if first is not service and not _duplicates([first, service], parsers) and first.spec != service.spec:
                     reason = f"its name is taken ({first.source}); set a prefix"
             if reason:
-                warnings.append(Problem(selector.file, selector.line, f"discover: skipped {name}: {reason}"))
+                warnings.append(_warning(selector, [f"skipped {name}"], reason))
             elif service is not None:
                 applied = firsts.setdefault(name, selector)
                 notes = ignored if applied is selector else _overlap(applied, selector)
@@ -196,7 +196,8 @@ def _overlap(first: Selector, later: Selector) -> list[str]:
 
 def _warning(selector: Selector, names: Sequence[str], note: str) -> Problem:
     more = f" and {len(names) - NAMED_MAX} more" if len(names) > NAMED_MAX else ""
-    return Problem(selector.file, selector.line, f"discover: {', '.join(names[:NAMED_MAX])}{more}: {note}")
+    key = "discover: " if selector.line else ""  # a generated selector is in none of the user's files
+    return Problem(selector.file, selector.line, f"{key}{', '.join(names[:NAMED_MAX])}{more}: {note}")
 
 
 def _with_services(fleet: Fleet, services: Mapping[str, Service], warnings: list[Problem]) -> Fleet:
