@@ -85,6 +85,26 @@ def test_commands_show_and_take_short_names():
         assert ("the tag 1.0" in user.open("/services/web"), ">1.0</option>" in user.page) == (False, True)
         assert world.command("rollback", "web", "1.0")[0] == 0
         until(world, lambda: [each.build.number for each in world.runs("web") if each.ready] == [1])
+        world.wait(20)
+        shown = world.command("deploy", "web", "2.0")[1]
+        assert ("version 2.0" in shown, "sha256" in shown) == (True, False), shown
+
+
+def test_a_version_has_its_name_before_the_first_update_and_after_compose_up(monkeypatch):
+    def labelled(engine, name, *_, inspect=Compose.get_images_json):
+        image = inspect(engine, name)
+        if name:
+            image["Config"]["Labels"] = {
+                "org.opencontainers.image.version": engine.registry.image("", image["Id"]).version
+            }
+        return image
+
+    monkeypatch.setattr(Compose, "get_images_json", labelled)
+    with SimulatedWorld(single(COMPOSE, replace(WEB, released_by="follow"))) as world:
+        assert list(world.start().get("/services/web")["version_names"].values()) == ["1.0"]
+        world.begin(Event(0, "outside_release", "web"), Build(2))
+        world.wait(40)
+        assert list(world.get("/services/web")["version_names"].values()) == ["2.0"]
 
 
 def test_a_crash_during_the_watch_of_a_good_release_is_not_blamed_on_that_one():

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 from functools import lru_cache
 
 from fleetwarden.domain.records import Record
@@ -16,12 +17,17 @@ __all__ = [
     "abbreviated",
     "architecture",
     "digest_in",
+    "image_in",
+    "image_label",
     "parse_reference",
+    "printable",
     "same_repository",
     "same_tag",
     "unpinned",
+    "version_label",
 ]
 
+LABEL_MAX = 200
 HUB = "docker.io"  # the registry of a name that has none
 TAG = re.compile(r"\w[\w.-]{0,127}", re.ASCII)
 DIGEST = re.compile(r"sha256:[0-9a-f]{64}")
@@ -68,6 +74,7 @@ class RunningImage(Record):
     built_at: int = 0
     unproven: bool = False
     problem: str = ""
+    version: str = ""  # its label, where the substrate shows that
 
 
 @lru_cache(maxsize=4_096)
@@ -122,3 +129,24 @@ def abbreviated(text: str) -> str:
 def architecture(machine: str) -> str:
     """The name that images have for a kernel's machine type."""
     return _ARCHITECTURES.get(machine, machine)
+
+
+def image_in(definition: str) -> str:
+    """The short image id with which a container's definition begins, or ""."""
+    found = re.match(r"(sha256:[0-9a-f]{12})(\+|$)", definition)
+    return found[1] if found else ""
+
+
+def version_label(labels: Mapping[str, str]) -> str:
+    """An image's own version, which one that is inherited from Ubuntu's base image is not."""
+    version = image_label(labels, "version")
+    return "" if image_label(labels, "ref.name") == "ubuntu" and version.endswith((".04", ".10")) else version
+
+
+def image_label(labels: Mapping[str, str], name: str) -> str:
+    older = "org.label-schema.vcs-url" if name == "source" else f"org.label-schema.{name}"
+    return printable(labels.get(f"org.opencontainers.image.{name}") or labels.get(older, ""))
+
+
+def printable(text: str) -> str:
+    return "".join(filter(str.isprintable, text[:LABEL_MAX]))

@@ -78,3 +78,11 @@ def test_a_name_leads_to_a_tag_that_may_have_moved_only_in_a_rollback():
     names = {LATEST: "3.4.0", abbreviated(LATEST + A): "3.5.0", LATEST + A: "3.5.0", f"{SHOP}:3.6": "3.6"}
     assert [version_named(each, names) for each in ("3.4.0", "3.5.0", "3.6")] == ["3.4.0", LATEST + A, f"{SHOP}:3.6"]
     assert version_named("3.4.0", names, [LATEST]) == LATEST
+
+
+def test_a_name_outlasts_the_recreation_of_a_container_from_the_same_image():
+    before, after = f"sha256:{'c' * 12}+1", f"sha256:{'c' * 12}+2"
+    edited = history(release(LATEST, Origin.FOUND, before), release(LATEST, Origin.EXTERNAL, after))
+    assert names_of(edited, {LATEST: "3.4.0"})[LATEST] == "3.4.0"
+    pinned = history(release(f"{SHOP}:1.1{A}", definition=before), release(f"{SHOP}:1.1", Origin.EXTERNAL, after))
+    assert set(names_of(pinned, {}).values()) == {"1.1"}

@@ -17,7 +17,7 @@ from fleetwarden.adapters.registries.listing import PAGES_MAX, VERSIONS_MAX, Tag
 from fleetwarden.adapters.registries.logins import Logins
 from fleetwarden.adapters.registries.session import RegistrySession
 from fleetwarden.domain.identifiers import Micros, instant
-from fleetwarden.domain.images import DIGEST, Reference
+from fleetwarden.domain.images import DIGEST, Reference, image_label, printable, version_label
 from fleetwarden.domain.updates.model import Image
 from fleetwarden.ports.updates import RegistryError
 
@@ -26,7 +26,6 @@ __all__ = ["RegistryClient"]
 TIMEOUT_S = 15.0
 LISTING_S = 120.0
 PLATFORMS_MAX = 32
-LABEL_MAX = 200
 FIRST_YEAR = 2013
 CERTIFICATES = Path("/etc/docker/certs.d")
 _MANIFESTS = (
@@ -42,7 +41,7 @@ class _Platform(msgspec.Struct):
     variant: str | None = None
 
     def __str__(self) -> str:
-        return _printable("/".join(filter(None, (self.os, self.architecture, self.variant))))[:40]
+        return printable("/".join(filter(None, (self.os, self.architecture, self.variant))))[:40]
 
 
 class _Descriptor(msgspec.Struct):
@@ -142,8 +141,8 @@ class RegistryClient:
         return Image(
             digest=digest,
             platforms=dict(sorted(platforms.items())),
-            version="" if _is_of_ubuntu(labels) else _label(labels, "version"),
-            source=_label(labels, "source"),
+            version=version_label(labels),
+            source=image_label(labels, "source"),
             built_at=_built_at(config.created or ""),
         )
 
@@ -196,17 +195,3 @@ def _built_at(created: str) -> Micros:
 
 def _sha256(body: bytes) -> str:
     return f"sha256:{hashlib.sha256(body).hexdigest()}"
-
-
-def _is_of_ubuntu(labels: Mapping[str, str]) -> bool:
-    """Whether the version label is inherited from that base image."""
-    return _label(labels, "ref.name") == "ubuntu" and _label(labels, "version").endswith((".04", ".10"))
-
-
-def _label(labels: Mapping[str, str], name: str) -> str:
-    older = "org.label-schema.vcs-url" if name == "source" else f"org.label-schema.{name}"
-    return _printable(labels.get(f"org.opencontainers.image.{name}") or labels.get(older, ""))
-
-
-def _printable(text: str) -> str:
-    return "".join(filter(str.isprintable, text[:LABEL_MAX]))

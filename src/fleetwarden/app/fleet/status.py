@@ -91,7 +91,9 @@ class _Rows:
 
     def __init__(self, tx: Tx, services: Mapping[str, Service], freeze_file: str) -> None:
         names = list(services)
-        self.version_names = version_names(tx, [name for name in names if services[name].capabilities.runs_images])
+        self.version_names = version_names(
+            tx, [name for name in names if services[name].capabilities.runs_images], present=True
+        )
         self.freeze_file = freeze_file
         self.now = tx.now()
         self.decisions: Mapping[str, ActionDecision] = tx.decisions.latest_by_target(names)

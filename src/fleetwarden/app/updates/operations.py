@@ -65,7 +65,7 @@ def _listed(tx: Tx, *, named: bool = True) -> responses.Updates:
     repositories, requested_at = tx.updates.repositories(), int(tx.facts.get(REQUESTED_AT) or 0)
     updates = sorted(tx.updates.all().values(), key=lambda each: (_ORDER[each.state], each.service))
     followed = [repositories.get(name) for name in {each.repository for each in updates} - {""}]
-    names = version_names(tx, [each.service for each in updates if named])
+    names = version_names(tx, [each.service for each in updates if named], present=True)
     return {
         "items": [_item(each, repositories.get(each.repository), names.get(each.service, {})) for each in updates],
         "checking": any(each is None or (each.checked_at < requested_at and not each.throttled) for each in followed),

@@ -7,7 +7,7 @@ from collections.abc import Collection, Mapping, Sequence
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.incidents.model import Incident
 from fleetwarden.domain.lifecycles import OPEN_APPROVALS
-from fleetwarden.domain.rollouts.names import Names, is_image, names_among, names_of
+from fleetwarden.domain.rollouts.names import Names, is_image, names_among, names_of, with_running
 from fleetwarden.ports.stores import Tx
 
 __all__ = ["incident_names", "version_names"]
@@ -15,8 +15,8 @@ __all__ = ["incident_names", "version_names"]
 NAMED_MAX = 10  # of the services of an incident, whose versions get short names
 
 
-def version_names(tx: Tx, services: Collection[str]) -> dict[str, Names]:
-    """By service. Three reads, however many there are."""
+def version_names(tx: Tx, services: Collection[str], *, present: bool = False) -> dict[str, Names]:
+    """By service. Three reads, however many there are. Names for the `present` do not fit earlier releases."""
     if not services:
         return {}
     updates, histories = tx.updates.all(), tx.releases.these(list(services))
@@ -24,10 +24,14 @@ def version_names(tx: Tx, services: Collection[str]) -> dict[str, Names]:
     for request in (each.request for each in tx.approvals.in_state(*OPEN_APPROVALS)):
         if request.kind == Kind.DEPLOY:
             requested.setdefault(request.target, []).append(str(request.params.get("version", "")))
-    return {
+    names: dict[str, Names] = {
         name: names_of(history, updates[name].labels if name in updates else {}, requested.get(name, ()))
         for name, history in histories.items()
     }
+    for name in (names.keys() & updates.keys()) if present else ():
+        if (update := updates[name]).running not in requested.get(name, ()):
+            names[name] = with_running(names[name], histories[name], update.running, update.running_label)
+    return names
 
 
 def incident_names(tx: Tx, incidents: Sequence[Incident]) -> Mapping[int, Names]:

@@ -8,10 +8,10 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterable, Mapping
 
-from fleetwarden.domain.images import Reference, abbreviated, digest_in, parse_reference
+from fleetwarden.domain.images import Reference, abbreviated, digest_in, image_in, parse_reference
 from fleetwarden.domain.rollouts.releases import History, Origin
 
-__all__ = ["Names", "is_image", "named", "names_among", "names_of", "short", "version_named"]
+__all__ = ["Names", "is_image", "named", "names_among", "names_of", "short", "version_named", "with_running"]
 
 Names = Mapping[str, str]  # by version, also with an abbreviated digest
 LABEL_MAX = 32
@@ -35,22 +35,41 @@ def names_of(history: History, labels: Mapping[str, str], requested: Collection[
     references = {each: found for each in versions if is_image(each) and (found := parse_reference(each))}
     proven = {references[each.version].repository for each in history.ready if each.version in references}
     names: dict[str, str] = {}
-    owners: dict[str, str] = {}  # by name: its image
+    owners: dict[str, set[str]] = {}  # by name: the digest and id of its image
     for version, reference in references.items():
         if proven and reference.repository not in proven:
             continue
         fixed = bool(reference.digest) or (version not in requested and _named_one_image(history, version))
         digest = digest_in(history.pinned(version) if fixed else version)
         name = _name(reference, labels.get(version, "") if fixed else "", digest)
-        if owners.setdefault(name, digest or version) != (digest or version):
+        image = {digest or version, "" if version in requested else _image_of(history, version)} - {""}
+        if owners.setdefault(name, image).isdisjoint(image):
             name = abbreviated(f"{name}@{digest}") if digest else version
         names[version] = names[abbreviated(version)] = name
     return names
 
 
+def with_running(names: Names, history: History, tag: str, label: str) -> Names:
+    """For a view of the present: name a tag that another tool has moved after the image that it runs now."""
+    current, reference = history.current, parse_reference(tag)
+    if not (current and reference and label and tag in names) or reference.digest or current.revision.version != tag:
+        return names
+    others = (each for each in history.releases if each.revision.version == tag and each is not current)
+    ambiguous = current.failure is not None or any(each.runs or each.action_seq for each in others)
+    return names if ambiguous else {**names, tag: _name(reference, label, "")}
+
+
+def _image_of(history: History, version: str) -> str:
+    """The id of the image that every release of this version ran, or ""."""
+    images = {image_in(each.revision.definition) for each in history.releases if each.revision.version == version}
+    return images.pop() if len(images) == 1 else ""
+
+
 def _named_one_image(history: History, tag: str) -> bool:
     """A tag that has been released may have moved."""
     own = [each for each in history.releases if each.revision.version == tag]
+    if _image_of(history, tag) and any(each.origin is Origin.FOUND for each in own):
+        return True
     found = all(each.origin is Origin.FOUND or each.is_rollback for each in own)
     brought = [each for each in own if not each.is_rollback] or own  # a rollback may add the digest to a definition
     return found and len({each.revision.definition for each in brought} - {""}) <= 1

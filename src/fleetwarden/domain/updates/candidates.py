@@ -54,7 +54,8 @@ def follower_of(service: Service, observed: ObservedService | None) -> Follower 
     if block.track is not Track.DIGEST and not is_version(reference.tag):
         return state(UpdateState.ERROR, f"{reference.tag} is not a version: use follow: digest, or run a version tag")
     if reference.digest:
-        image = replace(image, digests=(reference.digest,), unproven=False)
+        label = image.version if reference.digest in image.digests else ""  # else it may be an older replica's
+        image = replace(image, digests=(reference.digest,), unproven=False, version=label)
     if image.digests:
         return Follower(service=service, block=block, observed=observed, reference=reference, image=image)
     if image.problem:
@@ -95,7 +96,7 @@ def compared(follower: Follower, repository: Repository | None, now: Micros) -> 
         track=follower.block.track,
         repository=reference.repository,
         running=follower.observed.version,
-        running_label=next((each.version for each in images), ""),
+        running_label=next((each.version for each in images), "") or follower.image.version,
     )
     offer = None if repository is None else repository.offers.get(follower.key)
     if repository is not None and (problem := repository.problem or (offer and offer.problem)):

@@ -6,6 +6,8 @@ Interrupting `--wait` does not withdraw the proposal.
 from __future__ import annotations
 
 import json
+from collections.abc import Callable
+from functools import partial
 from threading import Event
 from typing import Annotated, Any
 
@@ -92,15 +94,28 @@ def submit(call: Call, body: dict[str, Any], *, wait: bool, own: bool = False) -
     """Propose an action and print the verdict. Exits 1 if it is denied or, with `wait`, fails."""
     client = call.plane()
     proposed: dict[str, Any] = client.post("/actions", body)
+    short = _shortener(call, body)
     if not call.as_json:
-        _show(call, proposed, own=own)
+        _show(call, proposed, short, own=own)
     good = proposed["decision"] != "deny"
     if wait and good:
-        good = _await(call, client, proposed)
+        good = _await(call, client, proposed, short)
     if call.as_json:
         call.show_json(proposed)
     if not good:
         raise typer.Exit(1)
+
+
+def _shortener(call: Call, body: dict[str, Any]) -> Callable[[str], str]:
+    """Return the function that puts short names in place of a release's images."""
+    if call.as_json or body["kind"] not in (SHORT["deploy"], SHORT["rollback"]):
+        return str
+    from fleetwarden.domain.rollouts.names import short
+
+    names = call.versions(body["target"]).get("version_names", {})
+    if body["kind"] == SHORT["deploy"] and "@" not in (version := str(body["params"].get("version"))):
+        names.pop(version, None)  # the tag may have moved since it got its name
+    return partial(short, names=names)
 
 
 ActionId = Annotated[str, typer.Argument(metavar="ID", help="Decision or approval ID from `action propose`.")]
@@ -162,7 +177,7 @@ def _params(given: list[str]) -> dict[str, Any]:
     return found
 
 
-def _show(call: Call, proposed: dict[str, Any], *, own: bool) -> None:
+def _show(call: Call, proposed: dict[str, Any], short: Callable[[str], str], *, own: bool) -> None:
     screen = call.screen
     words = {
         "allow": "allowed",
@@ -187,7 +202,7 @@ def _show(call: Call, proposed: dict[str, Any], *, own: bool) -> None:
     if proposed["decision"] == "deny":
         return
     if proposed.get("impact"):
-        screen.line(f"impact: {proposed['impact']}", indent=2)
+        screen.line(f"impact: {short(proposed['impact'])}", indent=2)
     if proposed["held"]:
         screen.line(f"{call.words(proposed['held'])}", indent=2)
     if proposed["approval_id"] and not proposed["action_id"]:
@@ -199,7 +214,7 @@ def _show(call: Call, proposed: dict[str, Any], *, own: bool) -> None:
         screen.line(f"then:  {call.command('action claim ' + proposed['action_id'])}  {once}", indent=2)
 
 
-def _await(call: Call, client: PlaneClient, proposed: dict[str, Any]) -> bool:
+def _await(call: Call, client: PlaneClient, proposed: dict[str, Any], short: Callable[[str], str]) -> bool:
     """Poll until the action ends, store the outcome in `proposed`, and return whether it succeeded."""
     from fleetwarden.app.storage.data_dir import system_clock
 
@@ -210,7 +225,7 @@ def _await(call: Call, client: PlaneClient, proposed: dict[str, Any]) -> bool:
             record = client.get(f"/actions/{number}")
             if record["state"] in ENDED:
                 proposed["action_id"], proposed["action"] = number, record
-                detail = f": {text}" if (text := record["detail"] or record.get("note")) else ""
+                detail = f": {short(text)}" if (text := record["detail"] or record.get("note")) else ""
                 call.progress(f"{number}: {status_word(record['state'])}{detail}")
                 return bool(record["state"] in ("succeeded", "simulated"))
             if record["state"] in NEVER:

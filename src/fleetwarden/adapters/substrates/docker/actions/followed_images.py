@@ -19,7 +19,7 @@ from fleetwarden.adapters.substrates.docker.workloads.configuration import defin
 from fleetwarden.adapters.substrates.docker.workloads.container import micros
 from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
 from fleetwarden.adapters.substrates.docker.workloads.swarm import SwarmService, container_of
-from fleetwarden.domain.images import RunningImage, architecture, digest_in, parse_reference, unpinned
+from fleetwarden.domain.images import RunningImage, architecture, digest_in, parse_reference, unpinned, version_label
 from fleetwarden.ports.substrates import ImageChange
 
 __all__ = ["image_of_containers", "image_of_swarm", "old_image_removals", "tag_move"]
@@ -40,6 +40,7 @@ def _inspected(engine: Engine, image_id: str, version: str, platform: str, _epoc
         unproven=unproven,
         platforms=tuple(filter(None, [platform or platform_of(body)])),
         built_at=micros(body["Created"]) if body.get("Created") else 0,
+        version=version_label((body.get("Config") or {}).get("Labels") or {}),
     )
 
 

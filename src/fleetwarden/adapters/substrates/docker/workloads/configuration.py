@@ -13,6 +13,7 @@ from typing import Any
 
 from fleetwarden.adapters.substrates.docker import labels
 from fleetwarden.domain.identifiers import digest
+from fleetwarden.domain.images import image_in
 
 __all__ = ["ANONYMOUS_VOLUME", "definition", "differences", "image_in", "setting_digests"]
 
@@ -26,11 +27,6 @@ _ORDERED = ("Cmd", "Entrypoint", "Shell", "Dns", "DnsSearch")
 def definition(image_id: str, settings: Mapping[str, str] | None = None) -> str:
     """Without `settings` it is a prefix that matches every configuration of the image; see `Revision.matches`."""
     return image_id[:_IMAGE_LENGTH] + ("" if settings is None else f"+{digest(settings)[-12:]}")
-
-
-def image_in(named: str) -> str:
-    """The short image id of a definition, or ""."""
-    return named[:_IMAGE_LENGTH] if re.match(r"sha256:[0-9a-f]{12}(\+|$)", named) else ""
 
 
 def differences(one: Mapping[str, str], other: Mapping[str, str]) -> list[str]:
