@@ -21,7 +21,7 @@ from fleetwarden.domain.errors import Problem
 from fleetwarden.domain.identifiers import JsonValue, Micros, digest
 from fleetwarden.domain.images import RunningImage
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.specs.follow import FollowBlock
+from fleetwarden.domain.specs.follow import FollowBlock, Track
 from fleetwarden.domain.specs.rollout import RolloutBlock
 from fleetwarden.domain.specs.scaling import ScalingBlock
 from fleetwarden.domain.specs.watch import WatchBlock
@@ -275,6 +275,8 @@ class Service(Record):
     watch: WatchBlock | None = None  # overrides the default watch settings
     rollout: RolloutBlock = RolloutBlock()
     follow: FollowBlock | None = None
+    invalid_labels: tuple[str, ...] = ()  # the problem of each
+    unfollowed: Track | None = None  # the track that those keep it from following
     unit: UnitSpec | None = None  # its `unit:` block; derived records are in the fleet's catalogue
     # What follows is layered on at run time, never declared: see `domain.reconciliation.overrides`.
     override: str = ""  # id of the active override
@@ -384,6 +386,7 @@ class FleetIndex:
     def __init__(self, services: Mapping[str, Service]) -> None:
         self.dependants: dict[str, list[str]] = {}  # by dependency
         self.members: dict[str, list[str]] = {}  # by group
+        self.unfollowed = {name: service.unfollowed for name, service in services.items() if service.unfollowed}
         self.watched = [name for name, service in services.items() if service.watch is not None]
         self.followers = [name for name, service in services.items() if service.follow is not None]
         for name, service in services.items():

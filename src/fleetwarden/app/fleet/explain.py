@@ -23,7 +23,9 @@ from fleetwarden.domain.policy.difference import IMPLIED_KIND, IMPLIES
 from fleetwarden.domain.policy.engine import DEFAULTS, Ruling
 from fleetwarden.domain.reconciliation.impact import summary_of
 from fleetwarden.domain.reconciliation.planner import NoAction, PlannedAction, converge
+from fleetwarden.domain.sentences import prose
 from fleetwarden.domain.specs.scaling import PolicyType, Rules, ScalingBlock, Select, Step
+from fleetwarden.domain.updates.model import RETRY, Update, UpdateState
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
 
@@ -49,6 +51,7 @@ class Explainer:
         if service is None:
             raise NotFound(f"no service {name!r} in the registry")
         now, last = self._store.read(lambda tx: (tx.now(), tx.decisions.latest_by_target([name]).get(name)))
+        update = self._store.read(lambda tx: tx.updates.all().get(name)) if service.follow else None
         related = self._reconciler.related([name])
         around = {other: observed for other in related if (observed := self._fleet.seen(other, now)) is not None}
         seen, forecast = around.get(name), self._reconciler.forecast(name, around)
@@ -81,7 +84,7 @@ class Explainer:
             "approval": item["approval"],
             "overrides": item["overrides"],
             "foreign": item["foreign"],
-            "notes": [*item["notes"], *filter(None, [item.get("scaling_warning")])],
+            "notes": [*item["notes"], *filter(None, [item.get("scaling_warning")]), *_of_updates(service, update)],
         }
         if request is None or ruling is None:
             return _without_ruling(explanation, item, service, converge(service, seen), observed_only=bool(off))
@@ -133,6 +136,18 @@ class Explainer:
         if decision is None:
             return None
         return {**_decision(decision), "rule_text": self._store.read(lambda tx: rule_text(tx, decision))}
+
+
+def _of_updates(service: Service, update: Update | None) -> list[str]:
+    """Its invalid labels, or why it does not take a new image. An approval or a rollout is shown by itself."""
+    if update is None or update.approval or update.state in (UpdateState.CURRENT, UpdateState.UPDATING):
+        effect = " gets no updates" * bool(service.unfollowed)
+        return [f"{service.name}{effect}: {problem}" for problem in service.invalid_labels]
+    subject = f"is not updated to {update.available}" if update.available else "is not updated"
+    until = f" before {at}" if (at := rfc3339(update.until)) and at not in update.reason else ""
+    return [
+        prose(f"{service.name} {subject}{until}: {update.reason}", f"to retry: {RETRY}" * (update.command == RETRY))
+    ]
 
 
 def _only_known_to_a_pass(item: core.Service) -> bool:

@@ -51,7 +51,7 @@ def update_problems(tx: Tx) -> Sequence[str]:
     """One line for each reason why services get no updates."""
     services: dict[str, list[str]] = defaultdict(list)
     for name, update in sorted(tx.updates.all().items()):
-        if update.state is UpdateState.ERROR:
+        if update.state is UpdateState.ERROR and not update.mislabelled:  # which the registry warns of
             services[update.reason].append(name)
     lines = [
         f"no updates for {names[0]}{f' and {len(names) - 1} more' if names[1:] else ''}: {reason}"

@@ -91,7 +91,7 @@ def show_explanation(screen: Screen, body: core.Explanation, words: Words, names
             _past(screen, body, now, names)
     _matching_rules(screen, body)
     for note in body.get("notes") or ():
-        screen.line(words(localised(str(note), now)), indent=2)
+        screen.line(words(localised(named(str(note), names), now)), indent=2)
     _conditions(screen, body, words, now)
     _follow(screen, body, words, now)
 

@@ -8,6 +8,7 @@ from typing import Any
 
 from fleetwarden.cli.terminal import Screen
 from fleetwarden.domain.rollouts.names import short
+from fleetwarden.domain.updates.model import RETRY
 from fleetwarden.presentation.labels import UPDATE_TONES
 from fleetwarden.presentation.times import ago, localised, shown
 
@@ -32,11 +33,12 @@ def show_updates(screen: Screen, body: Item, now: datetime | None, words: Callab
         screen.line()
         reason = localised(each["reason"], now) + (until if each["until"] else "")
         screen.line(f"{each['service']}: {words(reason)}", indent=2, tone=UPDATE_TONES.get(each["state"], ""))
+        retries = each["command"] == RETRY or " quarantine clear " in each["command"]
         facts = {
             "New": (new := _name(each, "available")),
             "Version": each["version_label"] != new and each["version_label"],
             "Source": each["source_label"],
-            "To retry" if " quarantine clear " in each["command"] else "Command": words(each["command"]),
+            "To retry" if retries else "Command": words(each["command"]),
         }
         for name, value in facts.items():
             if value:

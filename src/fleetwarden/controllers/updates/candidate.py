@@ -11,7 +11,7 @@ from fleetwarden.domain.actions import ActionRequest
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.images import digest_in
 from fleetwarden.domain.updates.candidates import Follower
-from fleetwarden.domain.updates.model import Repository, Update, UpdateState
+from fleetwarden.domain.updates.model import RETRY, Repository, Update, UpdateState
 
 __all__ = ["RETRIED", "Candidate"]
 
@@ -68,7 +68,7 @@ class Candidate:
 
     def stop_at(self, attempt: Attempt) -> None:
         if attempt.stage in RETRIED:
-            self.set(RETRIED[attempt.stage], attempt.reason, until=attempt.until, command="fleetwarden updates check")
+            self.set(RETRIED[attempt.stage], attempt.reason, until=attempt.until, command=RETRY)
         else:
             self.set(UpdateState.HELD, attempt.reason, until=attempt.until, command=self.by_hand)
 

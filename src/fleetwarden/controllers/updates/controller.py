@@ -29,6 +29,7 @@ from fleetwarden.domain.lifecycles import ApprovalState
 from fleetwarden.domain.reconciliation.planner import PlannedAction
 from fleetwarden.domain.rollouts.applications import application_of, request_of_member
 from fleetwarden.domain.rollouts.releases import REPLACES
+from fleetwarden.domain.specs.follow import Track
 from fleetwarden.domain.updates.candidates import Follower, follower_of
 from fleetwarden.domain.updates.model import Repository, Update, UpdateState, with_labels
 from fleetwarden.ports.configuration import ConfigurationSource
@@ -77,8 +78,8 @@ class UpdateController:
     def run(self, fence: LeaseFence) -> int:
         """Returns the number of proposals. Raises Fenced or StoreUnavailable."""
         files = self._configuration.current()
-        names = files.fleet.index.followers
-        if files.fleet.error or (self._idle and not names):
+        names, unfollowed = files.fleet.index.followers, files.fleet.index.unfollowed
+        if files.fleet.error or (self._idle and not (names or unfollowed)):
             return 0
         now, fleet, before, repositories, requested_at, failed = self._store.read(
             lambda tx: (
@@ -90,11 +91,15 @@ class UpdateController:
                 quarantined_digests(tx),
             )
         )
-        self._idle = not (names or before or repositories)
+        self._idle = not (names or unfollowed or before or repositories)
         services = [fleet.services[name] for name in names]
         seen = self._observed(services, now, requested_at)
         found = {service.name: follower_of(service, seen.get(service.name)) for service in services}
         found |= {name: _of_invalid(before[name]) for name in files.fleet.invalid.keys() & before.keys()}
+        found |= {
+            name: _of_mislabelled(files.fleet.services[name], track, self._observations.last_of(name))
+            for name, track in unfollowed.items()
+        }
         by_repository: dict[str, list[Follower]] = defaultdict(list)
         for follower in _followers(found):
             by_repository[follower.reference.repository].append(follower)
@@ -240,6 +245,18 @@ def _of_invalid(last: Update) -> Update:
     return replace(last, state=UpdateState.ERROR, available="", reason=reason, until=None, approval="", command=command)
 
 
+def _of_mislabelled(service: Service, track: Track, observed: ObservedService | None) -> Update:
+    return Update(
+        service=service.name,
+        group=service.group,
+        track=track,
+        state=UpdateState.ERROR,
+        running="" if observed is None else observed.version,
+        reason=service.invalid_labels[0],
+        mislabelled=True,
+    )
+
+
 def _beside_invalid(found: Mapping[str, Follower | Update], fleet: Fleet) -> dict[str, tuple[UpdateState, str]]:
     """An entry that cannot be read may declare the backup of the application that shares its image."""
     invalid = {each.repository: name for name in fleet.invalid if isinstance(each := found.get(name), Update)}
@@ -264,7 +281,7 @@ def _outdated(approval: ActionApproval, updates: Mapping[str, Update]) -> str:
     if application is not None and application.names[0] == request.target:
         versions = {each.name: each.version for each in application.members}
     for name, version in versions.items():
-        if (update := updates.get(name)) is None:
+        if (update := updates.get(name)) is None or update.mislabelled:
             return f"{name} no longer follows a registry"
         if update.state is UpdateState.FAILED:
             return update.reason

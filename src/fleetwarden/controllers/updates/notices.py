@@ -7,7 +7,8 @@ from msgspec.structs import replace
 from fleetwarden.domain.actions import Source
 from fleetwarden.domain.images import abbreviated
 from fleetwarden.domain.notifications.kinds import NoticeKind
-from fleetwarden.domain.updates.model import Repository, Update, UpdateState
+from fleetwarden.domain.sentences import prose
+from fleetwarden.domain.updates.model import RETRY, Repository, Update, UpdateState
 from fleetwarden.ports.stores import Tx
 
 __all__ = ["as_announced", "notify_of_repository", "notify_of_update"]
@@ -26,13 +27,15 @@ def as_announced(update: Update, before: Update | None) -> Update:
 
 
 def notify_of_update(tx: Tx, update: Update, before: Update | None) -> None:
-    """Once for each image, when it is first found or has become old enough, and again if it becomes urgent."""
+    """Once for each image, when it is found or old enough, and again if it becomes urgent or needs a retry."""
     same = before is not None and update.urgency in ("", before.urgency)
+    same = same and not (before and before.state is UpdateState.UPDATING and update.command == RETRY)
     known = as_announced(before, before).announced if before is not None and same else ""
     if update.state in _FOR_A_PERSON and update.available not in ("", known):
         held = ", but held" * (update.state is UpdateState.HELD)
         summary = f"{update.service}: {abbreviated(update.available)} is available{held}: {update.reason}"
-        _write(tx, update.service, "error" if update.urgency else "info", summary)
+        retry = f"to retry once that is fixed: {RETRY}" * (update.command == RETRY)
+        _write(tx, update.service, "error" if update.urgency else "info", prose(summary, retry))
 
 
 def notify_of_repository(tx: Tx, repository: Repository) -> None:

@@ -287,7 +287,12 @@ def _labelled(
             own[name] = service
         elif service is not None:
             accepted[name] = value
-    notes = [f"label {name} is ignored: {reason}" for name, reason in problems.items() if reason]
+    invalid = tuple(
+        f"label {name} is ignored: {reason.removeprefix(f'{name}: ')}" for name, reason in problems.items() if reason
+    )
+    meant = _build(selector, values, accepted, parsers)[0] if invalid else None
+    unfollowed = meant.follow.track if meant and meant.follow else Track.DIGEST if problems.get("follow") else None
+    notes = list(invalid)
     if notes and accepted.pop("follow", None):
         notes.append("it gets no updates until its labels are valid")
     if (service := _build(selector, values, accepted, parsers)[0]) is None:
@@ -295,7 +300,7 @@ def _labelled(
     for name, labelled in own.items():
         service, ignored = _combined(selector, service, labelled, name, wanted[name])
         notes += ignored
-    service = _guarded(service, requests)
+    service = msgspec.structs.replace(_guarded(service, requests), invalid_labels=invalid, unfollowed=unfollowed)
     return service, [*notes, *_unmet(service, requests, hooks=hooks, off="follow" in wanted or any(problems.values()))]
 
 

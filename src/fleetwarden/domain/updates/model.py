@@ -11,9 +11,10 @@ from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.specs.follow import FollowBlock, Track
 
-__all__ = ["Image", "Offer", "Repository", "Update", "UpdateState", "offer_key", "with_labels"]
+__all__ = ["RETRY", "Image", "Offer", "Repository", "Update", "UpdateState", "offer_key", "with_labels"]
 
 LABELS_MAX = 20
+RETRY = "fleetwarden updates check"  # the command of an update whose attempt has changed nothing
 
 
 class Image(Record):
@@ -125,6 +126,7 @@ class Update(Record):
     verified: tuple[str, ...] = ()
     announced: str = ""
     urgency: str = ""  # why it should not wait, if policy has delayed it
+    mislabelled: bool = False  # an invalid label keeps it from following
 
 
 def with_labels(update: Update, before: Update | None) -> Update:
