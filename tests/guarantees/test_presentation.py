@@ -171,16 +171,16 @@ def test_a_verdict_that_repeats_an_incident_reaches_only_programs_and_subscriber
 
 
 def test_doctor_names_an_incident_and_does_not_advise_keeping_its_release(monkeypatch):
-    with released(single(COMPOSE, replace(WEB, released_by="follow"), needs_approval=("rollback",)), "good") as (
-        world,
-        _,
-    ):
+    story = single(COMPOSE, replace(WEB, released_by="follow"), needs_approval=("rollback",))
+    with released(story, "good") as (world, user):
         until(world, lambda: world.get("/watches")["items"])
         monkeypatch.setattr(ComposeFiles, "declared", lambda *_, **__: Declared(image="web:0.9"))
-        monkeypatch.setattr(Call, "names_a_plane", False)
+        monkeypatch.setattr(Call, "names_a_plane", False)  # as on the plane's own host
+        monkeypatch.setattr(Call, "remote_if_ready", lambda _: world)
         doctor = ("doctor", "--config", str(world.folder))
         assert "once it is verified" in world.command(*doctor)[1]
-        world.command("rollout", "abort", "web")
+        user.open("/services/web")
+        user.press("Abort")
         message(world, "Approve the rollback")
         shown = world.command(*doctor)[1]
         texts = ("once it is verified", "incidents show INC-1", "web runs 2.0, which is in quarantine (Q-1)")

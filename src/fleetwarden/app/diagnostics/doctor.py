@@ -72,7 +72,7 @@ def examine_files(config_dir: Path | None, environ: Mapping[str, str], *, select
 
 
 def examine_here(config_dir: Path | None, environ: Mapping[str, str], failed: Collection[str] = ()) -> LocalExamination:
-    """Run all checks that do not need a running plane. `failed` are the services whose release one reports as failed."""
+    """Run all checks that do not need a running plane. `failed` are the services that run a failed release."""
     files = examine_files(config_dir, environ, select=True)
     if (settings := files.settings) is None:
         return files

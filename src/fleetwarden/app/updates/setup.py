@@ -56,7 +56,8 @@ class Updates(Component):
         ]
 
     def in_use(self) -> bool:
-        return bool(self._parts.configuration.current().last_good_fleet.index.followers)
+        index = self._parts.configuration.current().last_good_fleet.index
+        return bool(index.followers or index.unfollowed)
 
     def warnings(self) -> Sequence[str]:
         return self.operations.problems() if self.in_use() else ()

@@ -29,7 +29,8 @@ def as_announced(update: Update, before: Update | None) -> Update:
 def notify_of_update(tx: Tx, update: Update, before: Update | None) -> None:
     """Once for each image, when it is found or old enough, and again if it becomes urgent or needs a retry."""
     same = before is not None and update.urgency in ("", before.urgency)
-    same = same and not (before and before.state is UpdateState.UPDATING and update.command == RETRY)
+    attempted = before is not None and (before.approval or before.state is UpdateState.UPDATING)
+    same = same and not (attempted and update.command == RETRY)
     known = as_announced(before, before).announced if before is not None and same else ""
     if update.state in _FOR_A_PERSON and update.available not in ("", known):
         held = ", but held" * (update.state is UpdateState.HELD)
