@@ -48,6 +48,7 @@ from fleetwarden.domain.policy.approvers import Approvers, describe_needed, need
 from fleetwarden.domain.policy.budgets import ACCOUNT, CHARGED
 from fleetwarden.domain.policy.external import executed_externally
 from fleetwarden.domain.records import Record
+from fleetwarden.domain.rollouts.releases import APPROVAL
 from fleetwarden.domain.rollouts.revisions import DEFINITION, applies_edits
 from fleetwarden.domain.sentences import prose
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
@@ -380,7 +381,7 @@ def request_approval(
         )
     )
     tx.decisions.link(decision.seq, approval_seq=approval.seq)
-    summary, cause = approval_request(approval)
+    summary, cause = approval_request(approval, str(decision.request.evidence.facts.get(APPROVAL) or ""))
     tx.journal.write(
         topic="notice",
         actor=decision.request.asked_by,

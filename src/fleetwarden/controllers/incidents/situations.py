@@ -74,8 +74,7 @@ def situations(
         target = remedy_of(tx, history, release, service, observed) if release and observed else None
         if release is not None and release.runs and release.undecided and block is None:
             block = postponed(inputs.open(tx, [name]), _request(service, Kind.ROLLBACK, Source.DEPLOY_WATCH))
-        awaits_dependency = block is not None and block.cause is Cause.DEPENDENCY
-        watched = observed is not None and len(names) <= WATCHED_MAX and not awaits_dependency
+        watched = observed is not None and len(names) <= WATCHED_MAX and not _awaits_dependency(block)
         yield Situation(
             now=tx.now(),
             service=service,
@@ -110,6 +109,10 @@ def situations(
             shortage=shortages.get(name),
             first_start=name in shortages and observed is not None and _is_first_start(history, observed),
         )
+
+
+def _awaits_dependency(block: Block | None) -> bool:
+    return block is not None and block.cause is Cause.DEPENDENCY
 
 
 def _runs_job(release: Release, records: Mapping[str, OutboxRecord]) -> bool:

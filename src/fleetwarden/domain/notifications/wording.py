@@ -6,7 +6,6 @@ from collections.abc import Mapping
 from typing import Final
 
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind
-from fleetwarden.domain.rollouts.releases import APPROVAL
 
 __all__ = ["approval_request", "headline", "noun"]
 
@@ -39,11 +38,11 @@ def headline(request: ActionRequest) -> str:
     return text
 
 
-def approval_request(approval: ActionApproval) -> tuple[str, str]:
+def approval_request(approval: ActionApproval, risk: str) -> tuple[str, str]:
     """A sentence with one reason, and the action's purpose if a risk or a limit has taken its place there."""
     request = approval.request
     by_tier = approval.reason.endswith(": approve or reject it")  # which the sentence says already
-    obstacle = str(request.evidence.facts.get(APPROVAL) or "") if by_tier else approval.reason
+    obstacle = risk if by_tier else approval.reason
     reason = obstacle.removeprefix("it always requires approval: ") or request.reason
     summary = f"{headline(request)} waits for approval: {reason}".removesuffix(": ")
     return summary, "" if request.reason in reason else request.reason
