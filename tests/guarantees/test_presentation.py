@@ -153,10 +153,12 @@ def test_a_verdict_that_repeats_an_incident_reaches_only_programs_and_subscriber
     routes = {
         "chat": {},
         "program": {},
+        "script": {},
         "subscriber": {"kind": ["incident", "watch"]},
         "low": {"severity": ["warning"]},
     }
-    targets = {name: {"url": f"{'http' if name == 'program' else 'gotify'}://127.0.0.1:9/token"} for name in routes}
+    schemes = {"program": "http", "script": "json"}
+    targets = {name: {"url": f"{schemes.get(name, 'gotify')}://127.0.0.1:9/token"} for name in routes}
     notify = {"version": 1, "targets": targets, "routes": [{"to": [name], **each} for name, each in routes.items()]}
     with SimulatedWorld(single(COMPOSE, replace(WEB, released_by="hand"))) as world:
         (world.start().folder / "notify.yml").write_text(json.dumps(notify))

@@ -182,7 +182,7 @@ class SelectedConfiguration:
         fleet = with_selected(declared.fleet, results, providers(), self._selected, yaml_tree.parse)
         self._selected = fleet.services.keys() - declared.fleet.services.keys()
         failures = [
-            Problem(selector.file, selector.line, f"discover: {error}")
+            Problem(selector.file, selector.line, f"discover: {error}" if selector.line else error)
             for selector in selectors
             if (error := errors.get(key_of(selector)))
         ]
