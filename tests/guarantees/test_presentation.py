@@ -148,7 +148,8 @@ def test_a_request_for_approval_has_one_reason():
         assert message(world, "waits for approval")["summary"] == expected
 
 
-def test_a_verdict_that_repeats_an_incident_reaches_only_programs_and_subscribers(monkeypatch):
+@pytest.mark.parametrize(("behaviour", "asks"), [("crash", ()), ("late", ()), ("late", ("rollback",))])
+def test_a_verdict_that_repeats_an_incident_reaches_only_programs_and_subscribers(monkeypatch, behaviour, asks):
     monkeypatch.setattr(AppriseService, "send", lambda *_: None)
     routes = {
         "chat": {},
@@ -160,10 +161,10 @@ def test_a_verdict_that_repeats_an_incident_reaches_only_programs_and_subscriber
     schemes = {"program": "http", "script": "json"}
     targets = {name: {"url": f"{schemes.get(name, 'gotify')}://127.0.0.1:9/token"} for name in routes}
     notify = {"version": 1, "targets": targets, "routes": [{"to": [name], **each} for name, each in routes.items()]}
-    with SimulatedWorld(single(COMPOSE, replace(WEB, released_by="hand"))) as world:
+    with SimulatedWorld(single(COMPOSE, replace(WEB, released_by="hand"), needs_approval=asks)) as world:
         (world.start().folder / "notify.yml").write_text(json.dumps(notify))
         world.wait(40)
-        world.begin(Event(0, "release", "web"), Build(2, "crash"))
+        world.begin(Event(0, "release", "web"), Build(2, behaviour))
         message(world, "In quarantine: Q-1")
         world.wait(40)
         states = {

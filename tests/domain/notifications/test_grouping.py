@@ -12,6 +12,7 @@ from fleetwarden.domain.notifications.grouping import (
     PER_WINDOW_MAX,
     WINDOW,
     Delivery,
+    Fields,
     RoutedNotice,
     fold,
     retry_after,
@@ -42,6 +43,12 @@ def test_a_group_leads_with_its_most_severe_notice_also_when_it_is_full() -> Non
     [group] = fold("oncall", [], [*news, told(20, text="it failed"), told(21, severity="warning", text="late")], NOW)
     assert (group.severity, group.count, len(group.lines)) == ("error", LINES_MAX + 2, LINES_MAX)
     assert [line.summary for line in group.lines[:2]] == ["it failed", "step 0"]
+
+
+def test_the_title_of_an_actions_progress_is_its_latest_state():
+    steps = [told(1, severity="info", text="web: it goes ahead"), told(2, severity="info", text="web: it is done")]
+    [group] = fold("oncall", [], [msgspec.structs.replace(each, fields=Fields(kind="action")) for each in steps], NOW)
+    assert message_of(group, "plane").title == "[info] web: it is done (and 1 more)"
 
 
 def test_what_waits_is_joined_and_what_was_tried_is_left_as_it_is() -> None:

@@ -118,7 +118,7 @@ class NotificationSender:
         return None
 
     def _repeats(self, claimed: Delivery) -> str:
-        only_verdict = claimed.count == 1 and claimed.lines[0].quarantine and not claimed.key
+        only_verdict = not claimed.key and claimed.count == sum(bool(line.quarantine) for line in claimed.lines)
         if not only_verdict or self._source.current().subscribes(claimed.target, claimed.fields.kind):
             return ""
         return self._store.read(partial(repeated_by, claimed))

@@ -40,6 +40,8 @@ def message_of(delivery: Delivery, sender: str, link: str = "", *, with_output: 
         lines.append(f"and {beyond} more notices: fleetwarden journal list --kind notice")
     at = rfc3339(min(line.at for line in delivery.lines))
     lines.append(f"-- fleetwarden on {sender}, {_readable(at)}, message {delivery.id}")
+    progresses = others and fields.kind == NoticeKind.ACTION and delivery.severity == "info"
+    title = _readable(others[-1].summary) if progresses else summary.removeprefix("Resolved: ")  # its latest state
     more = f" (and {delivery.count - 1} more)" if delivery.count > 1 else ""
     label = "resolved" if fields.resolved else delivery.severity
     body, key = "\n".join(lines), _key(delivery)
@@ -63,7 +65,7 @@ def message_of(delivery: Delivery, sender: str, link: str = "", *, with_output: 
     }
     return Message(
         severity=delivery.severity,
-        title=f"[{label}] {fit(summary.removeprefix('Resolved: '), TITLE_CHARACTERS_MAX)}{more}",
+        title=f"[{label}] {fit(title, TITLE_CHARACTERS_MAX)}{more}",
         body=body,
         id=f"msg_{delivery.at}_{delivery.seq}",
         key=key,

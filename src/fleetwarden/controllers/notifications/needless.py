@@ -43,10 +43,11 @@ def without_answered(tx: Tx, delivery: Delivery) -> Delivery:
 
 
 def repeated_by(delivery: Delivery, tx: Tx) -> str:
-    """The id of the delivered message of an incident that has reported the same failure and quarantine, or ""."""
+    """The id of the delivered message of an incident that has reported the same quarantine and approval, or ""."""
     recent = tx.deliveries.recent(delivery.target, delivery.at - WINDOW)
     told = (each for each in recent if each.fields.incident and each.state is DeliveryState.DELIVERED)
-    return next((each.id for each in told if each.lines[0].quarantine == delivery.lines[0].quarantine), "")
+    named = {name for line in delivery.lines for name in (line.quarantine, line.awaits) if name}
+    return next((each.id for each in told if named <= {each.lines[0].quarantine, each.fields.approval}), "")
 
 
 def _is_answered(tx: Tx, approval: str) -> bool:

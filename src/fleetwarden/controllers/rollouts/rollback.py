@@ -239,15 +239,12 @@ class WatchFollowUp:
             result = self._result_with_notice(
                 watch, "warning", prose(f"{description} waits for approval {answer.approval.id}", *caveats)
             )
-            return replace(result, approval=answer.approval.seq)
+            return replace(result, approval=answer.approval.seq, routine=not any(caveats))
         if answer.record is None:
             return self._result_with_notice(watch, "warning", f"{description} goes ahead (simulated)")
-        return self._result_with_notice(
-            watch,
-            "warning",
-            prose(f"{description} goes ahead as {answer.record.id}", *caveats),
-            action=answer.record.seq,
-        )
+        notice = prose(f"{description} goes ahead as {answer.record.id}", *caveats)
+        result = self._result_with_notice(watch, "warning", notice, action=answer.record.seq)
+        return replace(result, routine=not any(caveats))
 
     def _scale_back(self, watch: DeployWatch, service: Service, seen: ObservedService, fence: LeaseFence) -> Step:
         """Propose the previous replica count as an intent, after the failed change's cooldown."""

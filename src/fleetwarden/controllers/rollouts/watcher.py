@@ -228,7 +228,9 @@ class DeployWatches:
                 if isinstance(step, FollowUpResult) and step.key:
                     releases.rollback_decided(tx, watch.service, step.rollback)
                 if isinstance(step, FollowUpResult) and step.notice:
-                    notify_watch(tx, watch, step.severity, step.notice, awaits=step.approval)
+                    rows = tx.quarantines.standing([watch.service]) if step.routine else ()
+                    own = next((row.id for row in rows if row.watch_seq == watch.seq), "")
+                    notify_watch(tx, watch, step.severity, step.notice, awaits=step.approval, quarantined=own)
                 tx.work.complete(item.seq, item.token, {"status": watch.status.value, "note": step.note})
             else:
                 due = tx.now() + int(step.after_s * SECOND)

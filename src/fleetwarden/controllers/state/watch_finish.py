@@ -50,6 +50,7 @@ class FollowUpResult(Step, frozen=True, kw_only=True):
     key: str = ""
     approval: int | None = None
     provisional: bool = False
+    routine: bool = False  # its notice has nothing that the incident of the failure lacks
     refusal: str = ""
 
     @property

@@ -62,7 +62,7 @@ class Line(Record, omit_defaults=True):
     summary: str
     count: int = 1
     awaits: str = ""
-    quarantine: str = ""  # that it reports, with the failure that has caused it
+    quarantine: str = ""  # of the failed release that it reports, if it reports nothing else
 
 
 class Fields(Record, omit_defaults=True):
