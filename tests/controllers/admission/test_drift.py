@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+from concurrent.futures import ThreadPoolExecutor
+from threading import Event
+
 import pytest
 
 from fleetwarden.app.auth.identity import local_admin
 from fleetwarden.app.fleet.overrides import OverrideOperations
+from fleetwarden.controllers.reconciler.controller import CADENCE as RECONCILER
 from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.fleet import Mode, Presence
 from fleetwarden.domain.reconciliation.overrides import ForeignField, ForeignState
@@ -267,3 +271,29 @@ def test_deciding_on_paused_drift_resolves_its_page(bench, wishes, decision):
     getattr(wishes, decision)(local_admin(), "web", reason="reviewed")
     key = f"drift:C-{max(change.seq for change in changes(bench))}"
     assert alerts(bench.store, "drift") == [(key, False), (key, True)]
+
+
+def test_a_pass_that_begins_while_another_commits_a_drift_does_not_revert_it(bench, monkeypatch):
+    bench.look()
+    bench.substrate.scaled("web", 5)
+    fence, detector, collector = bench.fence(RECONCILER), bench.reconciler._drift, bench.reconciler._observations
+    judge, look, writing, begun = detector.judge, collector.look, Event(), Event()
+
+    def slow_write(*arguments):
+        writing.set()
+        assert begun.wait(60)
+        return judge(*arguments)
+
+    def slow_observation(services):
+        begun.set()
+        first.result(60)
+        return look(services)
+
+    files = bench.files.current()
+    monkeypatch.setattr(detector, "judge", slow_write)
+    monkeypatch.setattr(collector, "look", slow_observation)
+    with ThreadPoolExecutor(1) as pool:
+        first = pool.submit(detector.run, files, look(list(files.fleet.services.values())).seen, fence)
+        assert writing.wait(60)
+        bench.reconciler.run_for(["web"], fence)
+    assert (len(changes(bench)), bench.decisions()) == (1, [])

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from functools import partial
+from threading import Lock
 
 import msgspec
 import structlog
@@ -77,7 +78,12 @@ class DriftDetector:
         self._store = store
         self._hold: Micros = int(hold_s * SECOND)
         self._removals: dict[str, ScalingBlock] = {}  # by service: the removed block that was last handled
-        self.writes = 0  # a pass that sees it rise has read its desired state too early
+        self._lock = Lock()
+        self._writes_begun = self.writes_ended = 0
+
+    def wrote_since(self, writes_ended: int) -> bool:
+        """Whether a write may have committed since that count was read, also one that was then in progress."""
+        return self._writes_begun != writes_ended
 
     def expire(self, fence: LeaseFence) -> int:
         """End expired overrides and holds, with notices, and return the count. Raises Fenced or StoreUnavailable."""
@@ -106,7 +112,6 @@ class DriftDetector:
         def write(names: Sequence[str], tx: Tx) -> int:
             tx.lock_admission(exclusive=True)
             tx.leases.check(fence)
-            self.writes += 1
             drop_outdated(tx, configuration.fleet, covered_by(fence))
             return self.judge(tx, configuration, {name: seen[name] for name in names})
 
@@ -114,7 +119,13 @@ class DriftDetector:
         if names is None:
             return 0
         batches = [names[first : first + BATCH_MAX] for first in range(0, max(len(names), 1), BATCH_MAX)]
-        return sum(self._store.transact("foreign", partial(write, batch)) for batch in batches)
+        with self._lock:
+            self._writes_begun += 1
+        try:
+            return sum(self._store.transact("foreign", partial(write, batch)) for batch in batches)
+        finally:
+            with self._lock:
+                self.writes_ended += 1
 
     def foreseen(self, tx: Tx, configuration: Configuration, seen: Mapping[str, ObservedService]) -> Configuration:
         """Return the desired state after this observation.

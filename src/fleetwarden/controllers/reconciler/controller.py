@@ -302,7 +302,7 @@ class Reconciler:
 
     def _reconcile(self, files: Configuration, targets: Sequence[str] | None, fence: LeaseFence) -> ReconcileReport:
         """Observe and decide on `targets`, or on the whole fleet if that is None."""
-        whole, writes = targets is None, self._drift.writes
+        whole, writes = targets is None, self._drift.writes_ended
         configuration, scope = self._store.read(lambda tx: _desired_state(tx, files, targets))
         services = list(scope.values())
         observation = self._observations.look(services)
@@ -315,7 +315,8 @@ class Reconciler:
             return self._not_ready(observation.at, envelopes, configuration)
         covered = _covered(observation.seen, fence)
         self._releases.run(configuration.fleet, covered, fence)
-        if self._drift.run(files, covered, fence) or self._drift.writes != writes:  # also by a concurrent pass
+        self._drift.run(files, covered, fence)
+        if self._drift.wrote_since(writes):  # also by a concurrent pass
             configuration, scope = self._store.read(lambda tx: _desired_state(tx, files, targets))
         own = {name: scope[name] for name in targets or filter(covered_by(fence), scope)}
         only = None if whole else own
