@@ -471,6 +471,7 @@ def test_a_deploy_goes_on_after_a_reboot_and_gives_the_old_container_its_time_to
 def test_a_container_that_a_reboot_removes_is_paged():
     [page] = outcome(single(COMPOSE, replace(WEB, restart_policy=False, auto_remove=True), (3, "power_cut", 200))).pages
     assert "ended unobserved and was removed" in page
+    assert "Its container and logs are gone: run it again" in page
 
 
 def test_a_slow_stop_by_hand_in_a_deploy_is_no_outage():

@@ -583,7 +583,7 @@ def _plan(fault: Fault, situation: Situation, observed: ObservedService, release
             steps = [*_way_out(situation, current), *steps]
             blocked_by *= not any(each.label.endswith(blocked_by) for each in steps)
     if block is not None and block.cause not in (*_APPROVALS, Cause.ROLLBACK):
-        step = remedies.for_block(block, _to_restart(observed, failed))
+        step = _past_block(block, observed, failed)
         steps.insert(0 if block.info.postpones else len(steps), step)
     if release is not None and situation.service.quarantine_of(release.revision) and running is None:
         steps.append(remedies.clear_quarantine(name, release.revision.version))
@@ -712,6 +712,12 @@ def _way_out(situation: Situation, current: str) -> list[NextStep]:
     if stuck and situation.service.rollout.snapshot is not None:
         return [remedies.restore_snapshot(name)]
     return [remedies.inspect(name, "There is no good version to roll back to: deploy a fix")] * stuck
+
+
+def _past_block(block: Block, observed: ObservedService, failed: list[ObservedInstance]) -> NextStep:
+    if observed.ephemeral and not observed.uid:
+        return remedies.run_again(observed.name)
+    return remedies.for_block(block, _to_restart(observed, failed))
 
 
 def _past_denial(steps: list[NextStep], denial: Block | None) -> list[NextStep]:

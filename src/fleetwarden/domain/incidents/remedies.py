@@ -31,6 +31,7 @@ __all__ = [
     "restore_snapshot",
     "reunite",
     "roll_back",
+    "run_again",
     "unblock",
 ]
 
@@ -174,6 +175,11 @@ def correct_entry(service: str) -> NextStep:
 
 def read_outcome(service: str, action: str) -> NextStep:
     return replace(inspect(service, "Read why it failed"), command=f"fleetwarden executions show {action}")
+
+
+def run_again(service: str) -> NextStep:
+    step = inspect(service, "Its container and logs are gone: run it again, and check")
+    return replace(step, command=f"fleetwarden explain {service}")
 
 
 def follow_rollback(service: str) -> NextStep:
