@@ -173,18 +173,32 @@ def test_a_verdict_that_repeats_an_incident_reaches_only_programs_and_subscriber
         assert states == dict.fromkeys(routes, "delivered") | {"chat": "withdrawn"}
 
 
+def local_doctor(world, monkeypatch):
+    monkeypatch.setattr(ComposeFiles, "declared", lambda *_, **__: Declared(image="web:0.9"))
+    monkeypatch.setattr(Call, "names_a_plane", False)  # as on the plane's own host
+    monkeypatch.setattr(Call, "remote_if_ready", lambda _: world)
+    return lambda: world.command("doctor", "--config", str(world.folder))[1]
+
+
 def test_doctor_names_an_incident_and_does_not_advise_keeping_its_release(monkeypatch):
     story = single(COMPOSE, replace(WEB, released_by="follow"), needs_approval=("rollback",))
     with released(story, "good") as (world, user):
         until(world, lambda: world.get("/watches")["items"])
-        monkeypatch.setattr(ComposeFiles, "declared", lambda *_, **__: Declared(image="web:0.9"))
-        monkeypatch.setattr(Call, "names_a_plane", False)  # as on the plane's own host
-        monkeypatch.setattr(Call, "remote_if_ready", lambda _: world)
-        doctor = ("doctor", "--config", str(world.folder))
-        assert "once it is verified" in world.command(*doctor)[1]
+        doctor = local_doctor(world, monkeypatch)
+        assert "once it is verified" in doctor()
         user.open("/services/web")
         user.press("Abort")
         message(world, "Approve the rollback")
-        shown = world.command(*doctor)[1]
+        shown = doctor()
         texts = ("once it is verified", "incidents show INC-1", "web runs 2.0, which is in quarantine (Q-1)")
         assert [each in shown for each in texts] == [False, True, True], shown
+
+
+def test_doctor_does_not_advise_keeping_a_release_that_fails_after_its_watch(monkeypatch):
+    with released(single(COMPOSE, replace(WEB, released_by="follow")), "good") as (world, _):
+        until(world, lambda: any(each["status"] != "running" for each in world.get("/watches")["items"]))
+        doctor = local_doctor(world, monkeypatch)
+        assert "once it is verified" in doctor()
+        world.begin(Event(0, "failing_starts", "web", value="late"))
+        until(world, lambda: world.get("/incidents")["items"] and any(each.ready for each in world.runs("web")))
+        assert [each in doctor() for each in ("once it is verified", "incidents show INC-1")] == [False, True]

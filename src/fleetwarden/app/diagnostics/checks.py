@@ -26,7 +26,6 @@ from fleetwarden.ports.stores import Lease, Page, Store, StoreHealth, Tx
 from fleetwarden.ports.system import Clock
 
 __all__ = [
-    "FAILED_RELEASE",
     "Diagnosis",
     "Finding",
     "Level",
@@ -38,7 +37,6 @@ __all__ = [
 
 T = TypeVar("T")
 Level: TypeAlias = Literal["ok", "warning", "error"]
-FAILED_RELEASE = "release"  # the name of that check
 INCIDENTS_MAX = 5
 QUEUE_WAITS_S = 120  # due work normally starts within a second or two
 STEPS_LOOKED_AT = 500
@@ -55,7 +53,7 @@ class Finding(Record):
     level: Level
     told: str
     hint: str = ""
-    service: str = ""  # whose release has failed
+    service: str = ""  # that is failing, or whose release has failed
 
 
 def plain(findings: Sequence[Finding]) -> dict[str, JsonValue]:
@@ -109,10 +107,14 @@ def _incidents(tx: Tx) -> list[Finding]:
     """Only warnings, since the plane itself works."""
     incidents = [each for each in tx.incidents.open() if each.failing or each.storms]
     names = incident_names(tx, shown := incidents[:INCIDENTS_MAX])
-    lines = [(short(each.title, names[each.seq]), f"fleetwarden incidents show {each.id}") for each in shown]
+    lines = [
+        (short(each.title, names[each.seq]), f"fleetwarden incidents show {each.id}", each.subject) for each in shown
+    ]
     if more := len(incidents) - len(shown):
-        lines.append((f"and {more} more", "fleetwarden incidents"))
-    return [Finding(check="incident", level="warning", told=told, hint=hint) for told, hint in lines]
+        lines.append((f"and {more} more", "fleetwarden incidents", ""))
+    return [
+        Finding(check="incident", level="warning", told=told, hint=hint, service=name) for told, hint, name in lines
+    ]
 
 
 def failed_releases(tx: Tx) -> list[Finding]:
@@ -132,7 +134,7 @@ def failed_releases(tx: Tx) -> list[Finding]:
     names = version_names(tx, failed)
     return [
         Finding(
-            check=FAILED_RELEASE,
+            check="release",
             level="warning",
             told=short(f"{name} runs {release}", names.get(name, {})),
             hint=f"fleetwarden rollout status {name}",

@@ -47,11 +47,11 @@ def _report(call: Call, findings: list[dict[str, Any]], *, exit_code: int) -> No
 
 
 def _findings(call: Call) -> list[dict[str, Any]]:
-    from fleetwarden.app.diagnostics.checks import FAILED_RELEASE, plain
+    from fleetwarden.app.diagnostics.checks import plain
     from fleetwarden.app.diagnostics.doctor import examine_here
 
     of_plane = _of_plane(call)
-    failed = {each["service"] for each in of_plane if each["check"] == FAILED_RELEASE}
+    failed = {each["service"] for each in of_plane if "service" in each}
     examined = examine_here(call.config, os.environ, failed)
     here = list(plain(examined.findings)["findings"])
     if examined.settings is None:
