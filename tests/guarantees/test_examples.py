@@ -474,6 +474,12 @@ def test_a_container_that_a_reboot_removes_is_paged():
     assert "Its container and logs are gone: run it again" in page
 
 
+def test_a_container_that_an_engine_restart_removes_is_paged():
+    shape = replace(WEB, restart_policy=False, auto_remove=True)
+    [page] = outcome(single(COMPOSE, shape, (3, "engine_outage", 20, "restart"))).pages
+    assert "was stopped by a shutdown of the engine and was removed" in page
+
+
 def test_a_slow_stop_by_hand_in_a_deploy_is_no_outage():
     assert outcome(single(COMPOSE, DB, (3, "release", 0, "mute"), (12, "slow_stop", FOREVER))).pages == []
 

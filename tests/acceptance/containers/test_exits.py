@@ -119,3 +119,14 @@ def test_a_start_is_noticed_before_the_next_full_pass(world, rig):
     rig.docker("start", "app")
     eventually(lambda: world.ask("/status")["services"][0]["status"] == "up")
     assert world.ask("/incidents")["items"] == []
+
+
+@pytest.mark.deep
+def test_a_container_that_an_engine_restart_removes_opens_an_incident(world, rig):
+    rig.docker("run", "--detach", "--rm", "--network=none", "--name=web", "--label=autoheal=true", IMAGE)
+    world.write("fleet.yml", json.dumps({"version": 1, "discover": [{"from": "docker", "selector": "autoheal"}]}))
+    world.up()
+    world.wait_until_up("web")
+    rig.script("stop-engine")
+    rig.script("start-engine")
+    eventually(lambda: any("run with --rm" in each["cause"] for each in world.ask("/incidents")["items"]))

@@ -211,6 +211,14 @@ class Compose(Engine):
             container.reboot()
         self.events, self.powered, self.loses_power_at_stop = [], True, False
 
+    def shut_down(self, deliver):
+        """The containers that it removes end cleanly, and their events arrive. Those of the others are lost."""
+        self.listening = False
+        for container in [each for each in self.containers if each.host["AutoRemove"]]:
+            container.stop()
+        deliver()
+        self.listening = True
+
     def runs(self, name):
         alive = (each for each in self.of(name) if each.state in ("running", "paused") and each.process.alive)
         return [Run(each.process.build, each.process.started_at, each.ready) for each in alive]

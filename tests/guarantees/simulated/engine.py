@@ -99,6 +99,7 @@ class Engine:
         self.now, self.applications, self.registry = now, applications, registry
         self.images, self.tags, self.events, self.reachable = set(), {}, [], True
         self.powered, self.loses_power_at_stop = True, False
+        self.listening = True  # for new connections
         self.has_layers = True  # else its registry serves only manifests
         self.serial, self.declared = count(1), dict.fromkeys(applications, Build())
 

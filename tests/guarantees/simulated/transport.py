@@ -55,7 +55,7 @@ class Client(Engine):
         return self._engine.registry.resolve(image)
 
     def remembers(self, event):
-        return True
+        return self._engine.listening
 
 
 class Stream(EventWatcher):

@@ -246,6 +246,8 @@ class SimulatedWorld(ExitStack):
             case "store_outage":
                 self._writable = over
             case "engine_outage":
+                if event.value == "restart" and not over and self.story.platform == COMPOSE:
+                    self.managed.shut_down(self._transport.deliver)
                 self.managed.reachable = over
                 for platform in (self.managed, self.twin) if event.value == "restart" and not over else ():
                     platform.reboot()

@@ -143,8 +143,9 @@ def _awaits_start(replica: Replica) -> bool:
 
 def observe_vanished(service: Service, container: Vanished, at: Micros) -> ObservedService:
     """Nothing is left to restart, so only a person can help."""
-    failed = container.exit_code != 0
+    failed = container.exit_code != 0 or container.by_shutdown
     how = "ended unobserved" if container.exit_code is None else f"exited with code {container.exit_code}"
+    how = "was stopped by a shutdown of the engine" if container.by_shutdown else how
     replica = ObservedInstance(
         id=container.name,
         status=InstanceStatus.DOWN if failed else InstanceStatus.UNKNOWN,

@@ -84,6 +84,7 @@ class Vanished(msgspec.Struct, frozen=True):
     name: str
     at: Micros
     exit_code: int | None = None  # unknown if no event showed its end, as in a reboot
+    by_shutdown: bool = False  # the engine stopped it, so a clean exit is not the end of a job
 
 
 class _Served(msgspec.Struct, frozen=True):
@@ -154,7 +155,8 @@ class EndpointState:
             history = self.history(container_id)
             if 0 <= history.auto_removed_run < at:
                 selector, name = history.auto_removed_as
-                self.record_vanished(selector, None if history.stop_was_requested else Vanished(name, at, exit_code))
+                vanished = Vanished(name, at, exit_code, history.by_shutdown)
+                self.record_vanished(selector, None if history.stop_was_requested else vanished)
             if history.by_shutdown and history.started_at <= history.signalled_at:  # says nothing of its program
                 self.update(container_id, died_at=at, crashes=0)
                 return
