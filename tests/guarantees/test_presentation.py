@@ -199,6 +199,6 @@ def test_doctor_does_not_advise_keeping_a_release_that_fails_after_its_watch(mon
         until(world, lambda: any(each["status"] != "running" for each in world.get("/watches")["items"]))
         doctor = local_doctor(world, monkeypatch)
         assert "once it is verified" in doctor()
-        world.begin(Event(0, "failing_starts", "web", value="late"))
+        world.begin(Event(0, "failing_starts", "web", 3600, "late"))
         until(world, lambda: world.get("/incidents")["items"] and any(each.ready for each in world.runs("web")))
         assert [each in doctor() for each in ("once it is verified", "incidents show INC-1")] == [False, True]
