@@ -477,7 +477,13 @@ def test_a_container_that_a_reboot_removes_is_paged():
 def test_a_container_that_an_engine_restart_removes_is_paged():
     shape = replace(WEB, restart_policy=False, auto_remove=True)
     [page] = outcome(single(COMPOSE, shape, (3, "engine_outage", 20, "restart"))).pages
-    assert "was stopped by a shutdown of the engine and was removed" in page
+    assert "ended in a shutdown of the engine and was removed" in page
+
+
+def test_a_service_that_is_down_when_its_engine_returns_gets_a_message_of_its_own():
+    shape = replace(WEB, restart_policy=False, auto_remove=True)
+    first, second = outcome(single(COMPOSE, shape, (3, "engine_outage", 120, "restart"))).messages
+    assert ("cannot be observed" in first["text"], "run it again" in second["text"]) == (True, True)
 
 
 def test_a_slow_stop_by_hand_in_a_deploy_is_no_outage():

@@ -83,7 +83,7 @@ def _write(fence: LeaseFence | None, tx: Tx) -> int:
         if severity := lifecycle.severity_due(incident, group, now):
             names = [fault.service for fault in lifecycle.unannounced(incident, group)]
             news = f"New in this incident: {listed(names)}" if names and incident.failing > 1 else ""
-            incident = lifecycle.notified(incident, severity, now)
+            incident = lifecycle.notified(incident, group, severity, now)
             steps = [step.label for step in incident.steps[:1]]
             _notify(
                 tx,

@@ -255,9 +255,19 @@ def severity_due(incident: Incident, group: Group, now: Micros) -> str:
     news = news and (expired or incident.steps[0].action not in _OWN_CHOICE)
     news = news and (incident.steps[0].action is not Remedy.CLEAR_BREAKER or bool(group.storms))
     news = news and not any(fault.requested == incident.steps[0].ref != "" for fault in group.faults)
-    if not news or now - incident.notified_at < UPDATE_AFTER:
+    if not (news or _turns_out_down(incident, group)) or now - incident.notified_at < UPDATE_AFTER:
         return ""
     return ERROR if incident.paged_at is not None and now - incident.paged_at < PAGE_AGAIN_AFTER else severity
+
+
+def _is_unobserved(group: Group) -> bool:
+    return any(fault.observer and fault.healthy_since is None for fault in group.faults)
+
+
+def _turns_out_down(incident: Incident, group: Group) -> bool:
+    """Whether its services can be observed again, and one has a failure that the plane is not repairing."""
+    failing = _roots([fault for fault in group.faults if fault.managed and fault.healthy_since is None])
+    return incident.notified_unobserved and not _is_unobserved(group) and not all(each.progress for each in failing)
 
 
 def unannounced(incident: Incident, group: Group) -> list[Fault]:
@@ -280,9 +290,10 @@ def _is_being_repaired(group: Group) -> bool:
     return all(fault.waits_for or (fault.progress and not (fault.blocked_by or _asks(fault.steps))) for fault in roots)
 
 
-def notified(incident: Incident, severity: str, now: Micros) -> Incident:
+def notified(incident: Incident, group: Group, severity: str, now: Micros) -> Incident:
     paged_at = now if severity == CRITICAL else incident.paged_at
     after = replace(incident, notified_at=now, notified_of=_news(incident.steps), paged_at=paged_at)
+    after = replace(after, notified_unobserved=_is_unobserved(group))
     before = set(incident.announced or ())
     after = replace(after, announced=tuple(each.name for each in after.services if each.failing or each.name in before))
     return _logged(after, now, f"Notified as {severity}")

@@ -177,6 +177,7 @@ class Incident(Record):
     grew_at: Micros = 0
     notified_at: Micros | None = None
     notified_of: str = ""
+    notified_unobserved: bool = False  # that notification could not tell whether its services run
     paged_at: Micros | None = None
     merged_into: int | None = None
     announced: tuple[str, ...] | None = None

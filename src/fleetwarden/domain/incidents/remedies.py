@@ -178,7 +178,7 @@ def read_outcome(service: str, action: str) -> NextStep:
 
 
 def run_again(service: str) -> NextStep:
-    step = inspect(service, "Its container and logs are gone: run it again, and check")
+    step = inspect(service, "Its container and logs are gone: run it again")
     return replace(step, command=f"fleetwarden explain {service}")
 
 

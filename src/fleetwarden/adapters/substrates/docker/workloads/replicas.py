@@ -145,7 +145,7 @@ def observe_vanished(service: Service, container: Vanished, at: Micros) -> Obser
     """Nothing is left to restart, so only a person can help."""
     failed = container.exit_code != 0 or container.by_shutdown
     how = "ended unobserved" if container.exit_code is None else f"exited with code {container.exit_code}"
-    how = "was stopped by a shutdown of the engine" if container.by_shutdown else how
+    how = "ended in a shutdown of the engine" if container.by_shutdown else how
     replica = ObservedInstance(
         id=container.name,
         status=InstanceStatus.DOWN if failed else InstanceStatus.UNKNOWN,
