@@ -7,8 +7,13 @@ from tests.architecture.test_deploy import base_images
 from tests.docker_rig import SCRIPT, TOOLS
 
 
-def load_base_images(rig):
+def build_root_file_system():
+    """The first call downloads packages, which cannot be done from a rig's network."""
     subprocess.run([SCRIPT.with_name("base-image.sh"), f"{TOOLS}/base-image", sys.executable], check=True)
+
+
+def load_base_images(rig):
+    build_root_file_system()
     env = "ENV PATH=/usr/local/bin:/usr/sbin:/usr/bin PIP_NO_INDEX=1 PIP_FIND_LINKS=/wheels"
     names = base_images()
     lines = [

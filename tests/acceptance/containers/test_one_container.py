@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.acceptance.cli.browser import PHONE, chromium_page
-from tests.acceptance.containers.base_images import load_base_images
+from tests.acceptance.containers.base_images import build_root_file_system, load_base_images
 from tests.docker_rig import IMAGE, NEXT_IMAGE, ROOT, code_blocks
 from tests.guarantees import year
 from tests.guarantees.soak.images import folder_layer
@@ -117,6 +117,7 @@ def approve_in_another_namespace(host, link, folder):
 
 
 def test_the_readme_heals_updates_and_survives_its_own_upgrade(tmp_path):
+    build_root_file_system()
     with ExitStack() as stack:
         site = stack.enter_context(site_for(COMPOSE))
         rig, host = site.rig, Host(site, tmp_path, stack.enter_context(ntfy_server(tmp_path)))
