@@ -133,7 +133,8 @@ def test_the_readme_heals_updates_and_survives_its_own_upgrade(tmp_path):
 
         host.until(lambda: f"lacks the mount {tmp_path}/wiki:{tmp_path}/wiki:ro" in host.log())
         assert "Heals unasked: shop-db, shop-nginx, shop-web " in host.log()
-        assert "Updates unasked: shop-web, shop-worker, wiki-wiki Only notifies of updates: shop-db" in host.log()
+        assert "Updates unasked: shop-web, shop-worker Only notifies of updates: shop-db" in host.log()
+        assert "Updates after an approval, as the warnings explain: wiki-wiki" in host.log()
         assert "lacks the mount" in host.run("doctor")
 
         hung = rig.started("shop-web-1")

@@ -52,7 +52,7 @@ class Replay:
     reachable = True
 
     def __init__(self, recording):
-        self.recording, self.events = recording, recording["events"]
+        self.recording, self.events, self.listening = recording, recording["events"], True
 
     def now(self):
         return self.recording["at"]
