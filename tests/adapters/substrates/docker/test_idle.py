@@ -19,10 +19,10 @@ WHOLE_LIST = "/containers/json?all=1"
 
 
 class Passes:
-    """An observer of two containers. The health check of `app` fails once it has the file /sick."""
+    """An observer of two containers. The health check of `app` fails once it has the file /fail."""
 
     def __init__(self, bench, proxy):
-        checked = ("--network=bridge", "--health-cmd=test ! -e /sick", "--health-interval=1s", "--health-retries=1")
+        checked = ("--network=bridge", "--health-cmd=test ! -e /fail", "--health-interval=1s", "--health-retries=1")
         container(bench, *checked)
         container(bench, name="other")
         self.services = [bench.service(name, docker={"container": name}) for name in ("app", "other")]
@@ -58,7 +58,7 @@ def passes(bench, proxy):
 def test_a_failure_is_seen_without_its_event(passes, rig, monkeypatch):
     passes.settle()
     monkeypatch.setattr(events.EventWatcher, "_handle", lambda *_: None)
-    rig.docker("exec", "app", "touch", "/sick")
+    rig.docker("exec", "app", "touch", "/fail")
     eventually(lambda: rig.inspect(".State.Health.Status", "app") == ["unhealthy"])
     assert passes.app().status is ServiceStatus.DOWN
     for command, state in (("pause", "paused"), ("unpause", "running"), ("kill", "exited")):
@@ -131,5 +131,5 @@ def test_an_idle_stream_is_renewed_without_waking_any_service(passes, rig, proxy
     passes.woken.clear()
     eventually(lambda: sum(path.startswith("/events") for _, path in proxy.requests) > 2)
     assert (passes.woken, passes.endpoint.events.quiet) == ([], True)
-    rig.docker("exec", "app", "touch", "/sick")
+    rig.docker("exec", "app", "touch", "/fail")
     eventually(lambda: "app" in passes.woken)
