@@ -234,6 +234,9 @@ class Oracle:
         """Nothing tells the plane whether a container without a restart policy was meant to end."""
         if self.story.platform != COMPOSE or shape.restart_policy or self.world.runs(shape.name):
             return False
+        restarts = (first for event, (first, _) in self._periods.items() if event.value == "restart")
+        if any(0 <= self._states[shape.name][-1][0] - at <= self._lag_s for at in restarts):  # the engine ended it
+            return False
         return any(each["service"] == shape.name and "may be a job" in each["text"] for _, each in self.world.messages)
 
     def _is_as_declared(self, shape, for_s=0):
@@ -311,6 +314,7 @@ class Oracle:
         self._check_repetition()
         self._check_watches(actions)
         for shape in self._services:
+            self._check_found_down(shape)
             self._check_moved_data(shape)
             self._check_quiet(shape, actions)
             self._check_recovery(shape)
@@ -596,6 +600,17 @@ class Oracle:
                 self._require(
                     true or self._was_warned_of_guess(self.story.shape(name)), "false_resolve", name, message["summary"]
                 )
+
+    def _check_found_down(self, shape):
+        """The page for a lost engine does not tell a person who restores it that a service has stayed down."""
+        for event, (_, last) in self._periods.items():
+            until = last + 3 * PAGE_S + self._lag_s
+            if event.value != "restart" or until > self.world.now() or self._kinds(shape.name, last + 1, until):
+                continue
+            texts = (each["summary"] for at, each in self.world.messages if at <= until and not each["resolved"])
+            told = any(re.search(rf"\b{shape.name}\b|\d+ more", each) and "observed," not in each for each in texts)
+            down = not any(self._runs_between(shape.name, last, until))
+            self._require(told or not down, "silent_outage", shape.name, "is down, and only reported as unobserved")
 
     def _check_causes(self):
         """A failure after a recovery is not described by the one before it."""

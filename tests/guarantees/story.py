@@ -129,6 +129,7 @@ class Kind:
     like: str = ""  # the kind of which it is a special case
 
 
+RUNNER = Shape("runner", probed_by="", restart_policy=False, released_by="hand", auto_remove=True)
 _ENGINES = (COMPOSE, SWARM, KUBERNETES)
 _RELEASES = ("good", "migrates", *BUILDS)
 COMMON = {
@@ -190,7 +191,8 @@ OF_RELEASES = {
     "restore": Kind("a person grants the pending rollbacks of its application, and nothing else", 0, like="vote"),
     "volume_prune": _compose("unused volumes are removed, and with them its snapshots", 0, like="prune"),
 }
-KINDS = COMMON | RARE | OF_RELEASES
+OF_HOSTS = {"disconnect": _compose("its containers lose their only network, and their own checks still pass", 0)}
+KINDS = COMMON | RARE | OF_RELEASES | OF_HOSTS
 RARE_SHARE = 0.12  # of the common events, which a rare one follows
 
 
@@ -425,6 +427,18 @@ def generate_outages(seed):
     return story
 
 
+def generate_host_faults(seed):
+    """The engine restarts or a network is lost, among containers that the engine does not all bring back."""
+    random = Random(f"host faults {seed}")
+    shapes = _shapes(random, COMPOSE)
+    if random.random() < 0.35:
+        name = random.choice([each.name for each in shapes if each.name in ("web", "worker")])
+        return Story(COMPOSE, shapes, (Event(17, "disconnect", name, random.choice((8, 200, FOREVER))),))
+    if random.random() < 0.7:
+        shapes += (replace(RUNNER, probed_by=random.choice(("", "platform"))),)
+    return Story(COMPOSE, shapes, (Event(17, "engine_outage", "", random.choice((20, 90, 400)), "restart"),))
+
+
 def _with_pooler(story):
     shapes = [replace(each, needs="pooler") if each.needs else each for each in story.shapes]
     if shapes == list(story.shapes):
@@ -437,7 +451,7 @@ def _with_rare_event(story, shape, at, kinds, random):
         return story
     [name] = random.choices(possible, [RARE[kind].weight for kind in possible])
     if name == "crash_removed":
-        shape = Shape("runner", probed_by="", restart_policy=False, released_by="hand", auto_remove=True)
+        shape = RUNNER
         story = replace(story, shapes=(*story.shapes, shape))
     event = Event(at, name, "" if RARE[name].fleet_wide else shape.name, random.choice(RARE[name].lasts_s))
     return replace(story, events=(*story.events, event))

@@ -14,6 +14,7 @@ from tests.guarantees.story import (
     generate_application,
     generate_decisions,
     generate_fixes,
+    generate_host_faults,
     generate_interruptions,
     generate_outages,
     generate_rare_passes,
@@ -43,6 +44,7 @@ OF_APPLICATIONS = (
 )
 OF_FIXES = (5, 16)
 OF_DECISIONS = (1, 46, 54)
+OF_HOSTS = (7, 11)
 OF_OUTAGES = (8, 11, 34, 36, 188, 336)
 
 
@@ -159,9 +161,17 @@ def test_the_guarantees_hold_when_a_second_event_follows_a_failure(seeds):
         check(generate_sequels(seed), f"--sequels {seed}")
 
 
+@pytest.mark.parametrize(
+    "seeds", [pytest.param(OF_HOSTS, marks=pytest.mark.slow), pytest.param(range(30), marks=pytest.mark.deep)], ids=str
+)
+def test_the_guarantees_hold_through_faults_of_the_host(seeds):
+    for seed in seeds:
+        check(generate_host_faults(seed), f"--hosts {seed}")
+
+
 def test_the_fixed_seeds_have_every_kind_of_event():
     stories = (*map(generate, range(IN_CI)), *map(generate_releases, OF_RELEASES), *map(generate_fixes, OF_FIXES))
-    stories += tuple(map(generate_decisions, OF_DECISIONS))
+    stories += (*map(generate_decisions, OF_DECISIONS), *map(generate_host_faults, OF_HOSTS))
     assert {event.kind for story in stories for event in story.events} == set(KINDS)
 
 

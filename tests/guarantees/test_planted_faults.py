@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from fleetwarden.adapters.substrates.docker.data import snapshots
 from fleetwarden.adapters.substrates.docker.observation import checks
-from fleetwarden.adapters.substrates.docker.workloads import container, swarm
+from fleetwarden.adapters.substrates.docker.workloads import container, state, swarm
 from fleetwarden.app.monitoring import alert_rules
 from fleetwarden.controllers.incidents import recorder
 from fleetwarden.controllers.observation import allowances
@@ -21,7 +21,13 @@ from fleetwarden.domain.incidents import faults, lifecycle, remedies
 from fleetwarden.domain.rollouts import steps
 from fleetwarden.domain.rollouts.releases import History
 from tests.guarantees.simulated.world import play
-from tests.guarantees.story import generate, generate_decisions, generate_outages, generate_rare_passes
+from tests.guarantees.story import (
+    generate,
+    generate_decisions,
+    generate_host_faults,
+    generate_outages,
+    generate_rare_passes,
+)
 
 
 def an_outage_needs_a_failed_replica(patch):
@@ -117,7 +123,27 @@ def old_code_that_fails_behind_a_job_holds_its_fix(patch):
     patch(planner.UpdatePlanner, "_fails_behind_job", lambda *_: False)
 
 
+def a_shutdown_looks_like_the_end_of_a_job(patch):
+    record = state.EndpointState.record_vanished
+    patch(
+        state.EndpointState,
+        "record_vanished",
+        lambda self, selector, gone: record(self, selector, gone and replace(gone, by_shutdown=False)),
+    )
+
+
+def a_service_that_is_found_down_is_no_news(patch):
+    patch(lifecycle, "_turns_out_down", lambda *_: False)
+
+
+def a_container_without_a_network_is_up(patch):
+    patch(container, "_lost_network", lambda _: "")
+
+
 GENERATORS = {
+    a_shutdown_looks_like_the_end_of_a_job: generate_host_faults,
+    a_service_that_is_found_down_is_no_news: generate_host_faults,
+    a_container_without_a_network_is_up: generate_host_faults,
     a_file_names_no_database_server: generate_decisions,
     a_restore_leaves_a_member_whose_fix_waits: generate_decisions,
     a_rollback_takes_a_waiting_fix_for_the_release: generate_decisions,
@@ -148,6 +174,9 @@ PLANTED = [
     (a_restore_leaves_a_member_whose_fix_waits, "split_application", 46),
     (a_rollback_takes_a_waiting_fix_for_the_release, "unsettled", 49),
     (old_code_that_fails_behind_a_job_holds_its_fix, "slow_recovery", 101),
+    (a_shutdown_looks_like_the_end_of_a_job, "silent_outage", 1),
+    (a_service_that_is_found_down_is_no_news, "silent_outage", 7),
+    (a_container_without_a_network_is_up, "silent_outage", 11),
 ]
 
 

@@ -22,7 +22,7 @@ class Container:
         self.service = self.config["Labels"][f"{LABEL}service"]
         self.state, self.process, self.health = "created", None, None
         self.error, self.stopped = "", False  # of its last start; by a request, which suspends its restart policy
-        self.missing_networks = {}
+        self.missing_networks, self.connected = {}, True
         self.lacked_dependency = False  # in its last run that ended, whose output is still in its log
         self.created_at, self.finished_at, self.restarts, self.delay_s = engine.now(), 0, 0, 0
 
@@ -117,6 +117,8 @@ class Container:
 
     @property
     def ready(self):
+        if not self.connected:
+            return False
         if self.health:
             return self.health.status == "healthy"
         return self.process.responds if self.process.application.shape.probed_by else self.state == "running"
@@ -125,7 +127,7 @@ class Container:
     def networks(self):
         address = self.address if self.state in ("running", "paused") and "lost_address" not in self.faults else ""
         own = {"shop_default": {"IPAddress": address, "NetworkID": "1", "Aliases": None}}
-        return {"Networks": own | self.missing_networks}
+        return {"Networks": (own if self.connected else {}) | self.missing_networks}
 
     def matches(self, filters):
         own = {"status": self.state, "health": self.health.status if self.health else "none"}
@@ -314,6 +316,14 @@ class Compose(Engine):
 
     def end_lost_address(self, shape):
         self.begin_lost_address(shape, "connect")
+
+    def begin_disconnect(self, shape, action="disconnect"):
+        for container in self.of(shape.name):
+            container.connected = action == "connect"
+        self.begin_lost_address(shape, action)
+
+    def end_disconnect(self, shape):
+        self.begin_disconnect(shape, "connect")
 
     def begin_prune(self, _):
         for image in sorted(self.images - {each.image for each in self.containers}):

@@ -69,7 +69,11 @@ def test_a_failure_is_seen_without_its_event(passes, rig, monkeypatch):
 def test_a_lost_network_and_a_removal_are_seen(passes, rig):
     passes.settle()
     rig.docker("network", "disconnect", "bridge", "app")
-    eventually(lambda: passes.app() and not passes.endpoint.last[passes.services[0].spec.selector][0].container.address)
+    eventually(lambda: passes.app().status is ServiceStatus.DOWN)
+    [replica] = passes.app().instances
+    assert replica.incurable
+    rig.docker(*replica.detail.partition(": docker ")[2].split())
+    eventually(lambda: passes.app().status is ServiceStatus.UP)
     passes.settle()
     rig.docker("rm", "--force", "app")
     eventually(lambda: passes.app().missing)

@@ -155,6 +155,7 @@ class Endpoint:
             on_request_only = self._restart_was_futile(container)
         halfway = container.unstarted or (container.state == "exited" and cause is ExitCause.INTERRUPTED)
         interrupted = halfway and not (acting or container.start_error)
+        cut_off = bool(container.lost_network) and not (acting or job or cause is ExitCause.STOPPED)
         if acting:
             if cause is ExitCause.INTERRUPTED or container.state == "created":
                 status, detail = InstanceStatus.STARTING, "an action is in progress"
@@ -164,8 +165,8 @@ class Endpoint:
         elif status is InstanceStatus.UNKNOWN and not job and self._abandoned(container):
             status, detail = InstanceStatus.DOWN, "docker compose up created it and did not start it"
             on_request_only = "Compose gave up on one of its dependencies"
-        elif lost and container.state == "running" and status is not InstanceStatus.UNKNOWN:
-            status, detail, restart_due = InstanceStatus.DOWN, lost, lost
+        elif cut_off or (lost and container.state == "running" and status is not InstanceStatus.UNKNOWN):
+            status, detail, restart_due = InstanceStatus.DOWN, lost or container.disconnection, lost
         elif container.state == "running" and status is not InstanceStatus.UNKNOWN and not (job or cannot_start):
             needed = {spec: self.containers_of(spec) for spec in labels.restarts_after(container.labels)}
             restart_due = followers.restarted_dependency(container, needed, self.state, self.clock.now())
@@ -187,8 +188,8 @@ class Endpoint:
             job=job,
             inactive=inactive,
             interrupted=interrupted,
-            starting_since=None if lost or looping else starting_since,
-            crash_looping=(looping or container.state == "restarting") and leftover is None,
+            starting_since=None if lost or looping or cut_off else starting_since,
+            incurable=(looping or cut_off or container.state == "restarting") and leftover is None,
             crashed_after_s=typical_s(earlier),
             crashes=min(history.crashes, container.restart_count) if earlier and container.restart_count else None,
             recycles=container.restart_count > history.crashes + 1 and any(run.recycled for run in earlier),

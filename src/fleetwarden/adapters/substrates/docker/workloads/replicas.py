@@ -38,7 +38,7 @@ class Replica(Record):
     inactive: Inactive | None = None
     starting_since: Micros | None = None  # see `ObservedInstance`
     interrupted: bool = False  # see `ObservedInstance`
-    crash_looping: bool = False  # the engine keeps restarting it, and another restart would only reset its backoff
+    incurable: bool = False  # a restart would only reset the backoff of its crash loop, or leave it without a network
     crashed_after_s: float | None = None  # see `ObservedInstance`
     crashes: int | None = None  # see `ObservedInstance`
     recycles: bool = False  # it has repeatedly exited with 0 after serving
@@ -124,7 +124,7 @@ def _instance(replica: Replica) -> ObservedInstance:
         crashes=replica.crashes,
         crashed_after_s=replica.crashed_after_s,
         start_grace_s=replica.container.startup_s if replica.container.in_first_start else 0.0,
-        incurable=replica.status is InstanceStatus.DOWN and replica.crash_looping,
+        incurable=replica.status is InstanceStatus.DOWN and replica.incurable,
         inactive=replica.inactive,
         stopping=replica.container.state == "running" and replica.cause is ExitCause.STOPPED,
         interrupted=replica.interrupted,
