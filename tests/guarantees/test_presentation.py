@@ -14,7 +14,7 @@ from fleetwarden.adapters.substrates.docker.compose.compose_files import Compose
 from fleetwarden.cli.context import Call
 from tests.guarantees.simulated.compose import Compose
 from tests.guarantees.simulated.world import SimulatedWorld
-from tests.guarantees.story import COMPOSE, Event, single
+from tests.guarantees.story import COMPOSE, Event, Shape, Story, single
 from tests.guarantees.test_examples import WEB, application
 from tests.guarantees.world import Build
 from tests.web.console.world import User
@@ -148,29 +148,39 @@ def test_a_request_for_approval_has_one_reason():
         assert message(world, "waits for approval")["summary"] == expected
 
 
-@pytest.mark.parametrize(("behaviour", "asks"), [("crash", ()), ("late", ()), ("late", ("rollback",))])
-def test_a_verdict_that_repeats_an_incident_reaches_only_programs_and_subscribers(monkeypatch, behaviour, asks):
+@contextmanager
+def with_targets(story, monkeypatch):
+    """Of these, `low` is sent no incident."""
     monkeypatch.setattr(AppriseService, "send", lambda *_: None)
-    routes = {
-        "chat": {},
-        "program": {},
-        "script": {},
-        "subscriber": {"kind": ["incident", "watch"]},
-        "low": {"severity": ["warning"]},
-    }
-    schemes = {"program": "http", "script": "json"}
-    targets = {name: {"url": f"{schemes.get(name, 'gotify')}://127.0.0.1:9/token"} for name in routes}
-    notify = {"version": 1, "targets": targets, "routes": [{"to": [name], **each} for name, each in routes.items()]}
-    with SimulatedWorld(single(COMPOSE, replace(WEB, released_by="hand"), needs_approval=asks)) as world:
-        (world.start().folder / "notify.yml").write_text(json.dumps(notify))
+    url = {"url": "gotify://127.0.0.1:9/token"}
+    targets = {"default": url, "brief": url | {"repeats": False}, "low": url | {"repeats": False}}
+    routes = [{"to": ["default", "brief"]}, {"to": ["low"], "severity": ["warning"]}]
+    with SimulatedWorld(story) as world:
+        (world.start().folder / "notify.yml").write_text(json.dumps({"targets": targets, "routes": routes}))
         world.wait(40)
+        yield world
+
+
+def delivery_states(world, kind):
+    world.wait(40)
+    return {each["target"]: each["state"] for each in world.get("/messages")["items"] if each["route_kind"] == kind}
+
+
+@pytest.mark.parametrize(("behaviour", "asks"), [("crash", ()), ("late", ()), ("late", ("rollback",))])
+def test_a_target_can_opt_out_of_a_verdict_that_repeats_an_incident(monkeypatch, behaviour, asks):
+    with with_targets(single(COMPOSE, replace(WEB, released_by="hand"), needs_approval=asks), monkeypatch) as world:
         world.begin(Event(0, "release", "web"), Build(2, behaviour))
-        message(world, "In quarantine: Q-1")
-        world.wait(40)
-        states = {
-            each["target"]: each["state"] for each in world.get("/messages")["items"] if each["route_kind"] == "watch"
-        }
-        assert states == dict.fromkeys(routes, "delivered") | {"chat": "withdrawn"}
+        until(world, lambda: world.get("/quarantines")["items"])
+        assert delivery_states(world, "watch") == {"default": "delivered", "brief": "withdrawn", "low": "delivered"}
+
+
+def test_a_target_can_opt_out_of_a_second_message_about_a_storm(monkeypatch):
+    shapes = tuple(Shape(name, restart_policy=False) for name in ("web", "queue", "worker", "cache"))
+    with with_targets(Story(COMPOSE, shapes, ()), monkeypatch) as world:
+        for shape in shapes:
+            world.begin(Event(0, "failing_starts", shape.name, 400))
+        until(world, lambda: any(each["kind"] == "storm" for each in world.get("/incidents")["items"]))
+        assert delivery_states(world, "storm") == {"default": "delivered", "brief": "withdrawn", "low": "delivered"}
 
 
 def local_doctor(world, monkeypatch):

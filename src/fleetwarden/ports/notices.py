@@ -33,7 +33,6 @@ class Message(Record):
 
     `id` is the same for every attempt. `key` names the alert that it opens or, if `resolved`, closes. `action` is the
     link or command in the body, which must survive shortening. `fields` is the same content for programs.
-    `repeats` is the id of a message from which a person knows all of this one. A program still gets both.
     """
 
     severity: str
@@ -45,7 +44,6 @@ class Message(Record):
     link: str = ""
     action: str = ""
     fields: Mapping[str, JsonValue] = {}
-    repeats: str = ""
 
 
 class MessageRejected(Refused):

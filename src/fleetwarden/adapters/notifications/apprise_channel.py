@@ -112,11 +112,6 @@ class AppriseService:
         return [name for name in pagers.overridden_options(self._plugin) if self._options.get(name)]
 
     @property
-    def is_read_by_people(self) -> bool:
-        """Behind another service, such as `json://` or MQTT, a program may rely on every message."""
-        return any(self._service == name for _, name in _COMMON.values())
-
-    @property
     def cannot_resolve(self) -> bool:
         return pagers.is_keyless(self._plugin)
 

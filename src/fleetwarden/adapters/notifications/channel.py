@@ -41,8 +41,6 @@ class TargetChannel:
             service = destination(self._folder, target)
             if message.resolved and isinstance(service, AppriseService) and service.cannot_resolve:
                 return f"{target.name} would open a new alert for a resolve"
-            if message.repeats and isinstance(service, AppriseService) and service.is_read_by_people:
-                return f"it repeats {message.repeats}"
             service.send(message)
             return None
         with self._lock:

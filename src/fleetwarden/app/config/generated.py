@@ -38,7 +38,7 @@ def generate(source: str, settings: Settings, environment: Mapping[str, str]) ->
         raise Misconfigured(f"FLEET_TRUST_CLONE does not apply to {source}", hint="remove it")
     carried = CarriedOver(settings, environment)
     urls = {f"notify-{number}": url for number, url in enumerate(notify_urls(settings), 1)}
-    targets = "".join(f"  {name}: {{url_file: {name}.url}}\n" for name in urls)
+    targets = "".join(f"  {name}: {{url_file: {name}.url, repeats: false}}\n" for name in urls)
     notify = f"version: 1\n\ntargets:\n{targets}\nroutes:\n  - {{to: [{', '.join(urls)}]}}\n"
     return {
         "fleet.yml": _registry(source, flags, settings, carried),

@@ -355,7 +355,7 @@ def _notify(tx: Tx, change: ForeignChange, *, autoscaled: bool = False) -> None:
     elif autoscaled and change.field is ForeignField.REPLICAS:
         consequence = "autoscaling continues from that count"
     else:
-        consequence = ("it is left in place for review") + (
+        consequence = "the change is kept for review" + (
             "" if change.hold_until is None else f" until {rfc3339(change.hold_until)}"
         )
     release = "" if agreed else f"to keep it: fleetwarden adopt {name}; to revert it: fleetwarden reassert {name}"

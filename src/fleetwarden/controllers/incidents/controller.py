@@ -18,7 +18,7 @@ from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.incidents import lifecycle
 from fleetwarden.domain.incidents.grouping import Group, grouped
 from fleetwarden.domain.incidents.model import Incident, Remedy
-from fleetwarden.domain.notifications.kinds import QUARANTINED
+from fleetwarden.domain.notifications.kinds import REPORTS
 from fleetwarden.domain.redaction import split_output
 from fleetwarden.domain.rollouts.names import named
 from fleetwarden.domain.sentences import listed, sentence
@@ -113,12 +113,12 @@ def _last_line(incident: Incident) -> str:
     return next(filter(_EXHAUSTED.search, lines), lines[0] if lines else "")
 
 
-def _quarantine(tx: Tx, incident: Incident) -> str:
-    """The id of the quarantine of its failed release, if its cause is that failure, or ""."""
+def _quarantines(tx: Tx, incident: Incident) -> list[str]:
+    """The ids of those of its failed release, if its cause is that failure."""
     releases = tx.releases.of(incident.subject).releases if incident.release and incident.subject else ()
     watches = {each.watch_seq for each in releases if each.action_seq == incident.release}
     rows = (row for row in tx.quarantines.standing([incident.subject]) if row.watch_seq in watches)
-    return next((row.id for row in rows if split_output(row.reason)[0] in incident.cause), "")
+    return [row.id for row in rows if split_output(row.reason)[0] in incident.cause]
 
 
 def _notify(tx: Tx, incident: Incident, severity: str, summary: str) -> None:
@@ -145,7 +145,7 @@ def _notify(tx: Tx, incident: Incident, severity: str, summary: str) -> None:
             "cause": "" if closed else cause,
             "output": "" if closed else quoted or _last_line(incident),
             "blocked_by": "" if step is not None and step.action is Remedy.APPROVE else incident.blocked_by,
-            QUARANTINED: "" if closed else _quarantine(tx, incident),
+            REPORTS: [] if closed else [*_quarantines(tx, incident), *incident.storms],
             "command": "" if step is None else step.command,
             "approval": step.ref if step is not None and step.action is Remedy.APPROVE else "",
         },

@@ -12,10 +12,9 @@ from functools import partial
 from threading import Lock
 
 import structlog
-from msgspec.structs import replace
 
 from fleetwarden.controllers.notifications.formatting import message_of
-from fleetwarden.controllers.notifications.needless import repeated_by, why_needless, without_answered
+from fleetwarden.controllers.notifications.needless import why_needless, why_repeated, without_answered
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.errors import Conflict, FleetError
 from fleetwarden.domain.identifiers import SECOND, Micros
@@ -93,8 +92,10 @@ class NotificationSender:
 
     def _serve(self, name: str, fence: LeaseFence | None) -> None:
         try:
+            target = self._source.current().targets.get(name)
+            claim = partial(self._claim, name, fence, repeats=target is None or target.repeats)
             for _ in range(AT_ONCE):
-                claimed = self._store.transact("claim_message", partial(self._claim, name, fence))
+                claimed = self._store.transact("claim_message", claim)
                 if claimed is None:
                     return
                 self._send(claimed)
@@ -103,7 +104,7 @@ class NotificationSender:
         finally:
             self._leave(name)
 
-    def _claim(self, name: str, fence: LeaseFence | None, tx: Tx) -> Delivery | None:
+    def _claim(self, name: str, fence: LeaseFence | None, tx: Tx, *, repeats: bool) -> Delivery | None:
         if fence is not None:
             tx.leases.check(fence)
         now = tx.now()
@@ -111,17 +112,12 @@ class NotificationSender:
         while (due := self._backoffs[name].choose(waiting, now)) is not None:
             claimed = without_answered(tx, tx.deliveries.claim(due.seq, until=now + CLAIM))
             answered = "" if claimed.lines else f"{due.lines[0].awaits} is no longer pending"
-            if not (reason := answered or why_needless(tx, name, claimed.fields)):
+            reason = answered or why_needless(tx, name, claimed.fields)
+            if not (reason := reason or ("" if repeats else why_repeated(tx, claimed))):
                 return claimed
             tx.deliveries.finish(claimed, state=DeliveryState.WITHDRAWN, not_before=claimed.not_before, error=reason)
             waiting.remove(due)
         return None
-
-    def _repeats(self, claimed: Delivery) -> str:
-        only_verdict = not claimed.key and claimed.count == sum(bool(line.quarantine) for line in claimed.lines)
-        if not only_verdict or self._source.current().subscribes(claimed.target, claimed.fields.kind):
-            return ""
-        return self._store.read(partial(repeated_by, claimed))
 
     def _send(self, claimed: Delivery) -> None:
         target = self._source.current().targets.get(claimed.target)
@@ -132,7 +128,7 @@ class NotificationSender:
         error, rejected, withheld = "", False, None
         try:
             message = message_of(claimed, self._sender, self._link(claimed), with_output=target.output)
-            withheld = self._channel.send(target, replace(message, repeats=self._repeats(claimed)))
+            withheld = self._channel.send(target, message)
         except Exception as raised:  # noqa: BLE001 - may be third-party code
             detail = str(raised) if isinstance(raised, FleetError) else f"{type(raised).__name__}: {raised}"
             error = redact(" ".join(detail.split()))[:ERROR_CHARACTERS_MAX]

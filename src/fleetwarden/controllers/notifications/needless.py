@@ -12,7 +12,7 @@ from fleetwarden.domain.notifications.grouping import WINDOW, Delivery, Delivery
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.ports.stores import Tx
 
-__all__ = ["repeated_by", "why_needless", "without_answered"]
+__all__ = ["why_needless", "why_repeated", "without_answered"]
 
 
 def why_needless(tx: Tx, target: str, fields: Fields) -> str:
@@ -42,12 +42,15 @@ def without_answered(tx: Tx, delivery: Delivery) -> Delivery:
     return replace(delivery, lines=lines, count=delivery.count - count)
 
 
-def repeated_by(delivery: Delivery, tx: Tx) -> str:
-    """The id of the delivered message of an incident that has reported the same quarantine and approval, or ""."""
+def why_repeated(tx: Tx, delivery: Delivery) -> str:
+    """Names the delivered message of an incident that has reported all that this one does, or is ""."""
+    if delivery.key or delivery.count != sum(bool(line.reports) for line in delivery.lines):
+        return ""
     recent = tx.deliveries.recent(delivery.target, delivery.at - WINDOW)
     told = (each for each in recent if each.fields.incident and each.state is DeliveryState.DELIVERED)
-    named = {name for line in delivery.lines for name in (line.quarantine, line.awaits) if name}
-    return next((each.id for each in told if named <= {each.lines[0].quarantine, each.fields.approval}), "")
+    named = {name for line in delivery.lines for name in (*line.reports, line.awaits) if name}
+    same = (each for each in told if named <= {*each.lines[0].reports, each.fields.approval})
+    return next((f"it repeats {each.id}" for each in same), "")
 
 
 def _is_answered(tx: Tx, approval: str) -> bool:

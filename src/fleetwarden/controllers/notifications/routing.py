@@ -19,7 +19,7 @@ from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.identifiers import JsonValue, Micros
 from fleetwarden.domain.incidents.model import Incident
 from fleetwarden.domain.notifications.grouping import CRITICAL, WINDOW, Fields, RoutedNotice, fold
-from fleetwarden.domain.notifications.kinds import ABOUT_HEALTH, AWAITS, QUARANTINED, UNCOVERED, NoticeKind, kind_of
+from fleetwarden.domain.notifications.kinds import ABOUT_HEALTH, AWAITS, REPORTS, UNCOVERED, NoticeKind, kind_of
 from fleetwarden.domain.notifications.parser import SEVERITIES
 from fleetwarden.domain.rollouts.names import Names, is_image, named, names_among
 from fleetwarden.ports.notices import NotifySource
@@ -149,7 +149,7 @@ def _routed_notice(entry: JournalEntry, covered: Collection[str], names: Names) 
         summary=named(entry.summary, names),
         key=key,
         awaits=_text(detail, AWAITS),
-        quarantine=_text(detail, QUARANTINED),
+        reports=tuple(map(str, reports)) if isinstance(reports := detail.get(REPORTS), list) else (),
         fields=Fields(
             kind=kind.value,
             resolved=resolved,

@@ -17,6 +17,7 @@ from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.fleet import Fleet, FleetIndex, Service
 from fleetwarden.domain.identifiers import JsonValue, Micros
 from fleetwarden.domain.lifecycles import OPEN_RECORDS, OutboxState
+from fleetwarden.domain.notifications.kinds import REPORTS
 from fleetwarden.domain.policy.circuit_breaker import (
     FLEET,
     Breaker,
@@ -164,7 +165,7 @@ def _notify(tx: Tx, before: Storms, after: Storms) -> None:
             severity="warning",
             summary=f"storm: {summary}. Automatic actions are denied until the fleet has been stable for 5 minutes, "
             "or: fleetwarden storm clear --reason …",
-            detail={"incident": INCIDENT, "storm": sorted(opened), **_group(opened)},
+            detail={"incident": INCIDENT, "storm": sorted(opened), REPORTS: sorted(opened), **_group(opened)},
         )
     if closed := [scope for scope in before.open if scope not in after.open]:
         tx.journal.write(

@@ -19,7 +19,7 @@ from fleetwarden.domain.identifiers import show_id
 from fleetwarden.domain.incidents.faults import RELAPSE
 from fleetwarden.domain.incidents.wording import action_phrase
 from fleetwarden.domain.lifecycles import Phase
-from fleetwarden.domain.notifications.kinds import AWAITS, QUARANTINED, NoticeKind
+from fleetwarden.domain.notifications.kinds import AWAITS, REPORTS, NoticeKind
 from fleetwarden.domain.redaction import split_output
 from fleetwarden.domain.rollouts.releases import EXTERNAL, FailureCause, Origin, Release, Rollback
 from fleetwarden.domain.rollouts.versions import ROLLOUTS
@@ -161,7 +161,7 @@ def notify_watch(
         detail={
             "watch": watch.id,
             **action,
-            **({QUARANTINED: quarantined} if quarantined else {}),
+            **({REPORTS: [quarantined]} if quarantined else {}),
             **({} if awaits is None else {AWAITS: show_id("A", awaits)}),
             "status": watch.status.value,
             "looks": watch.made,

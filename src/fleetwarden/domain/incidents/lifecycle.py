@@ -50,9 +50,10 @@ def advanced(group: Group, now: Micros) -> Incident:
         blocked_by="" if lead is None or (leading[1:] and _asks(lead.steps) == "") else lead.blocked_by,
     )
     if group.storms:
-        after = replace(
-            after, blocked_by="", progress="Automatic repairs are paused until the fleet has been stable for 5 minutes"
-        )
+        breaker = next(iter(group.storms.values()))
+        pause = "Automatic repairs are paused until the fleet has been stable for 5 minutes"
+        onset = f", since {breaker.sick} of {breaker.total} services failed" * (len(failing) < breaker.sick)
+        after = replace(after, blocked_by="", progress=pause + onset)
     if after.title != before.title:
         after = _logged(after, now if before.seq else opened_at, after.title)
     if after.blocked_by and _asks(after.steps) != _asks(before.steps) and after.steps[0].action is not Remedy.APPROVE:

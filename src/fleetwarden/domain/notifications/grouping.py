@@ -62,7 +62,7 @@ class Line(Record, omit_defaults=True):
     summary: str
     count: int = 1
     awaits: str = ""
-    quarantine: str = ""  # of the failed release that it reports, if it reports nothing else
+    reports: tuple[str, ...] = ()  # see `REPORTS`
 
 
 class Fields(Record, omit_defaults=True):
@@ -91,11 +91,11 @@ class RoutedNotice(Record):
     key: str = ""
     fields: Fields = Fields()
     awaits: str = ""
-    quarantine: str = ""
+    reports: tuple[str, ...] = ()
 
     @property
     def line(self) -> Line:
-        return Line(at=self.at, summary=self.summary, awaits=self.awaits, quarantine=self.quarantine)
+        return Line(at=self.at, summary=self.summary, awaits=self.awaits, reports=self.reports)
 
 
 class Delivery(Record):

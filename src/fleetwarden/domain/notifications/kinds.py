@@ -11,11 +11,11 @@ from typing import Final
 
 from fleetwarden.domain.identifiers import JsonValue
 
-__all__ = ["ABOUT_HEALTH", "AWAITS", "QUARANTINED", "UNCOVERED", "NoticeKind", "kind_of", "pending_approval"]
+__all__ = ["ABOUT_HEALTH", "AWAITS", "REPORTS", "UNCOVERED", "NoticeKind", "kind_of", "pending_approval"]
 
 
 AWAITS = "awaits"  # in a notice's detail: the approval that it reports as pending
-QUARANTINED = "quarantined"  # in a notice's detail: the quarantine of the failed release that it reports
+REPORTS = "reports"  # in a notice's detail: the quarantine or the open breakers that it reports
 UNCOVERED = "uncovered"  # in a notice's detail: no incident pages for it, since its service is gone or looks healthy
 
 

@@ -20,6 +20,7 @@ __all__ = ["SEVERITIES", "TARGETS_MAX", "NotifyDocument", "Route", "Target", "is
 SEVERITIES = ("critical", "error", "warning", "info")
 KINDS = tuple(kind.value for kind in NoticeKind)
 TARGETS_MAX, ROUTES_MAX = 64, 256
+_SWITCHES = ("output", "repeats")  # of a target
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,62}")
 _URL = re.compile(r"[A-Za-z][A-Za-z0-9+.-]{1,31}://\S+")
 
@@ -28,6 +29,7 @@ class Target(Record):
     """A destination, with exactly one of `url`, `url_file` (relative to the configuration folder) and `plugin`.
 
     `secret` or `secret_file` signs a webhook's requests. Without `output`, no message quotes what a service printed.
+    Without `repeats`, it gets no message that only repeats one of an incident.
     """
 
     name: str
@@ -37,6 +39,7 @@ class Target(Record):
     secret: str = ""
     secret_file: str = ""
     output: bool = True
+    repeats: bool = True
     line: int = 0
 
     def __repr__(self) -> str:
@@ -69,10 +72,6 @@ class NotifyDocument(Record):
         """Every target of every route that matches, each once, in the order of the file."""
         matching = [route for route in self.routes if route.matches(groups, severity, kind)]
         return tuple(dict.fromkeys(name for route in matching for name in route.to))
-
-    def subscribes(self, target: str, kind: str) -> bool:
-        """Whether a route to this target names the kind."""
-        return any(target in route.to and kind in route.kind for route in self.routes)
 
 
 def is_http(url: str) -> bool:
@@ -125,15 +124,17 @@ def _target(found: Findings, key: Node, value: Node) -> Target | None:
         found.problem(value, f"{location}: {value.shape} was given, expected {{url_file: FILE}} or {{url: …}}")
         return None
     before = len(found.problems)
-    keys = found.keys(value, ("url", "url_file", "plugin", "secret", "secret_file", "output"))
-    if (output := keys.get("output")) is not None and not isinstance(output.value, bool):
-        found.problem(output, f"{location}.output: {described(output)}, expected true or false")
+    keys = found.keys(value, ("url", "url_file", "plugin", "secret", "secret_file", *_SWITCHES))
+    for field in _SWITCHES:
+        if field in keys and not isinstance(keys[field].value, bool):
+            found.problem(keys[field], f"{location}.{field}: {described(keys[field])}, expected true or false")
+    output, repeats = (field not in keys or keys[field].value is True for field in _SWITCHES)
     signing = {
         field: text(found, f"{location}.{field}", keys[field], show=False) or ""
         for field in ("secret", "secret_file")
         if field in keys
     }
-    keys = {field: given for field, given in keys.items() if field not in (*signing, "output")}
+    keys = {field: given for field, given in keys.items() if field not in (*signing, *_SWITCHES)}
     if len(signing) > 1:
         found.problem(key, f"{location}: give secret_file or secret, not both")
     if len(found.problems) > before:
@@ -154,9 +155,7 @@ def _target(found: Findings, key: Node, value: Node) -> Target | None:
     if signing and (field == "plugin" or (field == "url" and not is_http(written))):
         found.problem(key, f"{location}: a secret only signs http(s):// webhooks: remove it")
         return None
-    return Target(
-        name=str(key.value), line=key.line, output=output is None or output.value is True, **{field: written}, **signing
-    )
+    return Target(name=str(key.value), line=key.line, output=output, repeats=repeats, **{field: written}, **signing)
 
 
 def _routes(found: Findings, node: Node | None, names: set[str]) -> tuple[Route, ...]:
