@@ -48,6 +48,7 @@ def test_a_release_does_not_run_while_its_job_does():
         until(world, lambda: any(each.number == 2 for each in world.jobs()))
         shown = user.open("/services/web")
         assert (re.findall(r"(\S+) runs now", shown), "2.0 is being rolled out" in shown) == (["1.0"], True)
+        assert world.command("rollout", "status", "web")[1].startswith("web 2.0: ")
         assert "a job may migrate it" in str(world.get("/decisions?target=web"))
 
 
