@@ -79,7 +79,7 @@ BEGIN_AT = {
 }
 
 
-SAMPLED = [pytest.param(fault, marks=[pytest.mark.deep] * bool(index % 4)) for index, fault in enumerate(ALL)]
+SAMPLED = [pytest.param(fault, marks=[pytest.mark.deep] * bool(index % 12)) for index, fault in enumerate(ALL)]
 
 
 @pytest.mark.parametrize("fault", SAMPLED, ids=lambda fault: fault.__name__)

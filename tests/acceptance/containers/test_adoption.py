@@ -23,6 +23,7 @@ def example(world, name):
     return code_blocks(world.config / "README.md")
 
 
+@pytest.mark.deep
 def test_a_discovered_registry_loads_and_causes_no_action(world, rig):
     rig.compose("shop", replicas=2, probe=False)
     rig.swarm("api", replicas=1)

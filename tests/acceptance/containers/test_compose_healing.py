@@ -176,6 +176,7 @@ def test_a_manual_stop_of_a_declared_service_survives_a_restart_of_the_plane(wor
     assert (actions(world), rig.docker("ps", "--quiet")) == ([], "")
 
 
+@pytest.mark.deep
 def test_docker_autoheal_goes_first_until_it_is_stopped(world, rig):
     project, [name] = rig.compose(replicas=1, labels={"autoheal": "true"})
     rig.docker("tag", "localhost/busybox:1", "localhost/autoheal:1")

@@ -133,6 +133,7 @@ def test_the_variables_of_watchtower_and_autoheal_choose_the_same_containers(bar
     assert all(part in bare.planes[0].text for part in ("match nothing: x.", "wiki is excluded from updates"))
 
 
+@pytest.mark.deep
 def test_an_unlabelled_container_gets_its_network_back_after_the_repair_of_its_owner(bare, rig):
     _, [gate] = rig.compose("a", replicas=1, labels={"autoheal": "true"})
     behind = rig.docker("run", "--detach", f"--network=container:{gate}", "--stop-timeout=1", IMAGE, "sleep", "600")

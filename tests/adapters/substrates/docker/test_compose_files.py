@@ -368,6 +368,7 @@ def test_a_requested_deploy_of_a_job_succeeds_when_it_completes(bench, rig, tmp_
 
 
 @pytest.mark.parametrize("policy", ["always", "no"])
+@pytest.mark.deep
 def test_a_failed_deploy_restarts_an_old_container_that_looks_like_a_job_once_it_is_stopped(
     bench, rig, tmp_path, policy
 ):

@@ -64,6 +64,7 @@ def test_a_recreate_keeps_a_declared_mac_address_and_does_not_pin_a_generated_on
     assert len(set(rig.inspect(".NetworkSettings.Networks.bridge.MacAddress", "app", "other"))) == 2
 
 
+@pytest.mark.deep
 def test_compose_accepts_our_replicas_and_each_has_its_own_anonymous_volume(bench, rig):
     compose(rig, "up", "--detach", "--wait")
     service, names = bench.service(), [f"web-web-{number}" for number in (1, 2, 3)]

@@ -105,6 +105,7 @@ def test_a_deploy_keeps_a_running_local_build_of_a_published_tag(bench, rig, reg
 
 @pytest.mark.needs("registry")
 @pytest.mark.parametrize("compose", ["", pytest.param("2.40.1", marks=pytest.mark.deep)])
+@pytest.mark.deep
 def test_compose_up_keeps_the_replacements_of_a_multi_platform_image(bench, rig, registry, tmp_path, compose):
     old, new = (f"{registry.shop}:{tag}" for tag in "12")
     for tag in "12":
