@@ -127,7 +127,9 @@ def _with_cause(incident: Incident, group: Group) -> Incident:
     cause = incident.cause if incident.seq and not incident.subject else ""
     cause = next((fault.cause for fault in roots if fault.observer), cause)  # a lost engine explains the rest
     failing = [fault for fault in roots if fault.healthy_since is None]
-    if failing and any(fault.observer for fault in roots) and not any(fault.observer for fault in failing):
+    was_unobserved = incident.notified_unobserved or incident.kind is IncidentKind.UNOBSERVED
+    was_unobserved = was_unobserved or any(fault.observer for fault in roots)
+    if failing and was_unobserved and not any(fault.observer for fault in failing):
         root, cause = failing[0], ""  # the engine is back
     cause = cause or (root.cause if root.observer or not root.cause else f"{root.service}: {root.cause}")
     outputs = (fault.output for fault in roots if fault.output and cause.startswith(f"{fault.service}: "))
