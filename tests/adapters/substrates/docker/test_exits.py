@@ -44,12 +44,13 @@ def test_an_awaited_job_is_reported_and_rerun_only_on_request(bench, rig):
     ("others", "label", "rerun"), [("always", "", False), ("no", "", True), ("always", "false", True)]
 )
 def test_a_short_run_without_the_restart_policy_of_its_project_is_a_job(bench, rig, others, label, rerun):
-    init = {"command": ["sh", "-c", "echo run; exit 1"], "labels": {"fleetwarden.job": label}}
+    init = {"command": ["sh", "-c", "mkdir /ran && exit 1; sleep 600"], "labels": {"fleetwarden.job": label}}
     service = bench.service()
     bench.see(service)
     stack(rig, "up", "--detach", web=init, db={"restart": others, "stop_grace_period": "1s"})
     eventually(lambda: bench.see(service).status == "down")
-    assert repair(bench, service).code == ("" if rerun else "on_request_only")
+    outcome = repair(bench, service)
+    assert outcome.code == ("" if rerun else "on_request_only"), outcome.detail
     assert ("not repaired" in str(bench.provider.diagnose([service], bench.environment))) == (not rerun)
 
 
