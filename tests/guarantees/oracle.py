@@ -611,6 +611,9 @@ class Oracle:
             told = any(re.search(rf"\b{shape.name}\b|\d+ more", each) and "observed," not in each for each in texts)
             down = not any(self._runs_between(shape.name, last, until))
             self._require(told or not down, "silent_outage", shape.name, "is down, and only reported as unobserved")
+            later = (each for at, each in self.world.messages if last + self._lag_s < at <= until)
+            stale = any("cannot reach" in str(each["cause"]) for each in later)
+            self._require(not stale, "stale_cause", "", "blames an engine that has returned")
 
     def _check_causes(self):
         """A failure after a recovery is not described by the one before it."""
@@ -815,6 +818,8 @@ class Oracle:
         name, kinds = shape.name, self._kinds(shape.name)
         failed = self.world.get(f"/watches?state=failed&target={name}&limit=500")["items"]
         self._check_blame(shape, failed)
+        unreleased = {each.kind for each in self.story.events} == {"disconnect"}
+        self._require(not (unreleased and failed), "false_failure", name, "failed a release, and had none")
         if kinds & {*DELIBERATE, *UNOBSERVABLE} or self._kinds_needed(name, self.world.now() - 2 * WATCH_S):
             return
         if not all(map(self._is_steady, self.story.dependencies(name))):

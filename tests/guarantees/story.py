@@ -434,6 +434,8 @@ def generate_host_faults(seed):
     if random.random() < 0.35:
         name = random.choice([each.name for each in shapes if each.name in ("web", "worker")])
         return Story(COMPOSE, shapes, (Event(17, "disconnect", name, random.choice((8, 200, FOREVER))),))
+    if seed % 4 == 0:  # none returns by itself
+        shapes = (Shape("web", restart_policy=False),)
     if random.random() < 0.7:
         shapes += (replace(RUNNER, probed_by=random.choice(("", "platform"))),)
     return Story(COMPOSE, shapes, (Event(17, "engine_outage", "", random.choice((20, 90, 400)), "restart"),))

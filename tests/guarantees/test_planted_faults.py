@@ -137,7 +137,7 @@ def a_service_that_is_found_down_is_no_news(patch):
 
 
 def a_container_without_a_network_is_up(patch):
-    patch(container, "_lost_network", lambda _: "")
+    patch(container, "_is_disconnected", lambda _: False)
 
 
 GENERATORS = {

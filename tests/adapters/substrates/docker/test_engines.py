@@ -216,3 +216,36 @@ def test_a_plain_container_follows_every_default_of_the_new_image(bench, rig):
     succeeds(bench.act(Kind.DEPLOY, container(bench, "--env=B=given", "--env=Z=given", image=old), version=new))
     assert rig.docker("exec", "app", "sh", "-c", "echo $A $B $C ${D:-none} $Z $PWD") == "new given new none given /tmp"
     assert rig.inspect(".Config.StopSignal", "app") in (["SIGKILL"], ["9"])
+
+
+def test_a_container_without_its_network_is_down_until_the_offered_command_reconnects_it(bench, rig):
+    rig.docker("network", "create", "--subnet=192.0.2.0/24", "back")
+    service = container(bench, "--network=back", "--network-alias=pg", "--ip=192.0.2.9")
+    eventually(lambda: bench.see(service).status == "up")
+    [before] = bench.see(service).instances
+    sidecar = container(bench, "--network=container:app", "--no-healthcheck", name="side", script="sleep 600")
+    rig.docker("network", "disconnect", "back", "app")
+    eventually(lambda: bench.see(service).status == "down")
+    [replica] = bench.see(service).instances
+    assert (replica.incurable, replica.definition) == (True, before.definition)
+    assert "reconnect it first" in bench.see(service).unconfirmed
+    assert bench.see(sidecar).instances[0].detail == f"shares the network of app, which {replica.detail}"
+    rig.docker(*replica.detail.partition(": docker ")[2].split())
+    eventually(lambda: bench.see(service).status == "up")
+    assert bench.see(service).instances[0].definition == before.definition
+    assert "pg" in str(rig.inspect(".NetworkSettings.Networks.back.Aliases", "app"))
+
+
+@pytest.mark.deep
+@pytest.mark.skipif(CONFIGURATION.engine in ("system", "podman"), reason="this engine keeps listing the ports as bound")
+def test_a_container_is_down_without_the_network_of_its_ports_and_not_without_another(bench, rig):
+    service = container(bench, "--network=bridge", "--publish=127.0.0.1:8091:8080")
+    for name in ("inner", "spare"):
+        rig.docker("network", "create", "--internal", name)
+        rig.docker("network", "connect", name, "app")
+    eventually(lambda: bench.see(service).status == "up")
+    rig.docker("network", "disconnect", "spare", "app")
+    assert bench.see(service).status == "up"
+    rig.docker("network", "disconnect", "bridge", "app")
+    eventually(lambda: bench.see(service).status == "down")
+    assert bench.see(service).instances[0].detail == "has lost its network: docker network connect bridge app"

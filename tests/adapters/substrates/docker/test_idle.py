@@ -70,10 +70,6 @@ def test_a_lost_network_and_a_removal_are_seen(passes, rig):
     passes.settle()
     rig.docker("network", "disconnect", "bridge", "app")
     eventually(lambda: passes.app().status is ServiceStatus.DOWN)
-    [replica] = passes.app().instances
-    assert replica.incurable
-    rig.docker(*replica.detail.partition(": docker ")[2].split())
-    eventually(lambda: passes.app().status is ServiceStatus.UP)
     passes.settle()
     rig.docker("rm", "--force", "app")
     eventually(lambda: passes.app().missing)

@@ -216,7 +216,7 @@ class DockerFleetObserver:
     def _keep_revision(self, endpoint: Endpoint, service: Service, replicas: Sequence[Replica]) -> None:
         selector, store = spec_of(service).selector, service.mode is not Mode.OBSERVE
         record_stable(endpoint.state, selector, replicas, self._clock.now())
-        serving = {each.name: each.container for each in replicas if each.container.serving and not each.leftover}
+        serving = {each.name: each.container for each in replicas if each.proves_revision and not each.leftover}
         endpoint.served.record(selector, serving, endpoint.state.revisions(selector), store=store)
 
     def _record_images(

@@ -26,6 +26,7 @@ __all__ = ["outdated_file", "side_effects", "unconfirmed"]
 _LOST = "files outside volumes are lost"
 _FOLLOWS = "a command, entrypoint, user or working directory that equals the old image's follows the new image"
 _FIXED = "a fixed IP or MAC address would be lost, since Podman shows none (if it has none, set trust_clone: true)"
+_CUT_OFF = "a new container would lack the settings of the network that it has lost (reconnect it first)"
 _KEPT = (
     "the engine does not show the defaults of its image, so a new container would keep the old image's command and "
     "variables (to avoid that, recreate it yourself)"
@@ -86,7 +87,8 @@ def unconfirmed(service: Service, replicas: Sequence[Replica], declared: Declare
     skipped = (unasked, other_job, skipped_backup(service, first))
     unresolved = endpoint.engine.is_podman and declared and declared.problem and not spec_of(service).trust_clone
     hidden = _FIXED if unresolved and _has_own_network(first) else ""
-    return "; and ".join(filter(None, (*skipped, _lost_in_clone(service, replicas, declared), hidden, kept)))
+    cut_off = _CUT_OFF * any(replica.cut_off for replica in replicas)
+    return "; and ".join(filter(None, (*skipped, _lost_in_clone(service, replicas, declared), hidden, kept, cut_off)))
 
 
 def _has_own_network(container: Container) -> bool:

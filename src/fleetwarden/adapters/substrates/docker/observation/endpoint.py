@@ -13,11 +13,12 @@ from fleetwarden.adapters.substrates.docker.client.engine import Engine
 from fleetwarden.adapters.substrates.docker.compose.compose_files import ComposeFiles
 from fleetwarden.adapters.substrates.docker.observation.checks import ExternalChecks
 from fleetwarden.adapters.substrates.docker.observation.events import EventWatcher
+from fleetwarden.adapters.substrates.docker.observation.lost_networks import disconnection
 from fleetwarden.adapters.substrates.docker.observation.recovering import is_recovering
 from fleetwarden.adapters.substrates.docker.observation.secrets import container_variables
 from fleetwarden.adapters.substrates.docker.revisions.kept_images import KeptImages
 from fleetwarden.adapters.substrates.docker.revisions.revision_files import RevisionFiles
-from fleetwarden.adapters.substrates.docker.revisions.served import ServedRevisions
+from fleetwarden.adapters.substrates.docker.revisions.served import Served, ServedRevisions
 from fleetwarden.adapters.substrates.docker.revisions.served_templates import ServedTemplates
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec
 from fleetwarden.adapters.substrates.docker.workloads import followers
@@ -155,7 +156,8 @@ class Endpoint:
             on_request_only = self._restart_was_futile(container)
         halfway = container.unstarted or (container.state == "exited" and cause is ExitCause.INTERRUPTED)
         interrupted = halfway and not (acting or container.start_error)
-        cut_off = bool(container.lost_network) and not (acting or job or cause is ExitCause.STOPPED)
+        exempt = acting or job or cause is ExitCause.STOPPED
+        container, cut_off = (container, "") if exempt else self._disconnection(container)
         if acting:
             if cause is ExitCause.INTERRUPTED or container.state == "created":
                 status, detail = InstanceStatus.STARTING, "an action is in progress"
@@ -166,7 +168,7 @@ class Endpoint:
             status, detail = InstanceStatus.DOWN, "docker compose up created it and did not start it"
             on_request_only = "Compose gave up on one of its dependencies"
         elif cut_off or (lost and container.state == "running" and status is not InstanceStatus.UNKNOWN):
-            status, detail, restart_due = InstanceStatus.DOWN, lost or container.disconnection, lost
+            status, detail, restart_due = InstanceStatus.DOWN, lost or cut_off, lost
         elif container.state == "running" and status is not InstanceStatus.UNKNOWN and not (job or cannot_start):
             needed = {spec: self.containers_of(spec) for spec in labels.restarts_after(container.labels)}
             restart_due = followers.restarted_dependency(container, needed, self.state, self.clock.now())
@@ -186,14 +188,26 @@ class Endpoint:
             cannot_start=cannot_start,
             restart_due=restart_due,
             job=job,
+            cut_off=bool(cut_off) or container.disconnected,
             inactive=inactive,
             interrupted=interrupted,
             starting_since=None if lost or looping or cut_off else starting_since,
-            incurable=(looping or cut_off or container.state == "restarting") and leftover is None,
+            incurable=bool(looping or cut_off or container.state == "restarting") and leftover is None,
             crashed_after_s=typical_s(earlier),
             crashes=min(history.crashes, container.restart_count) if earlier and container.restart_count else None,
             recycles=container.restart_count > history.crashes + 1 and any(run.recycled for run in earlier),
         )
+
+    def _disconnection(self, container: Container) -> tuple[Container, str]:
+        if container.state != "running" or (owner := self._owners(container).get("network")) is None:
+            return disconnection(container, self._served_as(container))
+        reason = disconnection(owner, self._served_as(owner))[1]
+        return container, reason and f"shares the network of {owner.name}, which {reason}"
+
+    def _served_as(self, container: Container) -> Iterator[Served]:
+        """The revisions of its workload, the stable one first."""
+        for selector in (spec.selector for spec in labels.specs_of(container.name, container.labels)):
+            yield from filter(None, (self.served.get(selector, each) for each in self.state.revisions(selector)))
 
     def needs_volume(self, container: Container) -> bool:
         """Whether it names a database, or a Compose service that it depends on, also indirectly, may hold data."""

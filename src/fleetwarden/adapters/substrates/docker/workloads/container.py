@@ -90,7 +90,8 @@ class Container(Record):
     auto_remove: bool
     exclusive: str  # a resource that a second replica could not have, or ""
     address: str = ""  # its first IP address; "" if it shares another container's network, or has none
-    lost_network: str = ""  # its own, if it runs without any
+    disconnected: bool = False  # it runs, and has lost all its networks
+    unpublished: bool = False  # none of the ports that it is to publish is bound
     shares_ports: bool = False  # with the host or another container
     writable: str = ""  # the first volume or bind mount that it may write to
     platform: str = ""  # only the containerd image store reports it
@@ -165,7 +166,8 @@ class Container(Record):
             exclusive=_exclusive(body),
             inspection=msgspec.json.encode({part: body.get(part) for part in CLONED}),
             address=_address(body),
-            lost_network=_lost_network(body),
+            disconnected=_is_disconnected(body),
+            unpublished=_is_unpublished(body),
             platform=platform_in(body),
             shares_ports=body["HostConfig"].get("NetworkMode", "").partition(":")[0] in ("host", "container"),
             writable=min(
@@ -247,13 +249,6 @@ class Container(Record):
     @property
     def exit_description(self) -> str:
         return f"exited with code {self.exit_code}" + (" (out of memory)" if self.oom_killed else "")
-
-    @property
-    def disconnection(self) -> str:
-        """With the command that returns its `lost_network`, and the name by which its Compose project calls it."""
-        service = self.labels.get(f"{labels.COMPOSE}service") if self.lost_network != "bridge" else None
-        alias = f"--alias {service} " if service else ""
-        return f"has lost its network: docker network connect {alias}{self.lost_network} {self.name}"
 
     def failed_before(self, at: Micros) -> bool:
         """Whether it runs, and is unhealthy only by probes before that time."""
@@ -397,15 +392,18 @@ def _address(body: Mapping[str, Any]) -> str:
     return "127.0.0.1" if "host" in networks else next(filter(None, addresses), "")
 
 
-def _lost_network(body: Mapping[str, Any]) -> str:
-    """Podman does not keep the name of that network, and some of its modes have none."""
-    mode = body["HostConfig"].get("NetworkMode", "")
-    needs_none = mode in ("none", "host") or ":" in mode or body["Config"].get("NetworkDisabled")
-    if body["State"]["Status"] != "running" or body["NetworkSettings"]["Networks"] or needs_none:
-        return ""
-    if is_podman(body):
-        return "NETWORK" if mode == "bridge" else ""
-    return "bridge" if mode == "default" else str(mode)
+def _is_disconnected(body: Mapping[str, Any]) -> bool:
+    """Several of Podman's modes have no network."""
+    if body["State"]["Status"] != "running" or body["NetworkSettings"]["Networks"]:
+        return False
+    mode = str(body["HostConfig"].get("NetworkMode", ""))
+    needs_none = mode in ("", "none", "host") or ":" in mode or body["Config"].get("NetworkDisabled")
+    return mode == "bridge" if is_podman(body) else not needs_none
+
+
+def _is_unpublished(body: Mapping[str, Any]) -> bool:
+    bound = body["NetworkSettings"].get("Ports") or {}
+    return bool(body["HostConfig"].get("PortBindings")) and not any(bound.values())
 
 
 def _exclusive(body: Mapping[str, Any]) -> str:

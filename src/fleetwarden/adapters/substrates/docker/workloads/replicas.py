@@ -35,6 +35,7 @@ class Replica(Record):
     cannot_start: str = ""  # why a start would fail, with the remedy
     restart_due: str = ""  # see `ObservedInstance`
     job: bool = False
+    cut_off: bool = False  # see `lost_networks`
     inactive: Inactive | None = None
     starting_since: Micros | None = None  # see `ObservedInstance`
     interrupted: bool = False  # see `ObservedInstance`
@@ -46,6 +47,10 @@ class Replica(Record):
     @property
     def never_ready(self) -> bool:
         return self.starting_since is not None
+
+    @property
+    def proves_revision(self) -> bool:
+        return self.container.serving and not self.cut_off
 
     @property
     def completed(self) -> bool:
@@ -90,7 +95,7 @@ class Replica(Record):
 def record_stable(state: EndpointState, selector: str, found: Sequence[Replica], now: Micros) -> None:
     """Record a revision that serves, unless the stable one still has a replica: its rollout is then incomplete."""
     stable = state.revisions(selector)[:1]
-    serving = [replica.container for replica in found if replica.container.serving]
+    serving = [replica.container for replica in found if replica.proves_revision]
     if serving and not any(replica.container.revision in stable or replica.leftover for replica in found):
         oldest = min(serving, key=lambda container: container.created_at)
         state.record_image(selector, oldest.version, oldest.image_id)

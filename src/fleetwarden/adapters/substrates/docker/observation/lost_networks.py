@@ -1,0 +1,43 @@
+"""A running container that has lost all its networks, or the one that published its ports.
+
+The engine forgets a connection, but the container's stored revision has it.
+"""
+
+from __future__ import annotations
+
+import json
+import shlex
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+from msgspec.structs import replace
+
+from fleetwarden.adapters.substrates.docker.revisions.served import Served
+from fleetwarden.adapters.substrates.docker.workloads.container import Container
+
+__all__ = ["disconnection"]
+
+
+def disconnection(container: Container, served: Iterable[Served]) -> tuple[Container, str]:
+    """It under the revision that it had, since nobody has released another, and why it is down, or ""."""
+    if container.state != "running" or not (container.disconnected or container.unpublished):
+        return container, ""
+    known = (each for revision in served for each in revision.containers.values() if each.id == container.id)
+    before, present = next(known, container), _networks(container)
+    lost = {name: settings for name, settings in _networks(before).items() if name not in present}
+    if not lost or (before.unpublished and not container.disconnected):
+        return container, "has no network: connect it to one, or recreate it" * container.disconnected
+    commands = " && ".join(_reconnection(container, *each) for each in lost.items())
+    return replace(container, revision=before.revision, settings=before.settings), f"has lost its network: {commands}"
+
+
+def _networks(container: Container) -> Mapping[str, Any]:
+    return json.loads(container.inspection)["NetworkSettings"]["Networks"] or {}
+
+
+def _reconnection(container: Container, network: str, settings: Mapping[str, Any]) -> str:
+    fixed, own = settings.get("IPAMConfig") or {}, {container.id[:12], container.name}
+    options = [("alias", each) for each in sorted(set(settings.get("Aliases") or ()) - own)]
+    options += [("ip", fixed.get("IPv4Address")), ("ip6", fixed.get("IPv6Address"))]
+    given = (f"--{option}={value}" for option, value in options if value)
+    return shlex.join(["docker", "network", "connect", *given, network, container.name])
