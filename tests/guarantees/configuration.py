@@ -38,8 +38,9 @@ def write(folder, story, entries, webhook):
 
     limits = {"restart": story.restarts_per_hour, "start": 20, "deploy": 20, "rollback": 20, "scale": 240}
     jobs = {"source": "pushed", "kind": "queue", "aggregation": "fleet_total", "unit": "items"}
+    selectors = {"discover": [{"from": "docker", "selector": "selected", "mode": "live"}]}
     files = {
-        "fleet.yml": {"services": entries},
+        "fleet.yml": {"services": entries} | (selectors if any(each.selected for each in story.shapes) else {}),
         "policy.yml": {
             "defaults": {"blast_radius": {"max_targets": 20, "window_s": 3600}},
             "rules": [rule(kind, most) for kind, most in limits.items()],

@@ -314,6 +314,9 @@ class Oracle:
         self._check_repetition()
         self._check_watches(actions)
         for shape in self._services:
+            if shape.selected and all(each["name"] != shape.name for each in self.world.get("/services")["items"]):
+                self._require(self.is_stopped(shape.name), "silent_outage", shape.name, "is no longer managed")
+                continue
             self._check_found_down(shape)
             self._check_moved_data(shape)
             self._check_quiet(shape, actions)

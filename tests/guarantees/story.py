@@ -56,6 +56,7 @@ class Shape:
     autoscaled: bool = False  # one replica for ten jobs, up to six
     job: bool = False  # declared so; it exits with 0 after 20 s
     auto_remove: bool = False  # the engine removes it when it ends
+    selected: bool = False  # a plain container that a selector finds; it has no entry in fleet.yml
     rollout: tuple[tuple[str, object], ...] = ()  # further keys of its block
     image_of: str = ""  # it runs the image of that service, on its data; as a job it migrates, and that one awaits it
 
@@ -433,12 +434,17 @@ def generate_host_faults(seed):
     shapes = _shapes(random, COMPOSE)
     if random.random() < 0.35:
         name = random.choice([each.name for each in shapes if each.name in ("web", "worker")])
-        return Story(COMPOSE, shapes, (Event(17, "disconnect", name, random.choice((8, 200, FOREVER))),))
+        story = Story(COMPOSE, shapes, (Event(17, "disconnect", name, random.choice((8, 200, FOREVER))),))
+        if story.events[0].lasts_s == FOREVER and story.shape(name).released_by == "follow":
+            return replace(story, events=(Event(17, "disconnect", name, 700), Event(100, "release", name, 0, "good")))
+        return story
     if seed % 4 == 0:  # none returns by itself
         shapes = (Shape("web", restart_policy=False),)
     if random.random() < 0.7:
-        shapes += (replace(RUNNER, probed_by=random.choice(("", "platform"))),)
-    return Story(COMPOSE, shapes, (Event(17, "engine_outage", "", random.choice((20, 90, 400)), "restart"),))
+        shapes += (replace(RUNNER, probed_by=random.choice(("", "platform")), selected=seed % 3 != 1),)
+    outage = Event(17, "engine_outage", "", random.choice((20, 90, 400)), "restart")
+    hosted = [Event(16, "plane_outage", "", outage.lasts_s + 5)] * (seed % 3 == 0)  # the engine runs the plane too
+    return Story(COMPOSE, shapes, (*hosted, outage))
 
 
 def _with_pooler(story):

@@ -6,9 +6,11 @@ from itertools import chain
 import pytest
 from msgspec.structs import replace
 
+from fleetwarden.adapters.substrates.docker import side_effects
 from fleetwarden.adapters.substrates.docker.data import snapshots
 from fleetwarden.adapters.substrates.docker.observation import checks
 from fleetwarden.adapters.substrates.docker.workloads import container, state, swarm
+from fleetwarden.app.config import selection
 from fleetwarden.app.monitoring import alert_rules
 from fleetwarden.controllers.incidents import recorder
 from fleetwarden.controllers.observation import allowances
@@ -140,7 +142,17 @@ def a_container_without_a_network_is_up(patch):
     patch(container, "_is_disconnected", lambda _: False)
 
 
+def a_container_without_a_network_is_cloned(patch):
+    patch(side_effects, "_CUT_OFF", "")
+
+
+def a_new_plane_forgets_what_may_have_vanished(patch):
+    patch(selection, "UNOBSERVED_KEPT_S", -1)
+
+
 GENERATORS = {
+    a_new_plane_forgets_what_may_have_vanished: generate_host_faults,
+    a_container_without_a_network_is_cloned: generate_host_faults,
     a_shutdown_looks_like_the_end_of_a_job: generate_host_faults,
     a_service_that_is_found_down_is_no_news: generate_host_faults,
     a_container_without_a_network_is_up: generate_host_faults,
@@ -177,6 +189,8 @@ PLANTED = [
     (a_shutdown_looks_like_the_end_of_a_job, "silent_outage", 1),
     (a_service_that_is_found_down_is_no_news, "silent_outage", 7),
     (a_container_without_a_network_is_up, "silent_outage", 11),
+    (a_container_without_a_network_is_cloned, "false_status", 0),
+    (a_new_plane_forgets_what_may_have_vanished, "silent_outage", 9),
 ]
 
 

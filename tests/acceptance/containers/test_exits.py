@@ -122,11 +122,20 @@ def test_a_start_is_noticed_before_the_next_full_pass(world, rig):
 
 
 @pytest.mark.deep
-def test_a_container_that_an_engine_restart_removes_opens_an_incident(world, rig):
+@pytest.mark.parametrize("with_plane", [False, True])
+def test_a_container_that_an_engine_restart_removes_opens_an_incident(world, rig, with_plane):
     rig.docker("run", "--detach", "--rm", "--network=none", "--name=web", "--label=autoheal=true", IMAGE)
     world.write("fleet.yml", json.dumps({"version": 1, "discover": [{"from": "docker", "selector": "autoheal"}]}))
-    world.up()
+    plane = world.up()
     world.wait_until_up("web")
+    rig.docker("run", "--detach", "--network=none", "--name=later", "--label=autoheal=true", IMAGE)
+    eventually(lambda: world.ask("/services")["items"][1:])  # the selector has run since that observation
+    if with_plane:
+        plane.ends(signal.SIGTERM)
     rig.script("stop-engine")
     rig.script("start-engine")
-    eventually(lambda: any("run with --rm" in each["cause"] for each in world.ask("/incidents")["items"]))
+    if with_plane:
+        world.up()
+    eventually(lambda: "web" in causes(world) and "run with --rm" in str(world.ask("/services/web")))
+    rig.docker("run", "--detach", "--rm", "--network=none", "--name=web", IMAGE)  # without the label
+    eventually(lambda: [each["name"] for each in world.ask("/services")["items"]] == ["later"])

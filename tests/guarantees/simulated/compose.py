@@ -23,6 +23,7 @@ class Container:
         self.state, self.process, self.health = "created", None, None
         self.error, self.stopped = "", False  # of its last start; by a request, which suspends its restart policy
         self.missing_networks, self.connected = {}, True
+        self.has_alias = "shop_default" in body.get("NetworkingConfig", {}).get("EndpointsConfig", {})
         self.lacked_dependency = False  # in its last run that ended, whose output is still in its log
         self.created_at, self.finished_at, self.restarts, self.delay_s = engine.now(), 0, 0, 0
 
@@ -117,7 +118,7 @@ class Container:
 
     @property
     def ready(self):
-        if not self.connected:
+        if not (self.connected and self.has_alias):
             return False
         if self.health:
             return self.health.status == "healthy"
@@ -263,7 +264,11 @@ class Compose(Engine):
                     "RestartPolicy": {"Name": "unless-stopped" if shape.restart_policy else "no"},
                 },
             }
-            self.post_containers_create(None, body, {"name": f"shop-{shape.name}-{number}"})
+            body["NetworkingConfig"] = {"EndpointsConfig": {"shop_default": {}}}
+            if shape.selected:
+                body["Labels"] = {f"{LABEL}service": shape.name, "selected": "true"}
+            name = shape.name if shape.selected else f"shop-{shape.name}-{number}"
+            self.post_containers_create(None, body, {"name": name})
             self.containers[-1].start()
 
     def begin_remove(self, shape):

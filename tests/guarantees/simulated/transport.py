@@ -22,6 +22,7 @@ REPLAYED_S = 200  # the engine keeps 256 events, and each probe makes three
 class InlineThread:
     def __init__(self, target, args=(), **_):
         self.start = lambda: target(*args)
+        self.join = self.is_alive = lambda *_: None
 
 
 def _submit(_pool, probe):
@@ -94,6 +95,11 @@ class Transport:
             patch.object(probes, "http_probe", self._probe),
             patch.object(probes, "has_route", self._has_route, create=True),  # released versions have none
         )
+
+    def discovery_patches(self):
+        yield patch("fleetwarden.adapters.substrates.docker.discovery.Engine", lambda *_, **__: Client(self))
+        yield patch("fleetwarden.adapters.substrates.docker.discovery._origin", lambda _: "simulated")
+        yield patch("fleetwarden.app.config.selection.Thread", InlineThread)
 
     def deliver(self):
         if self._stream is not None:

@@ -119,6 +119,8 @@ class SimulatedWorld(ExitStack):
             yield patch.object(substrates, "providers", lambda _: {PROCESS: self.managed})
         else:
             yield from self._transport.patches()
+        if any(shape.selected for shape in self.story.shapes):
+            yield from self._transport.discovery_patches()
 
     def _receive(self, message):
         self.messages.append((self.now(), {**message.fields, "text": message.body}))
@@ -130,7 +132,8 @@ class SimulatedWorld(ExitStack):
             mistyped = "invalid_entry" in self.managed.applications[shape.name].faults
             return configuration.entry(self.story, shape, version, mistyped=mistyped, **self.managed.block(shape))
 
-        configuration.write(self.folder, self.story, list(map(entry, self.story.shapes)), "http://127.0.0.1:9/")
+        entries = [entry(shape) for shape in self.story.shapes if not shape.selected]
+        configuration.write(self.folder, self.story, entries, "http://127.0.0.1:9/")
         self._due["configuration"] = 0
 
     def _start_plane(self):
@@ -144,7 +147,8 @@ class SimulatedWorld(ExitStack):
         self._turns = []
         self.plane._rollouts._runner, self.plane._rollouts._patient = self._turns.append, False
         fleet = self.plane.configuration.current().fleet
-        assert len(fleet.services) + len(fleet.rejected) == len(self.story.shapes), fleet.problems
+        declared = [shape for shape in self.story.shapes if not shape.selected]
+        assert len(fleet.services) + len(fleet.rejected) >= len(declared), fleet.problems
         passes = self.plane.loop._subscriptions
         self._intervals = {name: passes[name].interval_s for name in ORDER if name in passes}
         self._intervals |= {

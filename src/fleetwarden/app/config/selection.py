@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from threading import Lock, Thread
 from typing import NamedTuple
@@ -16,8 +16,8 @@ from fleetwarden.app.config.discover import Discovered, discover
 from fleetwarden.app.plugins.substrates import providers
 from fleetwarden.controllers.cluster.catalog import StoredCatalog
 from fleetwarden.domain.errors import FleetError, Problem
-from fleetwarden.domain.fleet import ObservedService, Selector
-from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, digest
+from fleetwarden.domain.fleet import ObservedService, Selector, ServiceStatus
+from fleetwarden.domain.identifiers import SECOND, digest
 from fleetwarden.domain.registry.catalog import Catalog, Listing, key_of, selected_by, updated
 from fleetwarden.domain.registry.selectors import LABELS, REQUESTS, with_selected
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
@@ -28,6 +28,7 @@ __all__ = ["SelectedConfiguration"]
 
 _GENERATED_NAME = re.compile(r"[a-z]+_[a-z]+\d?")
 VANISHED_KEPT = 86_400 * SECOND
+UNOBSERVED_KEPT_S = 600.0  # for the first observation after a start or an outage; a standby never makes one
 POLL_S = 5.0
 SETTLED_S = 70.0  # after a change; until then a result also depends on how recent that is
 REUSED_S = 300.0  # at most, in case a change went unheard
@@ -72,11 +73,10 @@ class SelectedConfiguration:
         self.observed: Callable[[], Mapping[str, ObservedService]] = dict
         self.unchanged_s: Callable[[str, Mapping[str, str]], float] = lambda *_: 0.0  # see `ChangeWatcher`
         self._discovered: dict[str, tuple[float, Discovered]] = {}  # by selector, with the time of its query
-        self._failed: Mapping[str, Micros] = {}  # since when, of the services that were failing at the start
-        if store is not None and self._stored is not None and (selectors := self._merged.fleet.selectors):
+        self._unobserved_since: dict[str, float] = {}  # of the ephemeral workloads that are no longer listed
+        if self._stored is not None and (selectors := self._merged.fleet.selectors):
             with suppress(FleetError):
                 self._results = self._results._replace(catalog=self._stored.update(selectors, ()))
-                self._failed = {name: each.since for name, each in store.read(lambda tx: tx.faults.all()).items()}
         self._query()
 
     def current(self) -> Configuration:
@@ -155,25 +155,38 @@ class SelectedConfiguration:
             entries[workload] |= {LABELS: dict(found.labels[name])} if found.labels.get(name) else {}
             if requests := msgspec.json.decode(msgspec.json.encode(found.requests.get(name))):
                 entries[workload][REQUESTS] = requests
-        entries = self._vanished(key, found.origin, entries) | entries
-        return Listing(selector=key, origin=found.origin, host=self._host, entries=entries)
+        return self._with_vanished(Listing(selector=key, origin=found.origin, host=self._host, entries=entries))
 
-    def _vanished(self, selector: str, origin: str, found: Collection[str]) -> dict[str, dict[str, JsonValue]]:
-        """The entries of workloads that their own crash may have removed. They stay, and with them their incidents.
+    def _with_vanished(self, fresh: Listing) -> Listing:
+        """Keep the workloads that their own end may have removed, and with them their incidents.
 
         One without a name of its own comes back as another, so a newcomer is taken for its successor.
         """
-        catalog, since, observed = self._results.catalog, self._clock.now() - VANISHED_KEPT, self.observed()
-        names = {seen.name for seen in observed.values() if seen.ephemeral and (seen.since or seen.observed_at) > since}
-        names |= {name for name, at in self._failed.items() if name not in observed and at > since}
-        return {
-            workload: dict(entry)
-            for listing in catalog.listings
-            if (listing.selector, listing.origin) == (selector, origin)
-            for workload, entry in listing.entries.items()
-            if workload in catalog.names and catalog.names[workload].name in names
-            if listing.entries.keys() >= set(found) or not _GENERATED_NAME.fullmatch(entry["name"])
-        }
+        catalog, observed = self._results.catalog, self.observed()
+        own = (each for each in catalog.listings if (each.selector, each.origin) == (fresh.selector, fresh.origin))
+        before, entries, ephemeral = next(own, fresh), dict(fresh.entries), {}
+        newcomers = fresh.entries.keys() - before.entries.keys()
+        for workload in before.entries.keys() & catalog.names.keys():
+            seen, uid = observed.get(catalog.names[workload].name), before.ephemeral.get(workload)
+            if seen is not None and seen.status is ServiceStatus.UNKNOWN and not (seen.missing or seen.instances):
+                seen = None  # its engine did not answer
+            succeeded = newcomers and _GENERATED_NAME.fullmatch(before.entries[workload]["name"])
+            if workload in fresh.entries:
+                self._unobserved_since.pop(workload, None)
+                if seen.ephemeral if seen else uid is not None:
+                    ephemeral[workload] = seen.uid if seen else uid or ""
+            elif not succeeded and self._may_have_vanished(workload, seen, uid):
+                entries[workload], ephemeral[workload] = before.entries[workload], uid or ""
+        return msgspec.structs.replace(fresh, entries=entries, ephemeral=ephemeral)
+
+    def _may_have_vanished(self, workload: str, seen: ObservedService | None, listed_uid: str | None) -> bool:
+        """A namesake that the selector does not match is another workload."""
+        if seen is None:
+            now = self._clock.monotonic()
+            return listed_uid is not None and now - self._unobserved_since.setdefault(workload, now) < UNOBSERVED_KEPT_S
+        self._unobserved_since.pop(workload, None)
+        recent = (seen.since or seen.observed_at) > self._clock.now() - VANISHED_KEPT
+        return seen.ephemeral and recent and not (seen.uid and listed_uid and seen.uid != listed_uid)
 
     def _merge(self, declared: Configuration) -> Configuration:
         selectors = declared.fleet.selectors

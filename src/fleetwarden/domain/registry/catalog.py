@@ -29,6 +29,7 @@ class Listing(Record):
     origin: str
     host: str  # whose plane last changed it; "" on a store with one plane
     entries: Mapping[str, Mapping[str, Any]]  # registry entries by workload id
+    ephemeral: Mapping[str, str] = {}  # by workload id: the uid of each that its platform removes when it ends
 
 
 class Name(Record):
@@ -71,7 +72,7 @@ def updated(
     names = dict(catalog.names)
     for listing in fresh:
         key = (listing.selector, listing.origin)
-        if key not in listings or listings[key].entries != listing.entries:
+        if key not in listings or msgspec.structs.replace(listings[key], host=listing.host) != listing:
             listings[key] = listing
         if listing.origin and all(known.origin != listing.origin for known in catalog.listings):
             _reclaim(names, listing, placed_here)
