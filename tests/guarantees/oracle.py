@@ -821,8 +821,10 @@ class Oracle:
         name, kinds = shape.name, self._kinds(shape.name)
         failed = self.world.get(f"/watches?state=failed&target={name}&limit=500")["items"]
         self._check_blame(shape, failed)
-        unreleased = {each.kind for each in self.story.events} == {"disconnect"}
-        self._require(not (unreleased and failed), "false_failure", name, "failed a release, and had none")
+        cut_off = {each.kind for each in self.story.events if each.value not in ("good", "migrates")} == {"disconnect"}
+        self._require(not (cut_off and failed), "false_failure", name, "failed a release for its lost network")
+        advised = any(each["command"] and f"rollback {name}" in each["command"] for _, each in self._pages())
+        self._require(not (cut_off and advised), "bad_step", name, "is to be rolled back for its lost network")
         if kinds & {*DELIBERATE, *UNOBSERVABLE} or self._kinds_needed(name, self.world.now() - 2 * WATCH_S):
             return
         if not all(map(self._is_steady, self.story.dependencies(name))):

@@ -437,6 +437,9 @@ def generate_host_faults(seed):
         story = Story(COMPOSE, shapes, (Event(17, "disconnect", name, random.choice((8, 200, FOREVER))),))
         if story.events[0].lasts_s == FOREVER and story.shape(name).released_by == "follow":
             return replace(story, events=(Event(17, "disconnect", name, 700), Event(100, "release", name, 0, "good")))
+        if story.events[0].lasts_s == 200:  # in the watch of a release
+            build = "migrates" if story.may_hold_data(story.shape(name)) else "good"
+            return replace(story, events=(Event(3, "release", name, 0, build), replace(story.events[0], at=240)))
         return story
     if seed % 4 == 0:  # none returns by itself
         shapes = (Shape("web", restart_policy=False),)

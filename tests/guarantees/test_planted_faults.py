@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from fleetwarden.adapters.substrates.docker import side_effects
 from fleetwarden.adapters.substrates.docker.data import snapshots
 from fleetwarden.adapters.substrates.docker.observation import checks
-from fleetwarden.adapters.substrates.docker.workloads import container, state, swarm
+from fleetwarden.adapters.substrates.docker.workloads import container, replicas, state, swarm
 from fleetwarden.app.config import selection
 from fleetwarden.app.monitoring import alert_rules
 from fleetwarden.controllers.incidents import recorder
@@ -150,7 +150,13 @@ def a_new_plane_forgets_what_may_have_vanished(patch):
     patch(selection, "UNOBSERVED_KEPT_S", -1)
 
 
+def a_lost_network_counts_against_a_release(patch):
+    instance = replicas._instance
+    patch(replicas, "_instance", lambda replica: replace(instance(replica), disconnected=False))
+
+
 GENERATORS = {
+    a_lost_network_counts_against_a_release: generate_host_faults,
     a_new_plane_forgets_what_may_have_vanished: generate_host_faults,
     a_container_without_a_network_is_cloned: generate_host_faults,
     a_shutdown_looks_like_the_end_of_a_job: generate_host_faults,
@@ -188,7 +194,8 @@ PLANTED = [
     (old_code_that_fails_behind_a_job_holds_its_fix, "slow_recovery", 101),
     (a_shutdown_looks_like_the_end_of_a_job, "silent_outage", 1),
     (a_service_that_is_found_down_is_no_news, "silent_outage", 7),
-    (a_container_without_a_network_is_up, "silent_outage", 11),
+    (a_container_without_a_network_is_up, "silent_outage", 5),
+    (a_lost_network_counts_against_a_release, "false_failure", 25),
     (a_container_without_a_network_is_cloned, "false_status", 0),
     (a_new_plane_forgets_what_may_have_vanished, "silent_outage", 9),
 ]

@@ -59,6 +59,7 @@ VERDICT_MAX: Micros = 45 * SECOND  # a failing release waits at least this long 
 STUCK_MIN: Micros = 30 * SECOND  # the restart of a younger run is not offered
 RELAPSE = "relapse"  # the code of an escalation that only reports a crash
 REPEATED_FAILURE = "repeated_failure"
+_EARLIER = "its earlier revision"
 REGISTRY = "registry"  # stands for the observer of services whose entries are invalid
 TEXT_MAX = 500
 _STARTING = "It is starting again"
@@ -590,7 +591,7 @@ def _plan(fault: Fault, situation: Situation, observed: ObservedService, release
     if not _approvals(situation) and (left := _left_alone(situation, observed)) is not None:
         progress, steps, blocked_by = left[0], [left[1], remedies.inspect(name)], ""
     progress, steps = _against_rollback(situation, observed, release, steps) or (progress, steps)
-    progress, steps = _of_rollout(situation, observed) or (progress, steps)
+    progress, steps = _of_rollout(situation, observed) or _reconnection(name, failed, release) or (progress, steps)
     progress = progress or _tag_in_quarantine(situation.service, release)
     steps = _past_denial(steps, situation.denial)
     if situation.simulated or situation.service.mode is Mode.OBSERVE:
@@ -606,6 +607,14 @@ def _plan(fault: Fault, situation: Situation, observed: ObservedService, release
         "blocked_by": clipped(blocked_by, TEXT_MAX),
         "waits_for": block.ref if block is not None and block.cause is Cause.DEPENDENCY else "",
     }
+
+
+def _reconnection(
+    name: str, failed: list[ObservedInstance], release: Release | None
+) -> tuple[str, list[NextStep]] | None:
+    """A lost network is no reason to roll back a release that has not failed."""
+    cut_off = release is None and any(each.disconnected for each in failed)
+    return ("", [remedies.explained(name, "Reconnect its network")]) if cut_off else None
 
 
 def _on_return(
@@ -716,7 +725,7 @@ def _way_out(situation: Situation, current: str) -> list[NextStep]:
 
 def _past_block(block: Block, observed: ObservedService, failed: list[ObservedInstance]) -> NextStep:
     if observed.ephemeral and not observed.uid:
-        return remedies.run_again(observed.name)
+        return remedies.explained(observed.name, "Its container and logs are gone: run it again")
     return remedies.for_block(block, _to_restart(observed, failed))
 
 
@@ -743,17 +752,17 @@ def _recovering(fault: Fault, situation: Situation, observed: ObservedService, r
     if fault.opens_at > now:
         return None
     escalated = situation.escalation is not None and situation.escalation.code != RELAPSE
+    other = observed.version if observed.version != fault.failed_version else ""
     if fault.healthy_since is None or situation.escalation is not None:
         fault = replace(fault, relapsed=fault.relapsed or fault.healthy_since is not None)
         if fault.failed_version is not None:
-            other = observed.version if observed.version != fault.failed_version else ""
-            runs = f"{other or 'its earlier revision'} runs again"
+            runs = f"{other or _EARLIER} runs again"
             if release is not None and release.runs:
                 runs = "is kept" if release.phase is Phase.KEPT else "is left running"
             elif situation.superseded:
                 runs = f"{other} has replaced it" if other else "a later deploy has succeeded"
             elif release is not None and release.migrated and not release.is_copied:
-                runs = f"{other or 'its earlier revision'} runs on the data that its job has left"
+                runs = f"{other or _EARLIER} runs on the data that its job has left"
             how = "was halted" if release is not None and release.halted else "failed"
             title = abbreviated(f"{name} {fault.failed_version or 'had a release that'} {how} and {runs}, {ready}")
             fault = replace(fault, cause=_release_failure(fault, situation) or fault.cause)
@@ -767,12 +776,14 @@ def _recovering(fault: Fault, situation: Situation, observed: ObservedService, r
         fault = replace(_healthy(fault, title, now), notify_at=fault.escalated_at, critical=critical)
         fault = replace(fault, observed_at=observed.observed_at)
         return replace(fault, steps=(remedies.inspect(name),)) if escalated else fault
+    # The first healthy observation may still show a replica of the failed version.
+    title = fault.title.replace(_EARLIER, abbreviated(other) or _EARLIER)
     healthy_for = (now if situation.final else observed.observed_at) - fault.healthy_since
     verified = (
         situation.final or bool(fault.observer) or situation.verified_at > max(fault.since, fault.escalated_at or 0)
     )
     stable = verified or healthy_for >= (STABLE_AFTER_RELAPSE if fault.relapsed else STABLE)
-    return None if stable and now - fault.healthy_since >= SHOWN_MIN else fault
+    return None if stable and now - fault.healthy_since >= SHOWN_MIN else replace(fault, title=title)
 
 
 def _is_undeployed(fault: Fault, situation: Situation, observed: ObservedService) -> bool:

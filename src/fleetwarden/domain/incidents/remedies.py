@@ -19,6 +19,7 @@ __all__ = [
     "clear_quarantine",
     "confirm",
     "correct_entry",
+    "explained",
     "fix_forward",
     "follow_rollback",
     "for_block",
@@ -31,7 +32,6 @@ __all__ = [
     "restore_snapshot",
     "reunite",
     "roll_back",
-    "run_again",
     "unblock",
 ]
 
@@ -177,9 +177,8 @@ def read_outcome(service: str, action: str) -> NextStep:
     return replace(inspect(service, "Read why it failed"), command=f"fleetwarden executions show {action}")
 
 
-def run_again(service: str) -> NextStep:
-    step = inspect(service, "Its container and logs are gone: run it again")
-    return replace(step, command=f"fleetwarden explain {service}")
+def explained(service: str, label: str) -> NextStep:
+    return replace(inspect(service, label), command=f"fleetwarden explain {service}")
 
 
 def follow_rollback(service: str) -> NextStep:

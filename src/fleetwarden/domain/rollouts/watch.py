@@ -260,6 +260,8 @@ def probe_observation(watch: DeployWatch, observed: ObservedService | None, at: 
 def _classify(watch: DeployWatch, observed: ObservedService) -> tuple[Sight, str]:
     if not (availability := judge(None, observed)).is_known:
         return Sight.BLIND, observed.detail or "its state is unknown"
+    if any(each.disconnected for each in observed.instances):
+        return Sight.BLIND, "it has lost its network"
     if availability is Availability.NOT_STARTED:
         return Sight.AWAY, "it is not running"
     if watch.changes_version and observed.rollout_paused:

@@ -20,7 +20,7 @@ __all__ = ["disconnection"]
 
 def disconnection(container: Container, served: Iterable[Served]) -> tuple[Container, str]:
     """It under the revision that it had, since nobody has released another, and why it is down, or ""."""
-    if container.state != "running" or not (container.disconnected or container.unpublished):
+    if not (container.disconnected or (container.unpublished and container.state == "running")):
         return container, ""
     known = (each for revision in served for each in revision.containers.values() if each.id == container.id)
     before, present = next(known, container), _networks(container)

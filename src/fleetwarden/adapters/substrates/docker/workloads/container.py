@@ -394,7 +394,7 @@ def _address(body: Mapping[str, Any]) -> str:
 
 def _is_disconnected(body: Mapping[str, Any]) -> bool:
     """Several of Podman's modes have no network."""
-    if body["State"]["Status"] != "running" or body["NetworkSettings"]["Networks"]:
+    if body["State"]["Status"] not in ("running", "restarting") or body["NetworkSettings"]["Networks"]:
         return False
     mode = str(body["HostConfig"].get("NetworkMode", ""))
     needs_none = mode in ("", "none", "host") or ":" in mode or body["Config"].get("NetworkDisabled")

@@ -130,6 +130,7 @@ def _instance(replica: Replica) -> ObservedInstance:
         crashed_after_s=replica.crashed_after_s,
         start_grace_s=replica.container.startup_s if replica.container.in_first_start else 0.0,
         incurable=replica.status is InstanceStatus.DOWN and replica.incurable,
+        disconnected=replica.status is InstanceStatus.DOWN and replica.cut_off,
         inactive=replica.inactive,
         stopping=replica.container.state == "running" and replica.cause is ExitCause.STOPPED,
         interrupted=replica.interrupted,
