@@ -70,6 +70,7 @@ def test_a_lost_network_and_a_removal_are_seen(passes, rig):
     passes.settle()
     rig.docker("network", "disconnect", "bridge", "app")
     eventually(lambda: passes.app().status is ServiceStatus.DOWN)
+    rig.docker("network", "connect", "bridge", "app")
     passes.settle()
     rig.docker("rm", "--force", "app")
     eventually(lambda: passes.app().missing)
