@@ -290,7 +290,7 @@ def test_a_step_that_somebody_else_took_over_meanwhile_asks_for_nothing(
 @pytest.mark.parametrize("group", ["", "group:left"], ids=["of the fleet", "of its group"])
 def test_in_a_storm_what_is_told_of_an_event_is_no_page_of_its_own(ward: Ward, group: str) -> None:
     ward.bench.files.declare(fleet=a_fleet(a_service("shop", group="left"), a_service("db")))
-    one = Breaker(since=0, sick=3, total=3, threshold=3)
+    one = Breaker(since=0, unhealthy=3, total=3, threshold=3)
 
     def severities(*, stormy: bool) -> list[str]:
         storms = Storms(open={group: one} if stormy else {})

@@ -136,7 +136,7 @@ def of(sick: int, total: int = 8) -> dict[str, UnhealthyCount]:
 
 def test_it_closes_after_five_calm_minutes_in_a_row() -> None:
     storms = step(Storms(), of(3), LIMITS, 0)
-    assert storms.open[FLEET].sick == 3
+    assert storms.open[FLEET].unhealthy == 3
     storms = step(storms, of(2), LIMITS, 10)
     assert storms.open[FLEET].calm_since == 10
     storms = step(storms, of(3), LIMITS, 10 + CALM - 1)

@@ -72,7 +72,7 @@ def storm_view(storms: Storms) -> dict[str, JsonValue]:
         {
             "scope": scope or "fleet",
             "since": rfc3339(breaker.since),
-            "sick": breaker.sick,
+            "sick": breaker.unhealthy,
             "total": breaker.total,
             "threshold": breaker.threshold,
             "names": list(breaker.names),
@@ -86,7 +86,8 @@ def storm_view(storms: Storms) -> dict[str, JsonValue]:
 def storm_warnings(storms: Storms) -> list[str]:
     """A line of `status` for each open breaker, with what closes it."""
     return [
-        f"storm since {rfc3339(breaker.since)}: {breaker.sick} of {breaker.total} services of {describe_scope(scope)} "
+        f"storm since {rfc3339(breaker.since)}: {breaker.unhealthy} of {breaker.total} services "
+        f"of {describe_scope(scope)} "
         "are unhealthy, so automatic actions are denied; it ends after 5 stable minutes, or: fleetwarden storm clear "
         "--reason …"
         for scope, breaker in sorted(storms.open.items())

@@ -478,7 +478,7 @@ class PolicyContext:
         breaker = self._storms.for_group(request.group)
         if breaker is None or (request.kind == Kind.RESTART and request.target in self._storms.root_causes):
             return ""
-        return f"a storm since {rfc3339(breaker.since)}: {breaker.sick} of {breaker.total} services are unhealthy"
+        return f"a storm since {rfc3339(breaker.since)}: {breaker.unhealthy} of {breaker.total} services are unhealthy"
 
 
 def _frozen_by(freeze: Freeze) -> str:

@@ -185,9 +185,9 @@ def _group(scopes: Collection[str]) -> dict[str, JsonValue]:
 
 def _describe(scope: str, breaker: Breaker) -> str:
     names = ", ".join(breaker.names[:NAMES_TOLD]) + (
-        f" and {breaker.sick - NAMES_TOLD} more" if breaker.sick > NAMES_TOLD else ""
+        f" and {breaker.unhealthy - NAMES_TOLD} more" if breaker.unhealthy > NAMES_TOLD else ""
     )
     return (
-        f"{breaker.sick} of {breaker.total} services of {describe_scope(scope)} are unhealthy ({names}), "
+        f"{breaker.unhealthy} of {breaker.total} services of {describe_scope(scope)} are unhealthy ({names}), "
         f"and the threshold is {breaker.threshold}"
     )

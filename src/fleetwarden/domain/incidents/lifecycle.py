@@ -52,7 +52,7 @@ def advanced(group: Group, now: Micros) -> Incident:
     if group.storms:
         breaker = next(iter(group.storms.values()))
         pause = "Automatic repairs are paused until the fleet has been stable for 5 minutes"
-        onset = f", since {breaker.sick} of {breaker.total} services failed" * (len(failing) < breaker.sick)
+        onset = f", since {breaker.unhealthy} of {breaker.total} services failed" * (len(failing) < breaker.unhealthy)
         after = replace(after, blocked_by="", progress=pause + onset)
     if after.title != before.title:
         after = _logged(after, now if before.seq else opened_at, after.title)
@@ -148,9 +148,11 @@ def _title(incident: Incident, group: Group, failing: Sequence[Fault], leading: 
     if group.storms:
         breaker = next(iter(group.storms.values()))
         state = f"{_services(len(failing))} failing ({names})" if failing else "its services have recovered"
-        if 2 * len(incident.services) < min(breaker.sick, SERVICES_MAX) and incident.failing == len(incident.services):
+        if 2 * len(incident.services) < min(breaker.unhealthy, SERVICES_MAX) and incident.failing == len(
+            incident.services
+        ):
             # The others are not recorded yet, or have incidents of their own.
-            state = f"{breaker.sick} services have failed ({listed(breaker.names, breaker.sick)})"
+            state = f"{breaker.unhealthy} services have failed ({listed(breaker.names, breaker.unhealthy)})"
         return f"Storm: {state}, and the circuit breaker is open"
     if len(leading) == 1:
         others = [fault.service for fault in failing if fault is not leading[0]]

@@ -62,7 +62,7 @@ class Breaker(Record):
     """An open breaker.  `calm_since`: since when there are fewer than `threshold`, None while there are not."""
 
     since: Micros
-    sick: int
+    unhealthy: int = msgspec.field(name="sick")  # the stored key
     total: int
     threshold: int
     names: tuple[str, ...] = ()
@@ -209,7 +209,7 @@ def step(
         if len(count.names) >= threshold:
             since = now if known is None else known.since
             still[scope] = Breaker(
-                since=since, sick=len(count.names), total=count.total, threshold=threshold, names=names
+                since=since, unhealthy=len(count.names), total=count.total, threshold=threshold, names=names
             )
         elif known is not None:
             calm = now if known.calm_since is None else known.calm_since
