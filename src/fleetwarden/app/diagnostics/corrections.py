@@ -124,6 +124,15 @@ CORRECTIONS = (
         affects=lambda subject: subject.service.mode is Mode.LIVE,
     ),
     Correction(
+        code="lost_network",
+        release="0.4.0",
+        wrong="a container that had lost a network counted as up, and was replaced without that network",
+        right="it is down, and its deploy requires approval",
+        affects=lambda subject: bool(
+            subject.observed and any(each.disconnected for each in subject.observed.instances)
+        ),
+    ),
+    Correction(
         code="interrupted_start",
         release="0.4.0",
         wrong="a migration or recovery was stopped once its health check failed",

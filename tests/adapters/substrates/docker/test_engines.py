@@ -249,3 +249,17 @@ def test_a_container_is_down_without_the_network_of_its_ports_and_not_without_an
     rig.docker("network", "disconnect", "bridge", "app")
     eventually(lambda: bench.see(service).status == "down")
     assert bench.see(service).instances[0].detail == "has lost its network: docker network connect bridge app"
+
+
+@pytest.mark.deep
+def test_a_container_is_down_without_one_of_the_networks_that_compose_declares(bench, rig):
+    service = container(bench, "--network=bridge", "--label=com.docker.compose.service=db")
+    rig.docker("network", "create", "declared")
+    rig.docker("network", "connect", "--alias=db", "declared", "app")
+    eventually(lambda: bench.see(service).status == "up")
+    rig.docker("network", "disconnect", "declared", "app")
+    eventually(lambda: bench.see(service).status == "down")
+    assert bench.see(service).instances[0].detail.endswith("docker network connect --alias=db declared app")
+    assert "reconnect it first" in bench.see(service).unconfirmed
+    rig.docker("network", "connect", "--alias=db", "declared", "app")
+    eventually(lambda: bench.see(service).status == "up")

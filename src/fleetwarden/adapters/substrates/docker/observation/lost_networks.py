@@ -1,4 +1,4 @@
-"""A running container that has lost all its networks, or the one that published its ports.
+"""A running container that has lost its last network, that of its published ports, or one that Compose declares.
 
 The engine forgets a connection, but the container's stored revision has it.
 """
@@ -12,6 +12,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from fleetwarden.adapters.substrates.docker.labels import COMPOSE
 from fleetwarden.adapters.substrates.docker.revisions.served import Served
 from fleetwarden.adapters.substrates.docker.workloads.container import Container
 
@@ -20,15 +21,25 @@ __all__ = ["disconnection"]
 
 def disconnection(container: Container, served: Iterable[Served]) -> tuple[Container, str]:
     """It under the revision that it had, since nobody has released another, and why it is down, or ""."""
-    if not (container.disconnected or (container.unpublished and container.state == "running")):
+    if not (container.disconnected or container.state == "running"):
         return container, ""
     known = (each for revision in served for each in revision.containers.values() if each.id == container.id)
-    before, present = next(known, container), _networks(container)
-    lost = {name: settings for name, settings in _networks(before).items() if name not in present}
-    if not lost or (before.unpublished and not container.disconnected):
+    before = next(known, container)
+    if before.revision == container.revision or not (lost := _needed(before, container)):
         return container, "has no network: connect it to one, or recreate it" * container.disconnected
     commands = " && ".join(_reconnection(container, *each) for each in lost.items())
     return replace(container, revision=before.revision, settings=before.settings), f"has lost its network: {commands}"
+
+
+def _needed(before: Container, container: Container) -> Mapping[str, Any]:
+    """Of the networks that it has lost. Compose gives the service's name as an alias in those that it declares."""
+    present, service = _networks(container), container.labels.get(f"{COMPOSE}service")
+    unreachable = container.disconnected or (container.unpublished and not before.unpublished)
+    return {
+        name: settings
+        for name, settings in _networks(before).items()
+        if name not in present and (unreachable or service in (settings.get("Aliases") or ()))
+    }
 
 
 def _networks(container: Container) -> Mapping[str, Any]:
