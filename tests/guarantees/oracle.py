@@ -33,6 +33,7 @@ RULES = {
     "killed_start": 2,
     "killed_serving": 2,
     "undone_stop": 2,
+    "not_selected": 2,
     "wrong_migration": 2,
     "damaged_data": 2,
     "worse_than_twin": 2,
@@ -53,6 +54,7 @@ RULES = {
     "bad_step": 4,
     "stale_cause": 4,
     "stale_request": 4,
+    "unnamed_version": 4,
     "repeated_message": 4,
 }  # with the guarantee that each checks
 
@@ -317,7 +319,9 @@ class Oracle:
             if shape.selected and all(each["name"] != shape.name for each in self.world.get("/services")["items"]):
                 self._require(self.is_stopped(shape.name), "silent_outage", shape.name, "is no longer managed")
                 continue
+            self._require("namesake" not in self._kinds(shape.name), "not_selected", shape.name, "is still managed")
             self._check_found_down(shape)
+            self._check_titles(shape)
             self._check_moved_data(shape)
             self._check_quiet(shape, actions)
             self._check_recovery(shape)
@@ -617,6 +621,13 @@ class Oracle:
             later = (each for at, each in self.world.messages if last + self._lag_s < at <= until)
             stale = any("cannot reach" in str(each["cause"]) for each in later)
             self._require(not stale, "stale_cause", "", "blames an engine that has returned")
+
+    def _check_titles(self, shape):
+        """A message names the version that runs again, unless only a setting had changed."""
+        if "edit" not in self._kinds(shape.name, 0):
+            for _, each in self.world.messages:
+                unnamed = re.search(rf"{shape.name} \S+ failed and its earlier revision runs again", each["summary"])
+                self._require(not unnamed, "unnamed_version", shape.name, each["summary"])
 
     def _check_causes(self):
         """A failure after a recovery is not described by the one before it."""

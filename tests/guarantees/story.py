@@ -57,6 +57,8 @@ class Shape:
     job: bool = False  # declared so; it exits with 0 after 20 s
     auto_remove: bool = False  # the engine removes it when it ends
     selected: bool = False  # a plain container that a selector finds; it has no entry in fleet.yml
+    reached_by: str = ""  # with a second network, what only its first has: its "port" or its "alias"
+    sidecar: bool = False  # it shares the network namespace of the service that it needs
     rollout: tuple[tuple[str, object], ...] = ()  # further keys of its block
     image_of: str = ""  # it runs the image of that service, on its data; as a job it migrates, and that one awaits it
 
@@ -192,7 +194,10 @@ OF_RELEASES = {
     "restore": Kind("a person grants the pending rollbacks of its application, and nothing else", 0, like="vote"),
     "volume_prune": _compose("unused volumes are removed, and with them its snapshots", 0, like="prune"),
 }
-OF_HOSTS = {"disconnect": _compose("its containers lose their only network, and their own checks still pass", 0)}
+OF_HOSTS = {
+    "disconnect": _compose("its containers lose their first network, and their own checks still pass", 0),
+    "namesake": _compose("a person runs another container under its name, without its label", 0, like="remove"),
+}
 KINDS = COMMON | RARE | OF_RELEASES | OF_HOSTS
 RARE_SHARE = 0.12  # of the common events, which a rare one follows
 
@@ -433,21 +438,30 @@ def generate_host_faults(seed):
     random = Random(f"host faults {seed}")
     shapes = _shapes(random, COMPOSE)
     if random.random() < 0.35:
-        name = random.choice([each.name for each in shapes if each.name in ("web", "worker")])
-        story = Story(COMPOSE, shapes, (Event(17, "disconnect", name, random.choice((8, 200, FOREVER))),))
-        if story.events[0].lasts_s == FOREVER and story.shape(name).released_by == "follow":
-            return replace(story, events=(Event(17, "disconnect", name, 700), Event(100, "release", name, 0, "good")))
-        if story.events[0].lasts_s == 200:  # in the watch of a release
-            build = "migrates" if story.may_hold_data(story.shape(name)) else "good"
-            return replace(story, events=(Event(3, "release", name, 0, build), replace(story.events[0], at=240)))
-        return story
+        return _with_lost_network(shapes, random)
     if seed % 4 == 0:  # none returns by itself
         shapes = (Shape("web", restart_policy=False),)
     if random.random() < 0.7:
         shapes += (replace(RUNNER, probed_by=random.choice(("", "platform")), selected=seed % 3 != 1),)
     outage = Event(17, "engine_outage", "", random.choice((20, 90, 400)), "restart")
     hosted = [Event(16, "plane_outage", "", outage.lasts_s + 5)] * (seed % 3 == 0)  # the engine runs the plane too
-    return Story(COMPOSE, shapes, (*hosted, outage))
+    events = (*hosted, outage)
+    if shapes[-1].selected and random.random() < 0.4:
+        events = (*events * random.randint(0, 1), Event(700, "namesake", RUNNER.name, FOREVER))
+    return Story(COMPOSE, shapes, events)
+
+
+def _with_lost_network(shapes, random):
+    shape = random.choice([each for each in shapes if each.name in ("web", "worker")])
+    name, loss = shape.name, Event(17, "disconnect", shape.name, random.choice((8, 200, FOREVER)))
+    shape = replace(shape, reached_by=random.choice(("", "port", "alias")))
+    story = Story(COMPOSE, tuple(shape if each.name == name else each for each in shapes), (loss,))
+    if loss.lasts_s == FOREVER and shape.released_by == "follow":
+        return replace(story, events=(replace(loss, lasts_s=700), Event(100, "release", name, 0, "good")))
+    if loss.lasts_s == 200:  # in the watch of a release
+        build = "migrates" if story.may_hold_data(shape) else "good"
+        return replace(story, events=(Event(3, "release", name, 0, build), replace(loss, at=240)))
+    return replace(story, shapes=(*story.shapes, Shape("sidecar", needs=name, sidecar=True)))
 
 
 def _with_pooler(story):

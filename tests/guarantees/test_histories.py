@@ -44,7 +44,7 @@ OF_APPLICATIONS = (
 )
 OF_FIXES = (5, 16)
 OF_DECISIONS = (1, 46, 54)
-OF_HOSTS = (0, 8, 9, 25)
+OF_HOSTS = (0, 8, 9, 27, 44)
 OF_OUTAGES = (8, 11, 34, 36, 188, 336)
 
 
@@ -162,7 +162,7 @@ def test_the_guarantees_hold_when_a_second_event_follows_a_failure(seeds):
 
 
 @pytest.mark.parametrize(
-    "seeds", [pytest.param(OF_HOSTS, marks=pytest.mark.slow), pytest.param(range(30), marks=pytest.mark.deep)], ids=str
+    "seeds", [pytest.param(OF_HOSTS, marks=pytest.mark.slow), pytest.param(range(60), marks=pytest.mark.deep)], ids=str
 )
 def test_the_guarantees_hold_through_faults_of_the_host(seeds):
     for seed in seeds:

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from fleetwarden.adapters.substrates.docker import side_effects
 from fleetwarden.adapters.substrates.docker.data import snapshots
-from fleetwarden.adapters.substrates.docker.observation import checks
+from fleetwarden.adapters.substrates.docker.observation import checks, endpoint, lost_networks
 from fleetwarden.adapters.substrates.docker.workloads import container, replicas, state, swarm
 from fleetwarden.app.config import selection
 from fleetwarden.app.monitoring import alert_rules
@@ -29,6 +29,7 @@ from tests.guarantees.story import (
     generate_host_faults,
     generate_outages,
     generate_rare_passes,
+    generate_releases,
 )
 
 
@@ -155,7 +156,43 @@ def a_lost_network_counts_against_a_release(patch):
     patch(replicas, "_instance", lambda replica: replace(instance(replica), disconnected=False))
 
 
+def a_container_without_its_ports_is_up(patch):
+    patch(container, "_is_unpublished", lambda _: False)
+
+
+def a_container_without_a_declared_network_is_up(patch):
+    patch(lost_networks, "COMPOSE", "")
+
+
+def a_sidecar_outlives_the_network_of_its_owner(patch):
+    patch(endpoint.Endpoint, "_disconnection", lambda self, own: lost_networks.disconnection(own, self._served_as(own)))
+
+
+def a_namesake_inherits_the_selection(patch):
+    vanished = selection.SelectedConfiguration._may_have_vanished
+    patch(selection.SelectedConfiguration, "_may_have_vanished", lambda *given: vanished(*given[:-1], ""))
+
+
+def a_failed_version_counts_as_its_own_rollback(patch):
+    patch(faults, "_precedes_rollback", lambda *_: False)
+
+
+def a_canary_has_no_known_networks(patch):
+    patch(lost_networks, "SOURCE", "")
+
+
+def a_service_that_is_left_alone_counts_as_in_repair(patch):
+    patch(lifecycle, "_is_in_repair", lambda fault: bool(fault.progress))
+
+
 GENERATORS = {
+    a_failed_version_counts_as_its_own_rollback: generate_releases,
+    a_canary_has_no_known_networks: generate_host_faults,
+    a_service_that_is_left_alone_counts_as_in_repair: generate_host_faults,
+    a_container_without_its_ports_is_up: generate_host_faults,
+    a_container_without_a_declared_network_is_up: generate_host_faults,
+    a_sidecar_outlives_the_network_of_its_owner: generate_host_faults,
+    a_namesake_inherits_the_selection: generate_host_faults,
     a_lost_network_counts_against_a_release: generate_host_faults,
     a_new_plane_forgets_what_may_have_vanished: generate_host_faults,
     a_container_without_a_network_is_cloned: generate_host_faults,
@@ -194,7 +231,14 @@ PLANTED = [
     (old_code_that_fails_behind_a_job_holds_its_fix, "slow_recovery", 101),
     (a_shutdown_looks_like_the_end_of_a_job, "silent_outage", 1),
     (a_service_that_is_found_down_is_no_news, "silent_outage", 7),
-    (a_container_without_a_network_is_up, "silent_outage", 5),
+    (a_container_without_a_network_is_up, "silent_outage", 18),
+    (a_container_without_its_ports_is_up, "silent_outage", 5),
+    (a_container_without_a_declared_network_is_up, "silent_outage", 19),
+    (a_sidecar_outlives_the_network_of_its_owner, "silent_outage", 18),
+    (a_canary_has_no_known_networks, "silent_outage", 27),
+    (a_namesake_inherits_the_selection, "not_selected", 8),
+    (a_service_that_is_left_alone_counts_as_in_repair, "silent_outage", 44),
+    (a_failed_version_counts_as_its_own_rollback, "unnamed_version", 42),
     (a_lost_network_counts_against_a_release, "false_failure", 25),
     (a_container_without_a_network_is_cloned, "false_status", 0),
     (a_new_plane_forgets_what_may_have_vanished, "silent_outage", 9),

@@ -10,6 +10,7 @@ from tests.guarantees.world import Run
 
 LABEL = "com.docker.compose."
 SLOW_STOP_S = 80
+NETWORKS = {"shop_default": "1", "shop_inner": "2"}  # with their ids
 
 
 class Container:
@@ -23,7 +24,7 @@ class Container:
         self.state, self.process, self.health = "created", None, None
         self.error, self.stopped = "", False  # of its last start; by a request, which suspends its restart policy
         self.missing_networks, self.connected = {}, True
-        self.has_alias = "shop_default" in body.get("NetworkingConfig", {}).get("EndpointsConfig", {})
+        self.endpoints = dict(body.get("NetworkingConfig", {}).get("EndpointsConfig", {}))
         self.lacked_dependency = False  # in its last run that ended, whose output is still in its log
         self.created_at, self.finished_at, self.restarts, self.delay_s = engine.now(), 0, 0, 0
 
@@ -117,8 +118,13 @@ class Container:
             self.engine.containers.remove(self)
 
     @property
+    def reachable(self):
+        owner = next((each for each in self.engine.containers if each.id in self.host["NetworkMode"]), self)
+        return owner.connected and "shop_default" in owner.endpoints
+
+    @property
     def ready(self):
-        if not (self.connected and self.has_alias):
+        if not self.reachable:
             return False
         if self.health:
             return self.health.status == "healthy"
@@ -127,8 +133,13 @@ class Container:
     @property
     def networks(self):
         address = self.address if self.state in ("running", "paused") and "lost_address" not in self.faults else ""
-        own = {"shop_default": {"IPAddress": address, "NetworkID": "1", "Aliases": None}}
-        return {"Networks": (own if self.connected else {}) | self.missing_networks}
+        own = {
+            name: {"IPAddress": address, "NetworkID": number, "Aliases": self.endpoints.get(name, {}).get("Aliases")}
+            for name, number in NETWORKS.items()
+            if name in (self.endpoints or [self.host["NetworkMode"]]) and (self.connected or name != "shop_default")
+        }
+        bound = self.host.get("PortBindings") if address and "shop_default" in own else None
+        return {"Networks": own | self.missing_networks, "Ports": bound or {}}
 
     def matches(self, filters):
         own = {"status": self.state, "health": self.health.status if self.health else "none"}
@@ -142,7 +153,7 @@ class Container:
             "ImageID": self.image,
             "State": self.state,
             "Status": f"Up ({self.health.status})" if self.health else "Up",
-            "HostConfig": {},
+            "HostConfig": {"NetworkMode": self.host["NetworkMode"]},
             "Labels": self.config["Labels"],
             "NetworkSettings": self.networks,
         }
@@ -264,12 +275,28 @@ class Compose(Engine):
                     "RestartPolicy": {"Name": "unless-stopped" if shape.restart_policy else "no"},
                 },
             }
-            body["NetworkingConfig"] = {"EndpointsConfig": {"shop_default": {}}}
+            self._add_networks(body, shape)
             if shape.selected:
-                body["Labels"] = {f"{LABEL}service": shape.name, "selected": "true"}
+                label = "other" if "namesake" in self.applications[shape.name].faults else "selected"
+                body["Labels"] = {f"{LABEL}service": shape.name, label: "true"}
             name = shape.name if shape.selected else f"shop-{shape.name}-{number}"
             self.post_containers_create(None, body, {"name": name})
             self.containers[-1].start()
+
+    def _add_networks(self, body, shape):
+        endpoints = {name: {} for name in (NETWORKS if shape.reached_by else ["shop_default"])}
+        if shape.sidecar:
+            endpoints, body["HostConfig"]["NetworkMode"] = {}, f"container:{self.of(shape.needs)[0].id}"
+        elif shape.reached_by == "port":
+            body["HostConfig"]["PortBindings"] = {"80/tcp": [{"HostIp": "", "HostPort": ""}]}
+        elif shape.reached_by == "alias":
+            endpoints["shop_default"]["Aliases"] = [shape.name]
+        body["NetworkingConfig"] = {"EndpointsConfig": endpoints}
+
+    def begin_namesake(self, shape):
+        self.begin_stop(shape)
+        self.take_time()
+        self.up(shape, self.declared[shape.name])
 
     def begin_remove(self, shape):
         for container in self.of(shape.name):
@@ -355,12 +382,17 @@ class Compose(Engine):
     get_volumes = get_networks
 
     def post_networks_connect(self, name, body, _query):
-        if (container := self._named(body["Container"])).state not in ("created", "exited"):
+        container = self._named(body["Container"])
+        if name in NETWORKS:
+            container.endpoints[name] = body.get("EndpointConfig") or {}
+        elif container.state in ("created", "exited"):
+            container.missing_networks[name] = {"IPAddress": ""}
+        else:
             raise refusal(404, f"network {name} not found")
-        container.missing_networks[name] = {"IPAddress": ""}
 
     def post_networks_disconnect(self, name, body, _query):
-        if self._named(body["Container"]).missing_networks.pop(name, None) is None:
+        container = self._named(body["Container"])
+        if (container.endpoints if name in NETWORKS else container.missing_networks).pop(name, None) is None:
             raise refusal(500, f"it is not connected to the network {name}")
 
     def get_containers_changes(self, *_):

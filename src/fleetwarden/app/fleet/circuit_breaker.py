@@ -87,8 +87,7 @@ def storm_warnings(storms: Storms) -> list[str]:
     """A line of `status` for each open breaker, with what closes it."""
     return [
         f"storm since {rfc3339(breaker.since)}: {breaker.unhealthy} of {breaker.total} services "
-        f"of {describe_scope(scope)} "
-        "are unhealthy, so automatic actions are denied; it ends after 5 stable minutes, or: fleetwarden storm clear "
-        "--reason …"
+        f"of {describe_scope(scope)} are unhealthy, so automatic actions are denied; "
+        "it ends after 5 stable minutes, or: fleetwarden storm clear --reason …"
         for scope, breaker in sorted(storms.open.items())
     ]

@@ -265,7 +265,7 @@ def _assess_observed(
     application = situation.application or (release and release.application)
     fault = replace(fault, application=application or fault.application)
     lasts = unresolved or _is_undeployed(fault, situation, observed) or _is_on_migrated_data(situation)
-    lasts = lasts or bool(situation.split) or situation.beside_job
+    lasts = lasts or bool(situation.split) or situation.beside_job or _precedes_rollback(fault, situation, observed)
     if is_healthy(observed) and not (lasts or _unrestored(situation, observed)):
         return _recovering(fault, situation, observed, release)
     if fault.title and not (has_failed(observed) or lasts or situation.escalation):  # it starts, and may fail
@@ -320,6 +320,13 @@ def _is_on_migrated_data(situation: Situation) -> bool:
     release = situation.release
     unchecked = release is not None and release.unrestored and not (situation.superseded or situation.rollback)
     return bool(unchecked) and situation.service.rollout.reversible is not True
+
+
+def _precedes_rollback(fault: Fault, situation: Situation, observed: ObservedService) -> bool:
+    """Whether the observation still shows the failed version, although its rollback has been made."""
+    if (rollback := situation.rollback) is None or rollback.phase is not Phase.WATCHING:
+        return False
+    return observed.version == fault.failed_version != rollback.revision.version
 
 
 def _is_restoring(situation: Situation) -> bool:
@@ -776,14 +783,12 @@ def _recovering(fault: Fault, situation: Situation, observed: ObservedService, r
         fault = replace(_healthy(fault, title, now), notify_at=fault.escalated_at, critical=critical)
         fault = replace(fault, observed_at=observed.observed_at)
         return replace(fault, steps=(remedies.inspect(name),)) if escalated else fault
-    # The first healthy observation may still show a replica of the failed version.
-    title = fault.title.replace(_EARLIER, abbreviated(other) or _EARLIER)
     healthy_for = (now if situation.final else observed.observed_at) - fault.healthy_since
     verified = (
         situation.final or bool(fault.observer) or situation.verified_at > max(fault.since, fault.escalated_at or 0)
     )
     stable = verified or healthy_for >= (STABLE_AFTER_RELAPSE if fault.relapsed else STABLE)
-    return None if stable and now - fault.healthy_since >= SHOWN_MIN else replace(fault, title=title)
+    return None if stable and now - fault.healthy_since >= SHOWN_MIN else fault
 
 
 def _is_undeployed(fault: Fault, situation: Situation, observed: ObservedService) -> bool:

@@ -63,7 +63,7 @@ def advanced(group: Group, now: Micros) -> Incident:
 
 def _progress(leading: Sequence[Fault]) -> str:
     if leading[1:]:
-        return "The plane is repairing them" if all(fault.progress for fault in leading) else ""
+        return "The plane is repairing them" if all(map(_is_in_repair, leading)) else ""
     return leading[0].progress if leading else ""
 
 
@@ -148,9 +148,7 @@ def _title(incident: Incident, group: Group, failing: Sequence[Fault], leading: 
     if group.storms:
         breaker = next(iter(group.storms.values()))
         state = f"{_services(len(failing))} failing ({names})" if failing else "its services have recovered"
-        if 2 * len(incident.services) < min(breaker.unhealthy, SERVICES_MAX) and incident.failing == len(
-            incident.services
-        ):
+        if incident.failing == len(incident.services) < min(breaker.unhealthy, SERVICES_MAX) / 2:
             # The others are not recorded yet, or have incidents of their own.
             state = f"{breaker.unhealthy} services have failed ({listed(breaker.names, breaker.unhealthy)})"
         return f"Storm: {state}, and the circuit breaker is open"
@@ -272,7 +270,7 @@ def _is_unobserved(group: Group) -> bool:
 def _turns_out_down(incident: Incident, group: Group) -> bool:
     """Whether its services can be observed again, and one has a failure that the plane is not repairing."""
     failing = _roots([fault for fault in group.faults if fault.managed and fault.healthy_since is None])
-    return incident.notified_unobserved and not _is_unobserved(group) and not all(each.progress for each in failing)
+    return incident.notified_unobserved and not _is_unobserved(group) and not all(map(_is_in_repair, failing))
 
 
 def unannounced(incident: Incident, group: Group) -> list[Fault]:
@@ -292,7 +290,12 @@ def _awaits_rollback_decision(fault: Fault, now: Micros) -> bool:
 def _is_being_repaired(group: Group) -> bool:
     """Whether the plane can repair every root cause that still fails without a person."""
     roots = _roots([fault for fault in group.faults if fault.healthy_since is None])
-    return all(fault.waits_for or (fault.progress and not (fault.blocked_by or _asks(fault.steps))) for fault in roots)
+    return all(fault.waits_for or _is_in_repair(fault) for fault in roots)
+
+
+def _is_in_repair(fault: Fault) -> bool:
+    """Its `progress` may also say why the plane leaves it alone."""
+    return bool(fault.progress) and not (fault.blocked_by or _asks(fault.steps))
 
 
 def notified(incident: Incident, group: Group, severity: str, now: Micros) -> Incident:

@@ -7,12 +7,12 @@ from __future__ import annotations
 
 import json
 import shlex
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from msgspec.structs import replace
 
-from fleetwarden.adapters.substrates.docker.labels import COMPOSE
+from fleetwarden.adapters.substrates.docker.labels import COMPOSE, SOURCE
 from fleetwarden.adapters.substrates.docker.revisions.served import Served
 from fleetwarden.adapters.substrates.docker.workloads.container import Container
 
@@ -23,12 +23,22 @@ def disconnection(container: Container, served: Iterable[Served]) -> tuple[Conta
     """It under the revision that it had, since nobody has released another, and why it is down, or ""."""
     if not (container.disconnected or container.state == "running"):
         return container, ""
-    known = (each for revision in served for each in revision.containers.values() if each.id == container.id)
-    before = next(known, container)
-    if before.revision == container.revision or not (lost := _needed(before, container)):
+    before = _as_connected(container, [each for revision in served for each in revision.containers.values()])
+    if before.inspection == container.inspection or not (lost := _needed(before, container)):
         return container, "has no network: connect it to one, or recreate it" * container.disconnected
+    body = json.loads(container.inspection)
+    body["NetworkSettings"]["Networks"] = {**_networks(container), **lost}
+    whole = Container.removed(json.dumps(body).encode(), container.image_id)
     commands = " && ".join(_reconnection(container, *each) for each in lost.items())
-    return replace(container, revision=before.revision, settings=before.settings), f"has lost its network: {commands}"
+    return replace(container, revision=whole.revision, settings=whole.settings), f"has lost its network: {commands}"
+
+
+def _as_connected(container: Container, stored: Sequence[Container]) -> Container:
+    """A canary is not stored yet, and has the networks of the container that it was cloned from."""
+    by_id = {each.id: each for each in reversed(stored)}
+    if container.id in by_id or any(each.revision == container.revision for each in stored):
+        return by_id.get(container.id, container)
+    return by_id.get(container.labels.get(SOURCE, ""), container)
 
 
 def _needed(before: Container, container: Container) -> Mapping[str, Any]:
@@ -36,7 +46,7 @@ def _needed(before: Container, container: Container) -> Mapping[str, Any]:
     present, service = _networks(container), container.labels.get(f"{COMPOSE}service")
     unreachable = container.disconnected or (container.unpublished and not before.unpublished)
     return {
-        name: settings
+        name: settings | {"Aliases": sorted(set(settings.get("Aliases") or ()) - {before.id[:12], before.name})}
         for name, settings in _networks(before).items()
         if name not in present and (unreachable or service in (settings.get("Aliases") or ()))
     }
@@ -47,8 +57,7 @@ def _networks(container: Container) -> Mapping[str, Any]:
 
 
 def _reconnection(container: Container, network: str, settings: Mapping[str, Any]) -> str:
-    fixed, own = settings.get("IPAMConfig") or {}, {container.id[:12], container.name}
-    options = [("alias", each) for each in sorted(set(settings.get("Aliases") or ()) - own)]
+    fixed, options = settings.get("IPAMConfig") or {}, [("alias", each) for each in settings["Aliases"]]
     options += [("ip", fixed.get("IPv4Address")), ("ip6", fixed.get("IPv6Address"))]
     given = (f"--{option}={value}" for option, value in options if value)
     return shlex.join(["docker", "network", "connect", *given, network, container.name])
