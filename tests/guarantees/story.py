@@ -196,6 +196,7 @@ OF_RELEASES = {
 }
 OF_HOSTS = {
     "disconnect": _compose("its containers lose their first network, and their own checks still pass", 0),
+    "rename_network": _compose("its containers move to another network, with their aliases", 0),
     "namesake": _compose("a person runs another container under its name, without its label", 0, like="remove"),
 }
 KINDS = COMMON | RARE | OF_RELEASES | OF_HOSTS
@@ -461,6 +462,8 @@ def _with_lost_network(shapes, random):
     if loss.lasts_s == 200:  # in the watch of a release
         build = "migrates" if story.may_hold_data(shape) else "good"
         return replace(story, events=(Event(3, "release", name, 0, build), replace(loss, at=240)))
+    if loss.lasts_s == 8 and shape.reached_by == "alias":
+        return replace(story, events=(Event(17, "rename_network", name),))
     return replace(story, shapes=(*story.shapes, Shape("sidecar", needs=name, sidecar=True)))
 
 

@@ -10,7 +10,7 @@ from tests.guarantees.world import Run
 
 LABEL = "com.docker.compose."
 SLOW_STOP_S = 80
-NETWORKS = {"shop_default": "1", "shop_inner": "2"}  # with their ids
+NETWORKS = {"shop_default": "1", "shop_inner": "2", "renamed": "3"}  # with their ids
 
 
 class Container:
@@ -120,7 +120,7 @@ class Container:
     @property
     def reachable(self):
         owner = next((each for each in self.engine.containers if each.id in self.host["NetworkMode"]), self)
-        return owner.connected and "shop_default" in owner.endpoints
+        return owner.connected and bool(owner.endpoints.keys() - {"shop_inner"})
 
     @property
     def ready(self):
@@ -284,7 +284,7 @@ class Compose(Engine):
             self.containers[-1].start()
 
     def _add_networks(self, body, shape):
-        endpoints = {name: {} for name in (NETWORKS if shape.reached_by else ["shop_default"])}
+        endpoints = {name: {} for name in list(NETWORKS)[: 2 if shape.reached_by else 1]}
         if shape.sidecar:
             endpoints, body["HostConfig"]["NetworkMode"] = {}, f"container:{self.of(shape.needs)[0].id}"
         elif shape.reached_by == "port":
@@ -356,6 +356,11 @@ class Compose(Engine):
 
     def end_disconnect(self, shape):
         self.begin_disconnect(shape, "connect")
+
+    def begin_rename_network(self, shape):
+        for container in self.of(shape.name):
+            container.endpoints["renamed"] = container.endpoints.pop("shop_default")
+        self.end_lost_address(shape)
 
     def begin_prune(self, _):
         for image in sorted(self.images - {each.image for each in self.containers}):

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from fleetwarden.adapters.substrates.docker.client.engine import Engine, EngineError
 from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec
 from fleetwarden.domain.actions import Kind
@@ -18,7 +19,7 @@ from tests.adapters.substrates.docker.benches import DockerBench, container, rep
 from tests.adapters.substrates.docker.test_compose_files import HOOKED, read, up
 from tests.adapters.substrates.docker.test_containers import succeeds
 from tests.adapters.substrates.docker.test_images import assert_record_dropped
-from tests.docker_rig import CONFIGURATION, NEXT_IMAGE
+from tests.docker_rig import CONFIGURATION, IMAGE, NEXT_IMAGE
 from tests.registries import login_file, real_registry
 
 pytestmark = pytest.mark.needs("docker")
@@ -261,5 +262,18 @@ def test_a_container_is_down_without_one_of_the_networks_that_compose_declares(b
     eventually(lambda: bench.see(service).status == "down")
     assert bench.see(service).instances[0].detail.endswith("docker network connect --alias=db declared app")
     assert "reconnect it first" in bench.see(service).unconfirmed
-    rig.docker("network", "connect", "--alias=db", "declared", "app")
+    rig.docker("network", "create", "renamed")
+    rig.docker("network", "connect", "renamed", "app")  # as Compose does when a network gets another name
+    eventually(lambda: "--force-recreate" in bench.see(service).instances[0].detail)
+    rig.docker("network", "disconnect", "renamed", "app")
+    rig.docker("network", "connect", "--alias=db", "renamed", "app")
     eventually(lambda: bench.see(service).status == "up")
+
+
+@pytest.mark.deep
+def test_a_long_error_of_the_engine_keeps_its_root_cause(bench, rig):
+    container(bench, "--network=bridge", port := "--publish=127.0.0.1:8092:8080")
+    rig.docker("stop", "app")
+    rig.docker("run", "--detach", "--network=bridge", port, IMAGE)
+    with closing(Engine({}, rig.address)) as engine, pytest.raises(EngineError, match=r"already (allocated|in use)"):
+        engine.write("POST", "/containers/app/restart", None, {}, 30)

@@ -250,7 +250,10 @@ class Engine:
             client = self._connected = self._connected or self._connect()
             yield client
         except APIError as error:
-            explanation = " ".join(redact(str(error.explanation)).split())[:300]
+            explanation = " ".join(redact(str(error.explanation)).split())
+            if len(explanation) > 300:  # a chain of causes, which ends with the root
+                explanation = re.sub(r"\b([0-9a-f]{12})[0-9a-f]{52}\b", r"\1", explanation)
+                explanation = re.sub(r"^(.{150}).{4,}(.{150})$", r"\1 … \2", explanation)
             if error.status_code == 400 and "version" in explanation:  # the engine was upgraded or downgraded
                 self.close()
             failure = EngineError(f"Docker at {self.address} returned HTTP {error.status_code}: {explanation}")

@@ -30,6 +30,8 @@ def disconnection(container: Container, served: Iterable[Served]) -> tuple[Conta
     body["NetworkSettings"]["Networks"] = {**_networks(container), **lost}
     whole = Container.removed(json.dumps(body).encode(), container.image_id)
     commands = " && ".join(_reconnection(container, *each) for each in lost.items())
+    if _networks(container).keys() - _networks(before).keys():  # Compose drops the aliases in a network that it renames
+        commands += "; if that network was renamed, recreate the container with --force-recreate"
     return replace(container, revision=whole.revision, settings=whole.settings), f"has lost its network: {commands}"
 
 
@@ -44,11 +46,12 @@ def _as_connected(container: Container, stored: Sequence[Container]) -> Containe
 def _needed(before: Container, container: Container) -> Mapping[str, Any]:
     """Of the networks that it has lost. Compose gives the service's name as an alias in those that it declares."""
     present, service = _networks(container), container.labels.get(f"{COMPOSE}service")
+    moved = any(service in (present[name].get("Aliases") or ()) for name in present.keys() - _networks(before).keys())
     unreachable = container.disconnected or (container.unpublished and not before.unpublished)
     return {
         name: settings | {"Aliases": sorted(set(settings.get("Aliases") or ()) - {before.id[:12], before.name})}
         for name, settings in _networks(before).items()
-        if name not in present and (unreachable or service in (settings.get("Aliases") or ()))
+        if name not in present and (unreachable or (service in (settings.get("Aliases") or ()) and not moved))
     }
 
 
