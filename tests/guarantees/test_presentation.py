@@ -184,6 +184,37 @@ def test_a_target_can_opt_out_of_a_second_message_about_a_storm(monkeypatch):
         assert delivery_states(world, "storm") == {"default": "delivered", "brief": "withdrawn", "low": "delivered"}
 
 
+@pytest.mark.parametrize(("lasts_s", "brief"), [(12, "withdrawn"), (100, "delivered")])
+def test_a_target_can_opt_out_of_a_warning_about_a_stop_that_has_ended(monkeypatch, lasts_s, brief):
+    with with_targets(single(COMPOSE, replace(WEB, released_by="hand")), monkeypatch) as world:
+        world.begin(stop := Event(0, "stop", "web", lasts_s))
+        world.wait(lasts_s)
+        world.end(stop)
+        assert delivery_states(world, "drift") == {"default": "delivered", "brief": brief, "low": brief}
+
+
+def test_a_target_can_opt_out_of_a_missing_verdict_in_an_outage_that_it_knows_of(monkeypatch):
+    with with_targets(single(COMPOSE, replace(WEB, released_by="hand")), monkeypatch) as world:
+        world.begin(Event(0, "release", "web"), Build(2, "good"))
+        world.wait(100)
+        world.begin(Event(0, "disconnect", "web", 900))
+        world.wait(300)
+        assert delivery_states(world, "watch") == {"default": "delivered", "brief": "withdrawn", "low": "delivered"}
+
+
+def test_a_later_page_of_a_storm_omits_the_cause_of_a_service_that_has_recovered():
+    shapes = tuple(Shape(name) for name in ("cache", "queue", "web", "worker"))
+    with SimulatedWorld(Story(COMPOSE, shapes, ())) as world:
+        *first, last = (Event(0, "disconnect", shape.name, 900) for shape in shapes)
+        world.start()
+        for each in first:
+            world.begin(each)
+        assert message(world, "Storm: ")["cause"].startswith("cache: ")
+        world.end(first[0])
+        world.begin(last)
+        assert "cache" not in message(world, "New in this incident: worker")["text"]
+
+
 def local_doctor(world, monkeypatch):
     monkeypatch.setattr(ComposeFiles, "declared", lambda *_, **__: Declared(image="web:0.9"))
     monkeypatch.setattr(Call, "names_a_plane", False)  # as on the plane's own host
@@ -213,3 +244,10 @@ def test_doctor_does_not_advise_keeping_a_release_that_fails_after_its_watch(mon
         world.begin(Event(0, "failing_starts", "web", 3600, "late"))
         until(world, lambda: world.get("/incidents")["items"] and any(each.ready for each in world.runs("web")))
         assert [each in doctor() for each in ("once it is verified", "incidents show INC-1")] == [False, True]
+
+
+def test_doctor_names_the_service_that_is_down_only_since_a_lost_network_counts():
+    with SimulatedWorld(single(COMPOSE, replace(WEB, needs="db"))) as world:
+        world.start().begin(Event(0, "disconnect", "web", 900))
+        message(world, "Reconnect its network")
+        assert "lost_network affects web: " in str(world.get("/doctor")["findings"])

@@ -21,7 +21,7 @@ from fleetwarden.domain.autoscaling.parser import NATIVE
 from fleetwarden.domain.fleet import Mode, ObservedService, Presence, Service, ServiceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros, rfc3339
 from fleetwarden.domain.lifecycles import OutboxState
-from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.notifications.kinds import REPORTS, NoticeKind
 from fleetwarden.domain.policy.external import executed_externally
 from fleetwarden.domain.reconciliation.overrides import (
     Baseline,
@@ -367,6 +367,7 @@ def _notify(tx: Tx, change: ForeignChange, *, autoscaled: bool = False) -> None:
         summary=prose(f"{summary}: {consequence} ({change.id})", release),
         detail={
             **detail,
+            REPORTS: [] if agreed else [change.id],
             **(NoticeKind.DRIFT.opens(change.id) if severity == "critical" else NoticeKind.DRIFT.detail()),
         },
     )

@@ -127,6 +127,8 @@ def _notify(tx: Tx, incident: Incident, severity: str, summary: str) -> None:
         return
     step = incident.steps[0] if incident.steps else None
     closed, (cause, quoted) = incident.resolved_at is not None, split_output(incident.cause)
+    recovered = (each.name for each in incident.services if incident.storms and not each.failing)
+    outdated = closed or (incident.failing and cause.partition(": ")[0] in recovered)
     tx.journal.write(
         topic="notice",
         actor="incident",
@@ -142,8 +144,8 @@ def _notify(tx: Tx, incident: Incident, severity: str, summary: str) -> None:
             "type": incident.kind.value,
             "services": [each.name for each in incident.services[:NAMED_MAX]],
             "groups": list(incident.groups),
-            "cause": "" if closed else cause,
-            "output": "" if closed else quoted or _last_line(incident),
+            "cause": "" if outdated else cause,
+            "output": "" if outdated else quoted or _last_line(incident),
             "blocked_by": "" if step is not None and step.action is Remedy.APPROVE else incident.blocked_by,
             REPORTS: [] if closed else [*_quarantines(tx, incident), *incident.storms],
             "command": "" if step is None else step.command,

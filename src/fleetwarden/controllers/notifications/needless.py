@@ -9,7 +9,7 @@ from fleetwarden.domain.identifiers import parse_id
 from fleetwarden.domain.incidents.faults import is_repair
 from fleetwarden.domain.lifecycles import ApprovalState
 from fleetwarden.domain.notifications.grouping import WINDOW, Delivery, DeliveryState, Fields
-from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.notifications.kinds import INTERRUPTED, NoticeKind
 from fleetwarden.ports.stores import Tx
 
 __all__ = ["why_needless", "why_repeated", "without_answered"]
@@ -25,9 +25,11 @@ def why_needless(tx: Tx, target: str, fields: Fields) -> str:
         return ""
     if fields.command.endswith(f" grant {approval.id}") and approval.status is not ApprovalState.PENDING:
         return f"{approval.id} is no longer pending"
-    request = approval.request
-    repair = is_repair(request)
-    seq = tx.faults.assigned([request.target]).get(request.target) if repair else None
+    return _why_covered(tx, target, approval.request.target) if is_repair(approval.request) else ""
+
+
+def _why_covered(tx: Tx, target: str, service: str) -> str:
+    seq = tx.faults.assigned([service]).get(service)
     if seq and target in tx.deliveries.unresolved((incident := tx.incidents.get(seq)).key):
         return f"{incident.id} has notified this target"
     return ""
@@ -43,12 +45,16 @@ def without_answered(tx: Tx, delivery: Delivery) -> Delivery:
 
 
 def why_repeated(tx: Tx, delivery: Delivery) -> str:
-    """Names the delivered message of an incident that has reported all that this one does, or is ""."""
+    """Why it is no news, or "": an incident has reported all that it does, or its drift has ended."""
     if delivery.key or delivery.count != sum(bool(line.reports) for line in delivery.lines):
         return ""
+    named = {name for line in delivery.lines for name in (*line.reports, line.awaits) if name}
+    if delivery.fields.kind == NoticeKind.DRIFT:
+        return f"{min(named)} has ended" if named.isdisjoint(each.id for each in tx.foreign.standing()) else ""
+    if named == {INTERRUPTED}:
+        return _why_covered(tx, delivery.target, delivery.subject)
     recent = tx.deliveries.recent(delivery.target, delivery.at - WINDOW)
     told = (each for each in recent if each.fields.incident and each.state is DeliveryState.DELIVERED)
-    named = {name for line in delivery.lines for name in (*line.reports, line.awaits) if name}
     same = (each for each in told if named <= {*each.lines[0].reports, each.fields.approval})
     return next((f"it repeats {each.id}" for each in same), "")
 

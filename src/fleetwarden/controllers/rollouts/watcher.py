@@ -230,7 +230,7 @@ class DeployWatches:
                 if isinstance(step, FollowUpResult) and step.notice:
                     rows = tx.quarantines.standing([watch.service]) if step.routine else ()
                     own = next((row.id for row in rows if row.watch_seq == watch.seq), "")
-                    notify_watch(tx, watch, step.severity, step.notice, awaits=step.approval, quarantined=own)
+                    notify_watch(tx, watch, step.severity, step.notice, awaits=step.approval, reports=own)
                 tx.work.complete(item.seq, item.token, {"status": watch.status.value, "note": step.note})
             else:
                 due = tx.now() + int(step.after_s * SECOND)

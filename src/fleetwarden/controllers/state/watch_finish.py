@@ -19,7 +19,7 @@ from fleetwarden.domain.identifiers import show_id
 from fleetwarden.domain.incidents.faults import RELAPSE
 from fleetwarden.domain.incidents.wording import action_phrase
 from fleetwarden.domain.lifecycles import Phase
-from fleetwarden.domain.notifications.kinds import AWAITS, REPORTS, NoticeKind
+from fleetwarden.domain.notifications.kinds import AWAITS, INTERRUPTED, REPORTS, NoticeKind
 from fleetwarden.domain.redaction import split_output
 from fleetwarden.domain.rollouts.releases import EXTERNAL, FailureCause, Origin, Release, Rollback
 from fleetwarden.domain.rollouts.versions import ROLLOUTS
@@ -97,13 +97,12 @@ def end_watch(tx: Tx, watch: DeployWatch, verdict: WatchVerdict) -> DeployWatch:
         if crashed:  # its repair goes on, so this alone wakes nobody
             escalate_service(tx, ended.service, RELAPSE, verdict.reason)
         severity = "error" if crashed or (follows and not ended.changes_version) else "critical"
-        notify_watch(tx, ended, severity, summary, quarantined=quarantined.id if quarantined else "")
+        notify_watch(tx, ended, severity, summary, reports=quarantined.id if quarantined else "")
         if ended.kind == Kind.RESTART and ended.action_seq is not None:
             escalate(tx, tx.outbox.get(ended.action_seq), Outcome(ok=False, detail="down again within its watch"))
     elif verdict.status is WatchStatus.UNOBSERVED and not (release and release.due and release.resumed):
-        notify_watch(
-            tx, ended, "warning", f"{ended.service} could not be judged after {_occasion(ended)}: {verdict.reason}"
-        )
+        summary = f"{ended.service} could not be judged after {_occasion(ended)}: {verdict.reason}"
+        notify_watch(tx, ended, "warning", summary, reports=INTERRUPTED * verdict.repeatable)
     return ended
 
 
@@ -146,7 +145,7 @@ def _occasion(watch: DeployWatch) -> str:
 
 
 def notify_watch(
-    tx: Tx, watch: DeployWatch, severity: str, summary: str, *, awaits: int | None = None, quarantined: str = ""
+    tx: Tx, watch: DeployWatch, severity: str, summary: str, *, awaits: int | None = None, reports: str = ""
 ) -> None:
     """Write a notice that cites the watch. A critical one escalates the service, whose incident sends the page."""
     action = {} if watch.action_seq is None else {"action": show_id("X", watch.action_seq)}
@@ -161,7 +160,7 @@ def notify_watch(
         detail={
             "watch": watch.id,
             **action,
-            **({REPORTS: [quarantined]} if quarantined else {}),
+            **({REPORTS: [reports]} if reports else {}),
             **({} if awaits is None else {AWAITS: show_id("A", awaits)}),
             "status": watch.status.value,
             "looks": watch.made,

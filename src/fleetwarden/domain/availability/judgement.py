@@ -76,7 +76,7 @@ _UNKNOWN = (Availability.REMOVED, Availability.PRESUMED_JOB, Availability.EXITED
 _EXEMPTIONS = {
     Availability.STOPPED: "is now meant to be stopped",
     Availability.REMOVED: "was removed outside fleetwarden",
-    Availability.STOPPED_BY_HAND: "was stopped outside fleetwarden",
+    Availability.STOPPED_BY_HAND: "was stopped or paused outside fleetwarden",
     Availability.SCALED_TO_ZERO: "is now scaled to 0",
     Availability.COMPLETED: "has completed",
     Availability.PRESUMED_JOB: "has exited with code 0 and may be a job",

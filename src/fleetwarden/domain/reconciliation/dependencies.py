@@ -270,7 +270,7 @@ def _unavailable_reason(
     if availability is Availability.STOPPED:
         declared = f"is declared stopped by {service.source}" if service.source else "is declared stopped"
         outside = service.held and observed.presence is Presence.STOPPED_BY_OTHER
-        return f"which {'was stopped outside fleetwarden' if outside else declared}"
+        return f"which {'was stopped or paused outside fleetwarden' if outside else declared}"
     if service.replicas == 0:  # deliberately scaled to zero
         return None
     if found is Availability.NOT_STARTED:
