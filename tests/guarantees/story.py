@@ -196,6 +196,7 @@ OF_RELEASES = {
 }
 OF_HOSTS = {
     "disconnect": _compose("its containers lose their first network, and their own checks still pass", 0),
+    "drop_alias": _compose("its containers are reconnected without their aliases", 0, like="disconnect"),
     "rename_network": _compose("its containers move to another network, with their aliases", 0),
     "namesake": _compose("a person runs another container under its name, without its label", 0, like="remove"),
 }
@@ -456,6 +457,8 @@ def _with_lost_network(shapes, random):
     shape = random.choice([each for each in shapes if each.name in ("web", "worker")])
     name, loss = shape.name, Event(17, "disconnect", shape.name, random.choice((8, 200, FOREVER)))
     shape = replace(shape, reached_by=random.choice(("", "port", "alias")))
+    if shape.reached_by == "alias" and loss.lasts_s == FOREVER and random.random() < 0.5:
+        loss = replace(loss, kind="drop_alias")
     story = Story(COMPOSE, tuple(shape if each.name == name else each for each in shapes), (loss,))
     if loss.lasts_s == FOREVER and shape.released_by == "follow":
         return replace(story, events=(replace(loss, lasts_s=700), Event(100, "release", name, 0, "good")))

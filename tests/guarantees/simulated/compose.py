@@ -120,7 +120,9 @@ class Container:
     @property
     def reachable(self):
         owner = next((each for each in self.engine.containers if each.id in self.host["NetworkMode"]), self)
-        return owner.connected and bool(owner.endpoints.keys() - {"shop_inner"})
+        by_alias = self.engine.applications[owner.service].shape.reached_by == "alias"
+        outer = (each for name, each in owner.endpoints.items() if name != "shop_inner")
+        return owner.connected and any(each.get("Aliases") or not by_alias for each in outer)
 
     @property
     def ready(self):
@@ -356,6 +358,14 @@ class Compose(Engine):
 
     def end_disconnect(self, shape):
         self.begin_disconnect(shape, "connect")
+
+    def begin_drop_alias(self, shape, aliases=()):
+        for container in self.of(shape.name):
+            container.endpoints["shop_default"] = {"Aliases": list(aliases)}
+        self.end_lost_address(shape)
+
+    def end_drop_alias(self, shape):
+        self.begin_drop_alias(shape, [shape.name])
 
     def begin_rename_network(self, shape):
         for container in self.of(shape.name):

@@ -262,6 +262,10 @@ def test_a_container_is_down_without_one_of_the_networks_that_compose_declares(b
     eventually(lambda: bench.see(service).status == "down")
     assert bench.see(service).instances[0].detail.endswith("docker network connect --alias=db declared app")
     assert "reconnect it first" in bench.see(service).unconfirmed
+    rig.docker("network", "connect", "declared", "app")
+    advice = "aliases: docker network disconnect declared app && docker network connect --alias=db declared app"
+    eventually(lambda: bench.see(service).instances[0].detail.endswith(advice))
+    rig.docker("network", "disconnect", "declared", "app")
     rig.docker("network", "create", "renamed")
     rig.docker("network", "connect", "renamed", "app")  # as Compose does when a network gets another name
     eventually(lambda: "--force-recreate" in bench.see(service).instances[0].detail)

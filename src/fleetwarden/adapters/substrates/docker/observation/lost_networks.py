@@ -32,7 +32,8 @@ def disconnection(container: Container, served: Iterable[Served]) -> tuple[Conta
     commands = " && ".join(_reconnection(container, *each) for each in lost.items())
     if _networks(container).keys() - _networks(before).keys():  # Compose drops the aliases in a network that it renames
         commands += "; if that network was renamed, recreate the container with --force-recreate"
-    return replace(container, revision=whole.revision, settings=whole.settings), f"has lost its network: {commands}"
+    what = "network aliases" if lost.keys() <= _networks(container).keys() else "network"
+    return replace(container, revision=whole.revision, settings=whole.settings), f"has lost its {what}: {commands}"
 
 
 def _as_connected(container: Container, stored: Sequence[Container]) -> Container:
@@ -44,15 +45,22 @@ def _as_connected(container: Container, stored: Sequence[Container]) -> Containe
 
 
 def _needed(before: Container, container: Container) -> Mapping[str, Any]:
-    """Of the networks that it has lost. Compose gives the service's name as an alias in those that it declares."""
-    present, service = _networks(container), container.labels.get(f"{COMPOSE}service")
-    moved = any(service in (present[name].get("Aliases") or ()) for name in present.keys() - _networks(before).keys())
-    unreachable = container.disconnected or (container.unpublished and not before.unpublished)
-    return {
-        name: settings | {"Aliases": sorted(set(settings.get("Aliases") or ()) - {before.id[:12], before.name})}
-        for name, settings in _networks(before).items()
-        if name not in present and (unreachable or (service in (settings.get("Aliases") or ()) and not moved))
-    }
+    """The connections that it has lost and needs, with their settings."""
+    had, present = _networks(before), _networks(container)
+    declared, named = _declared(before), _declared(container)
+    lost = set() if named - had.keys() else declared - named  # else it has moved to another network
+    if before.id != container.id or container.labels.get(f"{COMPOSE}service") == container.name:
+        lost -= present.keys()  # a clone gets its aliases late, and a container's own name needs none
+    if container.disconnected or (container.unpublished and not before.unpublished):
+        lost |= had.keys() - present.keys()
+    own = {before.id[:12], before.name}
+    return {name: had[name] | {"Aliases": sorted(set(had[name].get("Aliases") or ()) - own)} for name in sorted(lost)}
+
+
+def _declared(container: Container) -> set[str]:
+    """Compose gives it the name of its service as an alias in each network that its file declares."""
+    service = container.labels.get(f"{COMPOSE}service")
+    return {name for name, settings in _networks(container).items() if service in (settings.get("Aliases") or ())}
 
 
 def _networks(container: Container) -> Mapping[str, Any]:
@@ -63,4 +71,5 @@ def _reconnection(container: Container, network: str, settings: Mapping[str, Any
     fixed, options = settings.get("IPAMConfig") or {}, [("alias", each) for each in settings["Aliases"]]
     options += [("ip", fixed.get("IPv4Address")), ("ip6", fixed.get("IPv6Address"))]
     given = (f"--{option}={value}" for option, value in options if value)
-    return shlex.join(["docker", "network", "connect", *given, network, container.name])
+    steps = [["disconnect"]] * (network in _networks(container)) + [["connect", *given]]
+    return " && ".join(shlex.join(["docker", "network", *step, network, container.name]) for step in steps)
