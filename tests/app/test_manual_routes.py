@@ -32,4 +32,6 @@ def test_a_crash_that_needs_approval_is_paged_with_links_and_resolved(site, ntfy
     site.write("policy.yml", "version: 1\ndefaults: {tier: auto}\n")
     site.run(400, step=10, passes=passes)
     titles = [message["title"] for message in ntfy.messages("oncall")]
-    assert [title.split()[0] for title in titles if not title.startswith("[warning]")] == ["[critical]", "[resolved]"]
+    levels = sorted(title.split()[0] for title in titles if not title.startswith("[warning]"))
+    assert levels == ["[critical]", "[info]", "[resolved]"]
+    assert any(title.startswith("[info] web: the restart") for title in titles)

@@ -538,6 +538,9 @@ class Oracle:
         runs = (run for each in self._runs_between(shape.name, 0, min(agreed, default=math.inf)) for run in each)
         moved = shape.volume and any(run.build.behaviour == "moves" for run in runs)
         self._require(not moved, "damaged_data", shape.name, "has taken an image with another volume unasked")
+        starts = {run.started_at for _, each in self._states[shape.name] for run in each}
+        left = "stray_data" in self._kinds(shape.name) and len(starts) > 1
+        self._require(not left, "damaged_data", shape.name, "was started unasked, without its data")
 
     def _check_offered_restore(self, shape):
         if "invalid_entry" in self._kinds(shape.name):  # the API has no such service

@@ -58,6 +58,7 @@ class Shape:
     auto_remove: bool = False  # the engine removes it when it ends
     selected: bool = False  # a plain container that a selector finds; it has no entry in fleet.yml
     reached_by: str = ""  # with a second network, what only its first has: its "port" or its "alias"
+    bind: bool = False  # its volume is a folder of the host
     sidecar: bool = False  # it shares the network namespace of the service that it needs
     rollout: tuple[tuple[str, object], ...] = ()  # further keys of its block
     image_of: str = ""  # it runs the image of that service, on its data; as a job it migrates, and that one awaits it
@@ -198,6 +199,11 @@ OF_HOSTS = {
     "disconnect": _compose("its containers lose their first network, and their own checks still pass", 0),
     "drop_alias": _compose("its containers are reconnected without their aliases", 0, like="disconnect"),
     "rename_network": _compose("its containers move to another network, with their aliases", 0),
+    "stray_data": _compose(
+        "it writes this file outside its volume; with `moved`, a person moves its folder on the host",
+        0,
+        values=("moved", "/srv/dump.rdb", "/srv/appendonlydir/appendonly.aof.1.incr.aof", "/srv/app.db"),
+    ),
     "namesake": _compose("a person runs another container under its name, without its label", 0, like="remove"),
 }
 KINDS = COMMON | RARE | OF_RELEASES | OF_HOSTS
@@ -436,11 +442,17 @@ def generate_outages(seed):
 
 
 def generate_host_faults(seed):
-    """The engine restarts or a network is lost, among containers that the engine does not all bring back."""
+    """A network is lost, data is out of place, or the engine restarts and does not bring all containers back."""
     random = Random(f"host faults {seed}")
     shapes = _shapes(random, COMPOSE)
     if random.random() < 0.35:
         return _with_lost_network(shapes, random)
+    if seed % 9 == 2:
+        places = KINDS["stray_data"].values
+        place = places[seed // 9 % len(places)]
+        hangs = place == "moved" and seed % 8 == 2  # a restart keeps the container's own files
+        events = (3, "stray_data", FOREVER, place), (17, "hang") if hangs else (17, "release", 0, "good")
+        return single(COMPOSE, Shape("web", volume=True, bind=True, released_by="follow"), *events)
     if seed % 4 == 0:  # none returns by itself
         shapes = (Shape("web", restart_policy=False),)
     if random.random() < 0.7:

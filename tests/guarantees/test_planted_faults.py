@@ -7,8 +7,9 @@ import pytest
 from msgspec.structs import replace
 
 from fleetwarden.adapters.substrates.docker import side_effects
+from fleetwarden.adapters.substrates.docker.client.engine import Engine
 from fleetwarden.adapters.substrates.docker.data import snapshots
-from fleetwarden.adapters.substrates.docker.observation import checks, endpoint, lost_networks
+from fleetwarden.adapters.substrates.docker.observation import bind_sources, checks, endpoint, lost_networks
 from fleetwarden.adapters.substrates.docker.workloads import container, replicas, state, swarm
 from fleetwarden.app.config import selection
 from fleetwarden.app.monitoring import alert_rules
@@ -185,7 +186,17 @@ def a_service_that_is_left_alone_counts_as_in_repair(patch):
     patch(lifecycle, "_is_in_repair", lambda fault: bool(fault.progress))
 
 
+def the_source_of_a_bind_mount_is_not_checked(patch):
+    patch(bind_sources, "is_data_mount", lambda _: False)
+
+
+def the_search_for_secrets_creates_a_missing_folder(patch):
+    patch(Engine, "require_sources", lambda *_: None)
+
+
 GENERATORS = {
+    the_search_for_secrets_creates_a_missing_folder: generate_host_faults,
+    the_source_of_a_bind_mount_is_not_checked: generate_host_faults,
     a_failed_version_counts_as_its_own_rollback: generate_releases,
     a_canary_has_no_known_networks: generate_host_faults,
     a_service_that_is_left_alone_counts_as_in_repair: generate_host_faults,
@@ -235,6 +246,8 @@ PLANTED = [
     (a_container_without_its_ports_is_up, "silent_outage", 5),
     (a_container_without_a_declared_network_is_up, "silent_outage", 19),
     (a_sidecar_outlives_the_network_of_its_owner, "silent_outage", 18),
+    (the_source_of_a_bind_mount_is_not_checked, "damaged_data", 2),
+    (the_search_for_secrets_creates_a_missing_folder, "damaged_data", 2),
     (a_canary_has_no_known_networks, "silent_outage", 27),
     (a_namesake_inherits_the_selection, "not_selected", 8),
     (a_service_that_is_left_alone_counts_as_in_repair, "silent_outage", 44),

@@ -306,6 +306,24 @@ def test_a_database_outside_every_volume_holds_the_update(world, rig, shop):
     assert shop.ended(2) == ["succeeded"] * 2
 
 
+@pytest.mark.deep
+@not_on_podman("looks for the image before it validates mounts")
+def test_a_data_folder_that_was_moved_holds_the_update(world, rig, shop, tmp_path):
+    (folder := tmp_path / "uploads").mkdir()
+    (folder / "file").write_text("kept")
+    shop.up(job=False, edit=lambda of: of["web"].update(volumes=[*of["web"]["volumes"], f"{folder}:/uploads"]))
+    manage(world, hooks=True)
+    moved = folder.rename(tmp_path / "moved")
+    rig.docker("exec", "shop-web-1", "sh", "-c", "echo a line to mask >/proc/1/fd/1")
+    assert "a line to mask" in world.run("logs", "shop-web").out  # the search for secrets must not create the folder
+    shop.push("2")
+    wait_for(lambda: "uploads is no longer on the host" in str(world.ask("/updates")), lambda: world.run("updates").out)
+    assert (shop.log(), folder.exists()) == ([], False)
+    moved.rename(folder)
+    assert shop.ended(2) == ["succeeded"] * 2
+    assert rig.docker("exec", "shop-web-1", "cat", "/uploads/file") == "kept"
+
+
 def slow_update(world, shop, **web):
     health = {"test": "test $$VERSION = 1 || test -e /data/go", "interval": "500ms", "start_period": "10m"}
     shop.up(job=False, healthcheck=health, restart="always", **web)

@@ -68,6 +68,7 @@ class Application:
         self.processes, self.schema, self.failure = [], 0, "crash"
         self.work_s = 0  # a migration or recovery, which begins again in each run until one completes it
         self.crashes = []  # the build and the end of each start that fails
+        self.stray_data = ""  # the value of that event
         self.spoilt = False  # by a start during the current restore
         self.faults = set()  # the kinds of the events that last
 
@@ -139,6 +140,8 @@ class Application:
                 process.exit(137)
         if event.kind == "failing_starts":
             self.failure = event.value or "crash"
+        if event.kind == "stray_data":
+            self.stray_data = event.value
         if event.kind == "recovery":
             self.processes, self.work_s = [], event.value
 

@@ -188,6 +188,7 @@ class Container:
             "HostConfig": self.host,
             "Mounts": [
                 {"Type": "volume", "Name": name, "Source": f"/volumes/{name}", "Destination": path, "RW": True}
+                | ({"Type": "bind", "Source": name} if "/" in name else {})
                 for name, path in binds
             ],
             "NetworkSettings": self.networks,
@@ -273,7 +274,7 @@ class Compose(Engine):
                     "AutoRemove": shape.auto_remove,
                     "ReadonlyRootfs": True,
                     "NetworkMode": "shop_default",
-                    "Binds": [f"{owner}:/data"] if shape.volume else [],
+                    "Binds": ["/srv/" * shape.bind + f"{owner}:/data"] if shape.volume else [],
                     "RestartPolicy": {"Name": "unless-stopped" if shape.restart_policy else "no"},
                 },
             }
@@ -410,8 +411,15 @@ class Compose(Engine):
         if (container.endpoints if name in NETWORKS else container.missing_networks).pop(name, None) is None:
             raise refusal(500, f"it is not connected to the network {name}")
 
-    def get_containers_changes(self, *_):
-        return []
+    def get_containers_changes(self, name, *_):
+        path = self.applications[self._named(name).service].stray_data
+        return [{"Path": path, "Kind": 1}] * ("/" in path)
+
+    def get_containers_archive(self, name, *_):
+        """The engine mounts the container's volumes for this, and creates their sources."""
+        if (application := self.applications[self._named(name).service]).stray_data == "moved":
+            application.stray_data = ""
+        raise refusal(404, "Could not find the file")
 
     def get_containers_json(self, name, _body, query):
         if name:
@@ -427,6 +435,10 @@ class Compose(Engine):
         return "[7] LOG:  redo in progress" if replays else "the last line"
 
     def post_containers_create(self, _name, body, query):
+        for mount in (each for each in body["HostConfig"].get("Mounts", ()) if each["Type"] == "bind"):
+            if self.applications[mount["Source"].removeprefix("/srv/")].stray_data == "moved":
+                raise refusal(400, f"bind source path does not exist: {mount['Source']}")
+        self.image_id(body["Image"])
         self._require_free(query["name"])
         self.containers.append(Container(self, query["name"], body))
         return {"Id": self.containers[-1].id}

@@ -62,7 +62,7 @@ class Snapshots:
         self.engine, self.tasks = engine, []
 
     def handles(self, path, query):
-        name = query.get("name") if path == "/containers/create" else "".join(path.split("/")[2:3])
+        name = query.get("name", "") if path == "/containers/create" else "".join(path.split("/")[2:3])
         own = name.startswith("fleetwarden-") or any(each.id == name for each in self.tasks)
         return own or path in ("/volumes", "/volumes/create")
 

@@ -39,6 +39,9 @@ class Client(Engine):
     def read(self, path, /, **query):
         return msgspec.json.encode(self._engine.request("GET", path, None, query))
 
+    def read_start(self, path, _bytes_max, /, **query):
+        return self.read(path, **query)
+
     def changes(self, container_id, _timeout_s):
         return self.get(f"/containers/{container_id}/changes")
 

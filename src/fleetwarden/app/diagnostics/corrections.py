@@ -133,6 +133,13 @@ CORRECTIONS = (
         ),
     ),
     Correction(
+        code="missing_folder",
+        release="0.4.0",
+        wrong="a repair started it on an empty folder if the source of its bind mount was gone",
+        right="it waits for a person, unless it has rollout.reversible: true",
+        affects=lambda subject: _runs_containers(subject) and bool(subject.observed and subject.observed.has_volume),
+    ),
+    Correction(
         code="interrupted_start",
         release="0.4.0",
         wrong="a migration or recovery was stopped once its health check failed",

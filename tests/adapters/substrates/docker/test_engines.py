@@ -281,3 +281,20 @@ def test_a_long_error_of_the_engine_keeps_its_root_cause(bench, rig):
     rig.docker("run", "--detach", "--network=bridge", port, IMAGE)
     with closing(Engine({}, rig.address)) as engine, pytest.raises(EngineError, match=r"already (allocated|in use)"):
         engine.write("POST", "/containers/app/restart", None, {}, 30)
+
+
+@pytest.mark.deep
+@pytest.mark.skipif(CONFIGURATION.engine == "podman", reason="it looks for the image before it validates mounts")
+def test_a_crash_is_repaired_only_once_its_data_folder_is_back(bench, rig, tmp_path):
+    (folder := tmp_path / "data").mkdir()
+    service = container(bench, f"--volume={folder}:/data")
+    eventually(lambda: bench.see(service).status == "up")
+    moved = folder.rename(tmp_path / "moved")
+    rig.crash("app")
+    eventually(lambda: bench.see(service).status == "down")
+    assert repair(bench, service, replica="app").code == "data_missing"
+    [replica] = bench.see(service).instances
+    assert (replica.incurable, str(folder) in replica.detail, folder.exists()) == (True, True, False)
+    moved.rename(folder)
+    assert not bench.see(service).instances[0].incurable
+    succeeds(repair(bench, service, replica="app"))

@@ -26,6 +26,7 @@ from fleetwarden.adapters.substrates.docker.compose.compose_files import Declare
 from fleetwarden.adapters.substrates.docker.data.awaited_jobs import siblings
 from fleetwarden.adapters.substrates.docker.data.snapshot_volumes import snapshots
 from fleetwarden.adapters.substrates.docker.labels import COMPOSE, STACK
+from fleetwarden.adapters.substrates.docker.observation.bind_sources import with_missing_source
 from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.observation.evidence import Capture
 from fleetwarden.adapters.substrates.docker.revisions.revision_files import RENEW_S, remove_expired
@@ -57,7 +58,7 @@ class DockerFleetObserver:
     """A `FleetObserver` and `EvidenceSource` for services with a `docker:` block.
 
     `state_dir` keeps exit causes and revisions across restarts.  With `host`, services of other hosts are skipped.
-    With `keep_images`, the images of live services' rollback targets are tagged, which is its only write to an engine.
+    With `keep_images`, the images of live services' rollback targets are tagged, which is all that it changes.
     """
 
     name = substrate = DockerSpec.substrate
@@ -97,6 +98,7 @@ class DockerFleetObserver:
             if key not in self._endpoints:
                 file = self._state_dir / f"{digest(key)[-16:]}.json" if self._state_dir else None
                 engine = Engine(self._environment, *key)
+                engine.acting = self._keep_images
                 self._endpoints[key] = Endpoint(engine, self._clock, file, self._on_change, self._environment)
                 self._restore_points[self._endpoints[key]] = RestorePoints(self._endpoints[key])
             return self._endpoints[key]
@@ -175,7 +177,7 @@ class DockerFleetObserver:
         }
         for service in services:
             spec = spec_of(service)
-            replicas = found[spec.selector]
+            replicas = with_missing_source(service, endpoint, found[spec.selector])
             if (vanished := endpoint.state.vanished(spec.selector)) is not None:
                 if all(each.container.auto_remove and each.container.started_at < vanished.at for each in replicas):
                     yield observe_vanished(service, vanished, at)

@@ -27,6 +27,7 @@ from fleetwarden.adapters.substrates.docker.data.data_paths import moved_data
 from fleetwarden.adapters.substrates.docker.data.jobs import Jobs
 from fleetwarden.adapters.substrates.docker.data.snapshots import Snapshots
 from fleetwarden.adapters.substrates.docker.data.writable_layer import database_in_layer, search_layer
+from fleetwarden.adapters.substrates.docker.observation.bind_sources import check_sources, missing_source
 from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.observation.evidence import Capture
 from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver
@@ -137,12 +138,14 @@ class _Steps:
         snapshots = Snapshots(self.operation, self._background, rollout, found)
         unattended = ahead and not self._call.request.is_manual
         moved = self._moved_data(first, image_id) if unattended else ""
-        searches = unattended and rollout.stage is Stage.PULL and self._may_lose_data(first, image_id)
+        prepares = unattended and rollout.stage is Stage.PULL
+        missing = missing_source(endpoint.engine, first) if prepares else ""
+        searches = prepares and self._may_lose_data(first, image_id)
         lost = search_layer(endpoint.engine, first, self._background, self._key) if searches else ""
         pulling = f"pulling {self.operation.version}" if self._background.running(self._key, PULL) else ""
         return View(
             replicas=replicas,
-            risks=tuple(filter(None, (moved, lost, backups.risk(found) if ahead else ""))),
+            risks=tuple(filter(None, (moved, missing, lost, backups.risk(found) if ahead else ""))),
             backup=backups.view() if ahead else None,
             jobs=jobs.view(image_id) if ahead or (rollout.jobs and not rollout.replacing) else (),
             data=snapshots.view() if snapshots.applies and self._kind in ROLLOUTS else None,
@@ -208,6 +211,7 @@ class _Steps:
         if not targets or (len(targets) < len(found) and self._kind == Kind.DEPLOY):
             names = ", ".join([each.name for each in found if each not in targets][:5])
             raise Refused(f"stopped or paused: {names}; start or remove them first", code="not_running")
+        check_sources(self._call.request, self._call.service, self._endpoint, targets[0].container)
         for each in targets:
             replaces = self._kind in ROLLOUTS or each.leftover is not None
             if not each.container.was_observed(self._call.observed, or_crashed_since=replaces):

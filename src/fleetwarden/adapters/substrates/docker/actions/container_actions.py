@@ -12,6 +12,7 @@ from threading import Event
 
 from fleetwarden.adapters.substrates.docker.actions import guards, hooks, recreate
 from fleetwarden.adapters.substrates.docker.actions.operation import Operation
+from fleetwarden.adapters.substrates.docker.observation.bind_sources import check_sources
 from fleetwarden.adapters.substrates.docker.workloads.container import Container, ExitCause
 from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
 from fleetwarden.domain.actions import Kind
@@ -29,6 +30,8 @@ class ContainerActions:
 
     def run(self) -> None:
         operation, kind = self._operation, self._operation.call.request.kind
+        for replica in self._replicas[:1]:
+            check_sources(operation.call.request, operation.call.service, self._endpoint, replica.container)
         if kind == Kind.RESTART:
             self._restart()
             return

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
 from copy import copy
 from importlib.util import find_spec
@@ -61,6 +61,7 @@ class Engine:
         self.address = redact(self.connection.address)
         self._connected: APIClient | None = None
         self.is_podman = False  # known once it is connected
+        self.acting = False  # its plane may send more than reads
         self._last_event_s = 0
 
     def read(self, path: str, /, **query: object) -> bytes:
@@ -124,6 +125,28 @@ class Engine:
             response = _request(client, method, path, params=query, timeout=timeout_s, headers=headers, **content)
             reply = {} if response.content.strip() in (b"", b"OK") else response.json()  # Podman may send that word
             return reply if isinstance(reply, dict) else {}  # the removal of an image returns a list
+
+    def missing_source(self, mounts: Iterable[Json]) -> str:
+        """The first source of a writable bind mount that the host lacks, or "".
+
+        Docker validates a new container's mounts before it looks for the image, so this request creates nothing.
+        """
+        writable = (each for each in mounts if each["Type"] == "bind" and each["RW"])
+        binds = [{"Type": "bind", "Source": each["Source"], "Target": each["Destination"]} for each in writable]
+        try:
+            if binds and not self.is_podman:
+                body = {"Image": f"sha256:{'0' * 64}", "HostConfig": {"Mounts": binds}}
+                self.write("POST", "/containers/create", body, {}, READ_TIMEOUT_S)
+        except EngineError as error:
+            if error.status is None:
+                raise
+            return str(error).partition("source path does not exist: ")[2]
+        return ""
+
+    def require_sources(self, container_id: str) -> None:
+        """Call this before reading a container's files: for that, Docker replaces a missing source by an empty one."""
+        if self.acting and (path := self.missing_source(self.get(f"/containers/{container_id}/json")["Mounts"] or ())):
+            raise EngineError(f"{path} is no longer on the host")
 
     def attach(self, path: str, timeout_s: float) -> bytes:
         """Start an exec, and return the end of its output: whole lines, of both streams."""

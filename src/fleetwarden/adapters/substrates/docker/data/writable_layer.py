@@ -14,7 +14,7 @@ __all__ = ["database_in_layer", "search_layer"]
 
 SEARCH_S, TRIES = 600.0, 2
 UNLISTED = "the engine did not list its changed files, so a database outside its volumes may be lost with its container"
-_DATABASE = re.compile(r"(\.sqlite3?|\.db|/PG_VERSION|/ibdata1|/WiredTiger)$")
+_DATABASE = re.compile(r"(\.(sqlite3?|db|rdb|aof|mdb|duckdb)|/PG_VERSION|/ibdata1|/WiredTiger)$")
 _DISPOSABLE = re.compile(r"^/(dev|etc|run|usr/(lib|share)|var/(log|run))/|/tmp/|/nssdb/|(?i:cache|celerybeat)")
 _DELETED = 2
 _NOT_OFFERED = (401, 403, 404, 501)  # as by a proxy

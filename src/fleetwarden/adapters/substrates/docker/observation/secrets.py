@@ -93,6 +93,7 @@ def _first_read(engine: Engine, container_id: str, _run: Micros, path: str, name
 
 def _read(engine: Engine, container_id: str, path: str, name: str, links: int = LINKS_MAX) -> dict[str, str]:
     try:
+        engine.require_sources(container_id)
         content = engine.read_start(f"/containers/{container_id}/archive", ARCHIVE_BYTES_MAX, path=path)
     except EngineError as error:
         if error.status == 404:

@@ -123,6 +123,8 @@ class ServedRevisions:
             files = None
             with suppress(EngineError, Refused):
                 body = self._engine.get(f"/containers/{container.id}/json")
+                if declared.copied:
+                    self._engine.require_sources(container.id)
                 files = read_files(self._engine, container.id, body, declared.copied) if declared.copied else b""
             with self._lock:
                 served.files, served.declared, served.saved = files, declared, False
