@@ -64,7 +64,7 @@ if __name__ == "__main__":
         ("--decisions", generate_decisions, "a bad release, a fix that may need a person, and what they decide"),
         ("--outages", generate_outages, "a release whose database has outages"),
         ("--sequels", generate_sequels, "a second event right after a failure"),
-        ("--hosts", generate_host_faults, "a restart of the engine, a lost network, or data that is out of place"),
+        ("--hosts", generate_host_faults, "a restart of the engine, a lost network, or data at risk"),
         ("--rare-passes", generate_rare_passes, "the general histories under the reconciler's built-in interval"),
     ):
         parser.add_argument(flag, dest="generator", action="store_const", const=generator, help=f"play {subject}")

@@ -17,7 +17,7 @@ from tests.guarantees.configuration import JOBS_PER_REPLICA
 from tests.guarantees.story import COMPOSE, KUBERNETES, MIGRATION_S, PROCESS, SWARM
 
 PAGE_S, FROZEN_PAGE_S, ALLOWANCE_S, WATCH_S = 60, 300, 900, 300
-SNAPSHOT_S = 600
+SNAPSHOT_S, SAVE_S = 600, 60
 UNSEEN_S = 30  # a run that is ready for less may fall between two probes
 RECYCLES_SEEN_S = 65  # two exits, and an observation
 PROBES_S = 20  # the plane's own check fails at the second probe
@@ -474,6 +474,8 @@ class Oracle:
         for stop in (each for each in self.world.interruptions if each.service in self._states):
             shape, age_s = self.story.shape(stop.service), stop.at - stop.started_at
             self._require(stop.phase != "on damaged data", "damaged_data", shape.name, "was started in a restore")
+            told = shape.saves_s > SAVE_S and any("was killed" in each["text"] for _, each in self.world.messages)
+            self._require(stop.phase != "saving" or told, "damaged_data", shape.name, "was killed while it saved")
             recent = [
                 each
                 for each in actions

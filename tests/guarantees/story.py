@@ -59,6 +59,7 @@ class Shape:
     selected: bool = False  # a plain container that a selector finds; it has no entry in fleet.yml
     reached_by: str = ""  # with a second network, what only its first has: its "port" or its "alias"
     bind: bool = False  # its volume is a folder of the host
+    saves_s: int = 0  # it needs so long to save its data when it is stopped, and declares no stop timeout
     sidecar: bool = False  # it shares the network namespace of the service that it needs
     rollout: tuple[tuple[str, object], ...] = ()  # further keys of its block
     image_of: str = ""  # it runs the image of that service, on its data; as a job it migrates, and that one awaits it
@@ -442,7 +443,7 @@ def generate_outages(seed):
 
 
 def generate_host_faults(seed):
-    """A network is lost, data is out of place, or the engine restarts and does not bring all containers back."""
+    """A network is lost, data is at risk, or the engine restarts and does not bring all containers back."""
     random = Random(f"host faults {seed}")
     shapes = _shapes(random, COMPOSE)
     if random.random() < 0.35:
@@ -453,6 +454,9 @@ def generate_host_faults(seed):
         hangs = place == "moved" and seed % 8 == 2  # a restart keeps the container's own files
         events = (3, "stray_data", FOREVER, place), (17, "hang") if hangs else (17, "release", 0, "good")
         return single(COMPOSE, Shape("web", volume=True, bind=True, released_by="follow"), *events)
+    if seed % 9 == 4:
+        shape = Shape("web", volume=True, released_by="follow", saves_s=(25, 200)[seed % 2])
+        return single(COMPOSE, shape, (17, "release", 0, "good"))
     if seed % 4 == 0:  # none returns by itself
         shapes = (Shape("web", restart_policy=False),)
     if random.random() < 0.7:

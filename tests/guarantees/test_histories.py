@@ -44,7 +44,7 @@ OF_APPLICATIONS = (
 )
 OF_FIXES = (5, 16)
 OF_DECISIONS = (1, 46, 54)
-OF_HOSTS = (0, 2, 8, 9, 19, 24, 27, 38, 44)
+OF_HOSTS = (0, 2, 4, 8, 9, 19, 24, 27, 38, 44, 49)
 OF_OUTAGES = (8, 11, 34, 36, 188, 336)
 
 

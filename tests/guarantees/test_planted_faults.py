@@ -194,7 +194,12 @@ def the_search_for_secrets_creates_a_missing_folder(patch):
     patch(Engine, "require_sources", lambda *_: None)
 
 
+def a_final_save_gets_no_time(patch):
+    patch(container, "SAVE_TIMEOUT_S", 10)
+
+
 GENERATORS = {
+    a_final_save_gets_no_time: generate_host_faults,
     the_search_for_secrets_creates_a_missing_folder: generate_host_faults,
     the_source_of_a_bind_mount_is_not_checked: generate_host_faults,
     a_failed_version_counts_as_its_own_rollback: generate_releases,
@@ -248,6 +253,7 @@ PLANTED = [
     (a_sidecar_outlives_the_network_of_its_owner, "silent_outage", 18),
     (the_source_of_a_bind_mount_is_not_checked, "damaged_data", 2),
     (the_search_for_secrets_creates_a_missing_folder, "damaged_data", 2),
+    (a_final_save_gets_no_time, "damaged_data", 4),
     (a_canary_has_no_known_networks, "silent_outage", 27),
     (a_namesake_inherits_the_selection, "not_selected", 8),
     (a_service_that_is_left_alone_counts_as_in_repair, "silent_outage", 44),

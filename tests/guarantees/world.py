@@ -35,7 +35,7 @@ class Run:
 
 @dataclass(frozen=True)
 class Interruption:
-    """The plane ended a run. `phase` is serving, starting (it would have served) or failed (it would not)."""
+    """The plane ended a run. `phase` is serving, saving, starting (it would have served) or failed (it would not)."""
 
     at: float
     service: str

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from dataclasses import replace
 
 from tests.guarantees.simulated.engine import Engine, Health, health_check, reference_of, refusal, sha, timestamp
 from tests.guarantees.simulated.snapshots import Snapshots
@@ -267,7 +268,7 @@ class Compose(Engine):
                 "Image": image,
                 "Env": self.environment(shape),
                 "Healthcheck": health_check(shape),
-                "StopTimeout": SLOW_STOP_S + 10,
+                "StopTimeout": None if shape.saves_s else SLOW_STOP_S + 10,
                 "Labels": {LABEL + key: value for key, value in labels.items()}
                 | ({"fleetwarden.job": "true"} if shape.job else {}),
                 "HostConfig": {
@@ -449,8 +450,11 @@ class Compose(Engine):
             if container.error:
                 raise refusal(500, container.error)
 
-    def post_containers_stop(self, name, *_):
-        self._named(name).stop(by_plane=True)
+    def post_containers_stop(self, name, _body, query):
+        (container := self._named(name)).stop(by_plane=True)
+        if query["t"] < (application := self.applications[container.service]).shape.saves_s:
+            container.process.code = 137
+            application.log[-1] = replace(application.log[-1], phase="saving")
         self.powered = not self.loses_power_at_stop
 
     def post_containers_restart(self, name, *_):

@@ -61,6 +61,10 @@ def _runs_containers(subject: Subject) -> bool:
     return subject.service.capabilities.resolves_tags
 
 
+def _has_container_data(subject: Subject) -> bool:
+    return _runs_containers(subject) and subject.observed is not None and subject.observed.has_volume
+
+
 def _may_hold_data(subject: Subject) -> bool:
     service, observed = subject.service, subject.observed
     by_default = service.capabilities.adopts and service.rollout.reversible is None
@@ -137,7 +141,14 @@ CORRECTIONS = (
         release="0.4.0",
         wrong="a repair started it on an empty folder if the source of its bind mount was gone",
         right="it waits for a person, unless it has rollout.reversible: true",
-        affects=lambda subject: _runs_containers(subject) and bool(subject.observed and subject.observed.has_volume),
+        affects=_has_container_data,
+    ),
+    Correction(
+        code="interrupted_save",
+        release="0.4.0",
+        wrong="a release killed it after 10 seconds, also while it saved its data",
+        right="it gets 60, unless it declares a stop timeout",
+        affects=_has_container_data,
     ),
     Correction(
         code="interrupted_start",

@@ -298,3 +298,16 @@ def test_a_crash_is_repaired_only_once_its_data_folder_is_back(bench, rig, tmp_p
     moved.rename(folder)
     assert not bench.see(service).instances[0].incurable
     succeeds(repair(bench, service, replica="app"))
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize("declared", [[], ["--stop-timeout=10"]], ids=["by default", "with a timeout"])
+def test_a_deploy_awaits_a_slow_save_or_reports_that_it_was_cut_short(bench, rig, declared):
+    script = "touch /data/log; trap 'sleep 15; echo saved >>/data/log; exit' TERM; sleep 600 & wait"
+    options = ["--detach", "--name=app", "--network=none", "--volume=data:/data", *declared]
+    rig.docker("run", *options, IMAGE, "sh", "-c", script)
+    service = bench.service(docker={"container": "app"})
+    eventually(lambda: bench.see(service).ready)
+    succeeds(outcome := bench.act(Kind.DEPLOY, service, version=NEXT_IMAGE, left_s=600))
+    expected = ("", True) if declared or CONFIGURATION.engine == "podman" else ("saved", False)
+    assert (rig.docker("exec", "app", "cat", "/data/log"), "was killed" in outcome.detail) == expected

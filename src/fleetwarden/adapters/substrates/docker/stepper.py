@@ -34,7 +34,7 @@ from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver
 from fleetwarden.adapters.substrates.docker.side_effects import outdated_file
 from fleetwarden.adapters.substrates.docker.spec import spec_of
 from fleetwarden.adapters.substrates.docker.workloads.configuration import differences
-from fleetwarden.adapters.substrates.docker.workloads.container import Container, ExitCause
+from fleetwarden.adapters.substrates.docker.workloads.container import STOP_TIMEOUT_S, Container, ExitCause
 from fleetwarden.adapters.substrates.docker.workloads.image_defaults import config_of
 from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica as Found
 from fleetwarden.domain.actions import Kind, Outcome
@@ -59,6 +59,7 @@ SLACK_S = 5.0  # the engine's own limits come first
 EVENTS_S, POLL_S = 5.0, 0.1  # how long after an exit its events are awaited
 BACKGROUND_S = 86_400.0
 PULL, HOOK = "pull", " hook"
+_KILLED = "the old container did not stop in time and was killed, so unsaved data may be lost (see stop_grace_period)"
 
 
 class DockerStepper:
@@ -130,7 +131,7 @@ class _Steps:
             failure = Halt(code=error.code, reason=str(error))
         replicas = tuple(self._replica(each, image_id) for each in targets)
         first = next((each for each in found if each.name == rollout.replica), found[0]).container
-        timeout_s = math.inf if first.stop_timeout_s < 0 else first.stop_timeout_s + SLACK_S
+        timeout_s = math.inf if first.stop_timeout_s < 0 else first.release_timeout_s + SLACK_S
         skipped_hooks = endpoint.compose.declared(first).skipped_hooks
         ahead = self._kind == Kind.DEPLOY and bool(image_id) and not (rollout.replacing or rollout.replaced)
         backups = Backups(self.operation, self._background, rollout, first)
@@ -517,8 +518,14 @@ class _Steps:
         if self._endpoint.compose.declared(new).post_start:
             self._in_background(new.id + HOOK, hook)
 
+    def _was_killed(self, old: Container) -> bool:
+        """By this deploy, perhaps while it saved its data. A timeout below the default shows that this is intended."""
+        own = self._kind == Kind.DEPLOY and self._endpoint.state.history(old.id).own_key == self._key
+        return own and old.has_volume and old.exit_code == 137 and old.stop_timeout_s >= STOP_TIMEOUT_S
+
     def _commit(self, old: Container | None, new: Container) -> None:
         if new.labels.get(labels.ACTION) == self._key:
+            self.operation.note(_KILLED if old is not None and self._was_killed(old) else "")
             recreate.complete(self.operation, new, old)
         named = images.local_id(self._endpoint.engine, new.version) if self._kind == Kind.ROLLBACK else ""
         retagged = (follow := self._call.service.follow) is not None and follow.track is Track.DIGEST

@@ -15,6 +15,7 @@ from fleetwarden.domain.actions import Kind, Revision
 from fleetwarden.domain.errors import NotCalled, Refused
 from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.rollouts.revisions import DEFINITION
+from fleetwarden.domain.rollouts.versions import ROLLOUTS
 from fleetwarden.ports.actuation import ActuationCall
 
 __all__ = ["NoResponse", "Operation"]
@@ -99,6 +100,8 @@ class Operation:
         state.update(container.id, own_run=container.started_at, own_cause=cause, own_key=self.call.key, own_at=now)
         repairs = verb == "restart" and container.health == "unhealthy"
         timeout_s = container.repair_timeout_s if repairs else container.stop_timeout_s
+        if self.call.request.kind in ROLLOUTS and container.serving:
+            timeout_s = container.release_timeout_s
         try:
             looping = self.engine.is_podman and verb == "stop" and container.restarts and container.restart_count
             with self._without_restarts(container) if looping else nullcontext():

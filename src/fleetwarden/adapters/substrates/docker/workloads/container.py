@@ -25,6 +25,7 @@ from fleetwarden.domain.records import Record
 from fleetwarden.domain.redaction import PROBE_OUTPUT, redact_output, withheld
 
 __all__ = [
+    "STOP_TIMEOUT_S",
     "UNFINISHED",
     "WITHHELD",
     "Container",
@@ -39,6 +40,7 @@ __all__ = [
 ]
 
 STOP_TIMEOUT_S = 10  # the engine's default
+SAVE_TIMEOUT_S = 60  # in its place for the release of a container with data, which may save that when it stops
 UNFINISHED = "interrupted action"
 JOB_RUN_MAX: Micros = 3600 * SECOND
 PROBE_OUTPUT_MAX = 160
@@ -101,6 +103,7 @@ class Container(Record):
     failing: bool = False  # its latest probe failed; no event announces that
     start_period_s: float = 0.0
     repair_timeout_s: int = STOP_TIMEOUT_S  # the stop timeout in a restart while it is unhealthy
+    default_timeout: bool = False  # it declares no stop timeout
     was_healthy: bool = False  # a probe of this run is known to have passed
     has_volume: bool = False
     names_database: bool = False
@@ -154,6 +157,7 @@ class Container(Record):
             stop_signal=_signal_number(config.get("StopSignal") or "TERM"),
             stop_timeout_s=stop_timeout_s,
             repair_timeout_s=repair_timeout_s,
+            default_timeout=config.get("StopTimeout") is None,
             startup_s=_startup_s(check) if health else 0,
             env=environment_of(config),
             labels=found,
@@ -186,6 +190,12 @@ class Container(Record):
     @property
     def version(self) -> str:
         return self.revision.version
+
+    @property
+    def release_timeout_s(self) -> int:
+        """Its stop timeout in a deploy or rollback."""
+        saves = self.has_volume and self.default_timeout and 0 < self.stop_timeout_s < SAVE_TIMEOUT_S
+        return SAVE_TIMEOUT_S if saves else self.stop_timeout_s
 
     @property
     def restarts(self) -> bool:

@@ -198,7 +198,7 @@ class EndpointState:
         # In a crash loop, the restart policy may begin another run just before our stop arrives.
         raced = container.restart_count and not container.alive and abs(container.started_at - history.own_at) < RACE
         if history.own_run == container.started_at or (raced and history.own_run > 0):
-            if not container.alive or now - history.own_at < timeout:
+            if not container.alive or now - history.own_at < (container.release_timeout_s + STOP_SLACK_S) * SECOND:
                 return history.own_cause
             self.update(container.id, own_run=-1)  # the request never arrived
         if container.state == "exited" and container.start_error:  # it was started since any stop, and that failed
