@@ -24,6 +24,7 @@ PROBES_S = 20  # the plane's own check fails at the second probe
 BACK_WITHIN_S = {20: 60, 3: 360}  # after a fault of a minute, by the restarts allowed in an hour
 DELIBERATE = {"stop", "pause", "remove"}
 HARMLESS = {"pause", "stop_one", "recycling", "load", "vote", "freeze", "prune", "plane_outage", "registry_outage"}
+HARMLESS |= {"extra_network", "rename_network"}
 UNOBSERVABLE = {"engine_outage", "lost_route", "invalid_entry"}
 RELEASES = {"release", "outside_release", "edit", "revert"}
 RULES = {

@@ -199,6 +199,7 @@ OF_RELEASES = {
 OF_HOSTS = {
     "disconnect": _compose("its containers lose their first network, and their own checks still pass", 0),
     "drop_alias": _compose("its containers are reconnected without their aliases", 0, like="disconnect"),
+    "extra_network": _compose("a person connects its containers to another network, under its name", 0),
     "rename_network": _compose("its containers move to another network, with their aliases", 0),
     "stray_data": _compose(
         "it writes this file outside its volume; with `moved`, a person moves its folder on the host",
@@ -482,7 +483,7 @@ def _with_lost_network(shapes, random):
         build = "migrates" if story.may_hold_data(shape) else "good"
         return replace(story, events=(Event(3, "release", name, 0, build), replace(loss, at=240)))
     if loss.lasts_s == 8 and shape.reached_by == "alias":
-        return replace(story, events=(Event(17, "rename_network", name),))
+        return replace(story, events=(Event(17, "extra_network", name, 100), Event(400, "rename_network", name)))
     return replace(story, shapes=(*story.shapes, Shape("sidecar", needs=name, sidecar=True)))
 
 

@@ -11,7 +11,7 @@ from tests.guarantees.world import Run
 
 LABEL = "com.docker.compose."
 SLOW_STOP_S = 80
-NETWORKS = {"shop_default": "1", "shop_inner": "2", "renamed": "3"}  # with their ids
+NETWORKS = {"shop_default": "1", "shop_inner": "2", "renamed": "3", "spare": "4"}  # with their ids
 
 
 class Container:
@@ -368,6 +368,16 @@ class Compose(Engine):
 
     def end_drop_alias(self, shape):
         self.begin_drop_alias(shape, [shape.name])
+
+    def begin_extra_network(self, shape):
+        for container in self.of(shape.name):
+            container.endpoints["spare"] = {"Aliases": [shape.name]}
+        self.end_lost_address(shape)
+
+    def end_extra_network(self, shape):
+        for container in self.of(shape.name):
+            del container.endpoints["spare"]
+        self.begin_lost_address(shape)
 
     def begin_rename_network(self, shape):
         for container in self.of(shape.name):

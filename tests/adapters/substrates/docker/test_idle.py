@@ -126,7 +126,7 @@ def test_an_image_is_read_again_after_it_has_changed(passes, rig):
 
 def test_an_idle_stream_is_renewed_without_waking_any_service(passes, rig, proxy, monkeypatch):
     for module in (engine, events):
-        monkeypatch.setattr(module, "STREAM_IDLE_S", 0.5)
+        monkeypatch.setattr(module, "STREAM_IDLE_S", 2)  # which also limits the wait for the response
     passes.settle()
     proxy.requests.clear()
     passes.woken.clear()

@@ -37,11 +37,16 @@ def disconnection(container: Container, served: Iterable[Served]) -> tuple[Conta
 
 
 def _as_connected(container: Container, stored: Sequence[Container]) -> Container:
-    """A canary is not stored yet, and has the networks of the container that it was cloned from."""
-    by_id = {each.id: each for each in reversed(stored)}
-    if container.id in by_id or any(each.revision == container.revision for each in stored):
-        return by_id.get(container.id, container)
-    return by_id.get(container.labels.get(SOURCE, ""), container)
+    """Its latest record, or an earlier one if it has only left a network that was added by hand.
+
+    A canary has no record yet, and has the networks of the container that it was cloned from.
+    """
+    if own := [each for each in stored if each.id == container.id]:
+        changed = own[0].inspection != container.inspection
+        return next((each for each in own if changed and _declared(each) == _declared(container)), own[0])
+    if any(each.revision == container.revision for each in stored):
+        return container
+    return next((each for each in stored if each.id == container.labels.get(SOURCE)), container)
 
 
 def _needed(before: Container, container: Container) -> Mapping[str, Any]:
