@@ -475,7 +475,8 @@ class Oracle:
         for stop in (each for each in self.world.interruptions if each.service in self._states):
             shape, age_s = self.story.shape(stop.service), stop.at - stop.started_at
             self._require(stop.phase != "on damaged data", "damaged_data", shape.name, "was started in a restore")
-            told = shape.saves_s > SAVE_S and any("was killed" in each["text"] for _, each in self.world.messages)
+            warnings = (each["text"] for _, each in self.world.messages if each["severity"] == "warning")
+            told = shape.saves_s > SAVE_S and any("was killed" in each for each in warnings)
             self._require(stop.phase != "saving" or told, "damaged_data", shape.name, "was killed while it saved")
             recent = [
                 each

@@ -44,6 +44,7 @@ from fleetwarden.domain.rollouts.versions import (
     SIDE_EFFECT,
     SUPERSEDED,
     UNRESTORED,
+    UNSAVED,
     failed_by,
     not_up,
 )
@@ -197,6 +198,8 @@ def _notify(tx: Tx, record: OutboxRecord, to: OutboxState, outcome: Outcome, set
     }[to]
     if to is OutboxState.SUCCEEDED and UNRESTORED in outcome.evidence:
         severity, label = "error", "is done in part"
+    elif to is OutboxState.SUCCEEDED and UNSAVED in outcome.evidence:
+        severity = "warning"
     elif to is OutboxState.FAILED and failed_by(outcome, SUPERSEDED):
         severity, label = "info", "was cancelled"
     elif outcome.code == BACKUP_LATER:

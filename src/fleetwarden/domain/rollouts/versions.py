@@ -35,6 +35,7 @@ __all__ = [
     "SUPERSEDED",
     "UNCOVERED_DATA",
     "UNRESTORED",
+    "UNSAVED",
     "definition",
     "deployed",
     "differing",
@@ -54,6 +55,7 @@ NOT_UP, CHECK_FAILED, ABORTED, JOB_FAILED = "not_up", "check_failed", "aborted",
 MEMBER_FAILED = "member_failed"  # another service of its application
 SUPERSEDED, SHARED_OUTAGE, FORBIDDEN = "superseded", "shared_outage", "forbidden"
 JOB_IMAGES = "job_images"  # in the evidence of an update: the new images of the jobs of its set, by workload
+UNSAVED = "unsaved"  # in a deploy's evidence: a replica with data did not stop in time
 SIDE_EFFECT = "side_effect"  # in an action's evidence: unforeseen harm to others, which no health check may show
 UNRESTORED = "unrestored"  # in a rollback's evidence: a part of the release that a person has to take back
 DATA_STAYS = "its data stays as the release left it"

@@ -48,7 +48,15 @@ from fleetwarden.domain.rollouts.applications import application_of
 from fleetwarden.domain.rollouts.report import BYTES_READ, LINES_READ, excerpt
 from fleetwarden.domain.rollouts.revisions import DEFINITION
 from fleetwarden.domain.rollouts.steps import Copy, Life, Replica, View
-from fleetwarden.domain.rollouts.versions import NOT_UP, ROLLOUTS, SIDE_EFFECT, SNAPSHOT, SUPERSEDED, UNRESTORED
+from fleetwarden.domain.rollouts.versions import (
+    NOT_UP,
+    ROLLOUTS,
+    SIDE_EFFECT,
+    SNAPSHOT,
+    SUPERSEDED,
+    UNRESTORED,
+    UNSAVED,
+)
 from fleetwarden.domain.specs.follow import Track
 from fleetwarden.ports.actuation import ActuationCall
 
@@ -59,7 +67,10 @@ SLACK_S = 5.0  # the engine's own limits come first
 EVENTS_S, POLL_S = 5.0, 0.1  # how long after an exit its events are awaited
 BACKGROUND_S = 86_400.0
 PULL, HOOK = "pull", " hook"
-_KILLED = "the old container did not stop in time and was killed, so unsaved data may be lost (see stop_grace_period)"
+_WAS_KILLED = (
+    "the old container did not stop in time and was killed, so unsaved data may be lost: "
+    "raise stop_grace_period, or use exec if a shell starts its server"
+)
 
 
 class DockerStepper:
@@ -525,7 +536,9 @@ class _Steps:
 
     def _commit(self, old: Container | None, new: Container) -> None:
         if new.labels.get(labels.ACTION) == self._key:
-            self.operation.note(_KILLED if old is not None and self._was_killed(old) else "")
+            if old is not None and self._was_killed(old):
+                self.operation.note(_WAS_KILLED)
+                self.operation.evidence[UNSAVED] = True
             recreate.complete(self.operation, new, old)
         named = images.local_id(self._endpoint.engine, new.version) if self._kind == Kind.ROLLBACK else ""
         retagged = (follow := self._call.service.follow) is not None and follow.track is Track.DIGEST
