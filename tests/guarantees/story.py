@@ -206,6 +206,7 @@ OF_HOSTS = {
         0,
         values=("moved", "/srv/dump.rdb", "/srv/appendonlydir/appendonly.aof.1.incr.aof", "/srv/app.db"),
     ),
+    "copy_out": _compose("a person copies a file out of it, for which the engine creates a missing folder", 0),
     "namesake": _compose("a person runs another container under its name, without its label", 0, like="remove"),
 }
 KINDS = COMMON | RARE | OF_RELEASES | OF_HOSTS
@@ -454,6 +455,7 @@ def generate_host_faults(seed):
         place = places[seed // 9 % len(places)]
         hangs = place == "moved" and seed % 8 == 2  # a restart keeps the container's own files
         events = (3, "stray_data", FOREVER, place), (17, "hang") if hangs else (17, "release", 0, "good")
+        events += ((300, "copy_out"),) * (place == "moved")
         return single(COMPOSE, Shape("web", volume=True, bind=True, released_by="follow"), *events)
     if seed % 9 == 4:
         shape = Shape("web", volume=True, released_by="follow", saves_s=(25, 200)[seed % 2])

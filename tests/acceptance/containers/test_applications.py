@@ -317,9 +317,10 @@ def test_a_data_folder_that_was_moved_holds_the_update(world, rig, shop, tmp_pat
     rig.docker("exec", "shop-web-1", "sh", "-c", "echo a line to mask >/proc/1/fd/1")
     assert "a line to mask" in world.run("logs", "shop-web").out  # the search for secrets must not create the folder
     shop.push("2")
-    wait_for(lambda: "uploads is no longer on the host" in str(world.ask("/updates")), lambda: world.run("updates").out)
+    wait_for(lambda: "uploads went missing on the host" in str(world.ask("/updates")), lambda: world.run("updates").out)
     assert (shop.log(), folder.exists()) == ([], False)
     moved.rename(folder)
+    assert world.run("rollout", "promote", "shop-web").code == 0
     assert shop.ended(2) == ["succeeded"] * 2
     assert rig.docker("exec", "shop-web-1", "cat", "/uploads/file") == "kept"
 

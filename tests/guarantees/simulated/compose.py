@@ -384,6 +384,9 @@ class Compose(Engine):
             container.endpoints["renamed"] = container.endpoints.pop("shop_default")
         self.end_lost_address(shape)
 
+    def begin_copy_out(self, shape):
+        self.applications[shape.name].stray_data = ""
+
     def begin_prune(self, _):
         for image in sorted(self.images - {each.image for each in self.containers}):
             self.emit("image", "delete", image, {})

@@ -285,7 +285,7 @@ def test_a_long_error_of_the_engine_keeps_its_root_cause(bench, rig):
 
 @pytest.mark.deep
 @pytest.mark.skipif(CONFIGURATION.engine == "podman", reason="it looks for the image before it validates mounts")
-def test_a_crash_is_repaired_only_once_its_data_folder_is_back(bench, rig, tmp_path):
+def test_a_crash_is_left_to_a_person_once_its_data_folder_was_missing(bench, rig, tmp_path):
     (folder := tmp_path / "data").mkdir()
     service = container(bench, f"--volume={folder}:/data")
     eventually(lambda: bench.see(service).status == "up")
@@ -295,8 +295,12 @@ def test_a_crash_is_repaired_only_once_its_data_folder_is_back(bench, rig, tmp_p
     assert repair(bench, service, replica="app").code == "data_missing"
     [replica] = bench.see(service).instances
     assert (replica.incurable, str(folder) in replica.detail, folder.exists()) == (True, True, False)
+    folder.mkdir()
+    assert repair(bench, service, replica="app").code == "data_missing"
     moved.rename(folder)
-    assert not bench.see(service).instances[0].incurable
+    succeeds(bench.act(Kind.RESTART, service, replica="app"))
+    rig.crash("app")
+    eventually(lambda: bench.see(service).status == "down")
     succeeds(repair(bench, service, replica="app"))
 
 

@@ -177,7 +177,7 @@ class DockerFleetObserver:
         }
         for service in services:
             spec = spec_of(service)
-            replicas = with_missing_source(service, endpoint, found[spec.selector])
+            replicas = [with_missing_source(service, endpoint, each) for each in found[spec.selector]]
             if (vanished := endpoint.state.vanished(spec.selector)) is not None:
                 if all(each.container.auto_remove and each.container.started_at < vanished.at for each in replicas):
                     yield observe_vanished(service, vanished, at)

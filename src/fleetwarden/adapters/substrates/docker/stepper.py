@@ -69,7 +69,7 @@ BACKGROUND_S = 86_400.0
 PULL, HOOK = "pull", " hook"
 _WAS_KILLED = (
     "the old container did not stop in time and was killed, so unsaved data may be lost: "
-    "raise stop_grace_period, or use exec if a shell starts its server"
+    "set stop_grace_period to the time that it needs, and use exec if a shell starts its server"
 )
 
 
@@ -151,7 +151,7 @@ class _Steps:
         unattended = ahead and not self._call.request.is_manual
         moved = self._moved_data(first, image_id) if unattended else ""
         prepares = unattended and rollout.stage is Stage.PULL
-        missing = missing_source(endpoint.engine, first) if prepares else ""
+        missing = missing_source(endpoint, first) if prepares else ""
         searches = prepares and self._may_lose_data(first, image_id)
         lost = search_layer(endpoint.engine, first, self._background, self._key) if searches else ""
         pulling = f"pulling {self.operation.version}" if self._background.running(self._key, PULL) else ""

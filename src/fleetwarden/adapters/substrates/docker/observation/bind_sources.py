@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from fleetwarden.adapters.substrates.docker.client.engine import Engine
 from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.workloads.container import Container, is_data_mount
 from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
@@ -21,23 +19,27 @@ __all__ = ["check_sources", "missing_source", "with_missing_source"]
 def check_sources(request: ActionRequest, service: Service, endpoint: Endpoint, container: Container) -> None:
     """Refuse an automatic repair that would serve from an empty folder, unless its data is disposable."""
     repairs = request.kind in (Kind.RESTART, Kind.START) and not (request.is_manual or service.rollout.reversible)
-    if repairs and (risk := missing_source(endpoint.engine, container)):
-        endpoint.lacking_data.add(service.name)
+    if repairs and (risk := missing_source(endpoint, container)):
         raise Refused(risk, code="data_missing")
 
 
-def with_missing_source(service: Service, endpoint: Endpoint, replicas: Sequence[Replica]) -> Sequence[Replica]:
-    """After that refusal its failed replicas are incurable, until the folder is back."""
-    if service.name not in endpoint.lacking_data:
-        return replicas
-    failed = [each for each in replicas if each.status is InstanceStatus.DOWN and not service.rollout.reversible]
-    if failed and (risk := missing_source(endpoint.engine, failed[0].container)):
-        return [replace(each, incurable=True, detail=risk) if each in failed else each for each in replicas]
-    endpoint.lacking_data.discard(service.name)
-    return replicas
+def with_missing_source(service: Service, endpoint: Endpoint, replica: Replica) -> Replica:
+    """A failed replica is incurable once an action has found one of its folders missing."""
+    risk = replica.status is InstanceStatus.DOWN and _recorded(endpoint, replica.container)
+    if not risk or service.rollout.reversible:
+        return replica
+    return replace(replica, incurable=True, detail=f"{risk}, and then restart it")
 
 
-def missing_source(engine: Engine, container: Container) -> str:
-    """The risk in words, or ""."""
-    path = engine.missing_source(filter(is_data_mount, json.loads(container.inspection)["Mounts"] or ()))
-    return path and f"{path} is no longer on the host, so the container would start without that data (move it back)"
+def missing_source(endpoint: Endpoint, container: Container) -> str:
+    """The risk in words, or "". It lasts for the container's run, since even `docker cp` creates an empty folder."""
+    mounts = filter(is_data_mount, json.loads(container.inspection)["Mounts"] or ())
+    if not _recorded(endpoint, container) and (path := endpoint.engine.missing_source(mounts)):
+        endpoint.state.update(container.id, missing_source=(container.started_at, path))
+    return _recorded(endpoint, container)
+
+
+def _recorded(endpoint: Endpoint, container: Container) -> str:
+    run, path = endpoint.state.history(container.id).missing_source
+    risk = f"{path} went missing on the host, so the container may start without that data: move it back first"
+    return risk if run == container.started_at else ""

@@ -56,6 +56,7 @@ class History(msgspec.Struct, frozen=True, omit_defaults=True):
     crashes: int = 0  # since its last requested stop, without the runs that were recycled
     auto_removed_run: Micros = -1  # the start time of a run at whose end the engine removes it
     auto_removed_as: tuple[str, str] = ("", "")  # its selector and name, for then
+    missing_source: tuple[Micros, str] = (-1, "")  # the start time of a run, and a bind source that vanished in it
 
     @property
     def stop_was_requested(self) -> bool:
