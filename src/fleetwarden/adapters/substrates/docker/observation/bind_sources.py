@@ -6,6 +6,7 @@ import json
 
 from msgspec.structs import replace
 
+from fleetwarden.adapters.substrates.docker.client.engine import Json
 from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.workloads.container import Container, is_data_mount
 from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
@@ -33,13 +34,20 @@ def with_missing_source(service: Service, endpoint: Endpoint, replica: Replica) 
 
 def missing_source(endpoint: Endpoint, container: Container) -> str:
     """The risk in words, or "". It lasts for the container's run, since even `docker cp` creates an empty folder."""
-    mounts = filter(is_data_mount, json.loads(container.inspection)["Mounts"] or ())
-    if not _recorded(endpoint, container) and (path := endpoint.engine.missing_source(mounts)):
+    if not _recorded(endpoint, container) and (path := endpoint.engine.missing_source(_at_risk(container))):
         endpoint.state.update(container.id, missing_source=(container.started_at, path))
     return _recorded(endpoint, container)
 
 
+def _at_risk(container: Container) -> list[Json]:
+    """The engine itself refuses to start it without the source of a `--mount`."""
+    body = json.loads(container.inspection)
+    declared = body["HostConfig"].get("Mounts") or ()
+    strict = {each["Target"] for each in declared if not (each.get("BindOptions") or {}).get("CreateMountpoint")}
+    return [each for each in body["Mounts"] or () if is_data_mount(each) and each["Destination"] not in strict]
+
+
 def _recorded(endpoint: Endpoint, container: Container) -> str:
     run, path = endpoint.state.history(container.id).missing_source
-    risk = f"{path} went missing on the host, so the container may start without that data: move it back first"
-    return risk if run == container.started_at else ""
+    risk = f"{path} went missing on the host, so the container may start without that data"
+    return f"{risk}: move it back with mv -T, which replaces an empty folder" if run == container.started_at else ""
