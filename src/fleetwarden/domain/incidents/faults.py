@@ -31,11 +31,11 @@ from fleetwarden.domain.incidents.wording import action_phrase
 from fleetwarden.domain.lifecycles import Phase
 from fleetwarden.domain.reconciliation.planner import still_needed
 from fleetwarden.domain.records import Record
+from fleetwarden.domain.rollouts import versions
 from fleetwarden.domain.rollouts.database_errors import DATABASE_UNAVAILABLE
 from fleetwarden.domain.rollouts.releases import APPROVAL, FailureCause, Origin, Release, running_revisions
 from fleetwarden.domain.rollouts.rollback import NoRollback, Outlook, Target
-from fleetwarden.domain.rollouts.versions import differing
-from fleetwarden.domain.sentences import clipped
+from fleetwarden.domain.sentences import clipped, listed
 
 __all__ = [
     "RELAPSE",
@@ -754,24 +754,34 @@ def _runs(observed: ObservedService) -> bool:
     return not observed.template or any(each.starting_since for each in observed.instances)
 
 
+def _title_after_release(fault: Fault, situation: Situation, observed: ObservedService, release: Release | None) -> str:
+    """What runs instead of a failed release."""
+    running = [observed.version] if observed.version else versions.running(observed)
+    other, *more = [each for each in running if each != fault.failed_version] or [""]
+    if release is not None and release.runs:
+        runs = "is kept" if release.phase is Phase.KEPT else "is left running"
+    elif more:
+        runs = f"{other} runs beside {listed(more)}"
+    elif situation.superseded:
+        runs = f"{other} has replaced it" if other else "a later deploy has succeeded"
+    elif release is not None and release.migrated and not release.is_copied:
+        runs = f"{other or _EARLIER} runs on the data that its job has left"
+    else:
+        runs = f"{other or _EARLIER} runs again"
+    how = "was halted" if release is not None and release.halted else "failed"
+    failed = f"{fault.service} {fault.failed_version or 'had a release that'} {how}"
+    return abbreviated(f"{failed} and {runs}, {fault.ready} of {fault.total} ready")
+
+
 def _recovering(fault: Fault, situation: Situation, observed: ObservedService, release: Release | None) -> Fault | None:
     now, name, ready = situation.now, fault.service, f"{fault.ready} of {fault.total} ready"
     if fault.opens_at > now:
         return None
     escalated = situation.escalation is not None and situation.escalation.code != RELAPSE
-    other = observed.version if observed.version != fault.failed_version else ""
     if fault.healthy_since is None or situation.escalation is not None:
         fault = replace(fault, relapsed=fault.relapsed or fault.healthy_since is not None)
         if fault.failed_version is not None:
-            runs = f"{other or _EARLIER} runs again"
-            if release is not None and release.runs:
-                runs = "is kept" if release.phase is Phase.KEPT else "is left running"
-            elif situation.superseded:
-                runs = f"{other} has replaced it" if other else "a later deploy has succeeded"
-            elif release is not None and release.migrated and not release.is_copied:
-                runs = f"{other or _EARLIER} runs on the data that its job has left"
-            how = "was halted" if release is not None and release.halted else "failed"
-            title = abbreviated(f"{name} {fault.failed_version or 'had a release that'} {how} and {runs}, {ready}")
+            title = _title_after_release(fault, situation, observed, release)
             fault = replace(fault, cause=_release_failure(fault, situation) or fault.cause)
         elif fault.observer:
             title = f"{name} is observed again, {ready}"
@@ -783,6 +793,9 @@ def _recovering(fault: Fault, situation: Situation, observed: ObservedService, r
         fault = replace(_healthy(fault, title, now), notify_at=fault.escalated_at, critical=critical)
         fault = replace(fault, observed_at=observed.observed_at)
         return replace(fault, steps=(remedies.inspect(name),)) if escalated else fault
+    settled = not (situation.changing or observed.stepping or observed.rolling_out or fault.withdrawn)
+    if settled and release is not None and abbreviated(observed.version) not in fault.title:
+        fault = replace(fault, title=_title_after_release(fault, situation, observed, release))
     healthy_for = (now if situation.final else observed.observed_at) - fault.healthy_since
     verified = (
         situation.final or bool(fault.observer) or situation.verified_at > max(fault.since, fault.escalated_at or 0)
@@ -795,7 +808,7 @@ def _is_undeployed(fault: Fault, situation: Situation, observed: ObservedService
     """Whether the deploy of its declared version has failed repeatedly, and is still being retried."""
     service = situation.service
     retried = fault.escalation == REPEATED_FAILURE and not (service.quarantined or service.rolled_back)
-    return retried and situation.undeployed and differing(service, observed) is not None
+    return retried and situation.undeployed and versions.differing(service, observed) is not None
 
 
 def _healthy(fault: Fault, title: str, now: Micros) -> Fault:
