@@ -47,7 +47,10 @@ def write(folder, story, entries, webhook):
             "options": {"allow_self_approval": True},
         },
         "signals.yml": {"signals": {"jobs": jobs}},
-        "notify.yml": {"targets": {"oncall": {"url": webhook}}, "routes": [{"to": ["oncall"]}]},
+        "notify.yml": {
+            "targets": {"oncall": {"url": webhook} | ({} if story.repeats else {"repeats": False})},
+            "routes": [{"to": ["oncall"]}],
+        },
     }
     for name, content in files.items():
         (folder / "next").write_text(json.dumps({"version": 1, **content}))

@@ -11,7 +11,7 @@ import shlex
 from collections import Counter, defaultdict
 from dataclasses import dataclass
 from datetime import datetime
-from itertools import pairwise
+from itertools import combinations, pairwise
 
 from tests.guarantees.configuration import JOBS_PER_REPLICA
 from tests.guarantees.story import COMPOSE, KUBERNETES, MIGRATION_S, PROCESS, SWARM
@@ -313,6 +313,7 @@ class Oracle:
         self._check_snapshots(actions, incidents)
         self._check_messages()
         self._check_causes()
+        self._check_attribution()
         self._check_requests()
         self._check_repetition()
         self._check_watches(actions)
@@ -636,6 +637,14 @@ class Oracle:
                 unnamed = re.search(rf"{shape.name} \S+ failed and its earlier revision runs again", each["summary"])
                 self._require(not unnamed, "unnamed_version", shape.name, each["summary"])
 
+    def _check_attribution(self):
+        """An abort is no failure of its version, and a stop with the platform's own tool shows no intent."""
+        for _, each in self.world.messages:
+            blamed = (each["cause"] or "").startswith("aborted by") and re.match(r"\S+ \S+ failed", each["summary"])
+            self._require(not blamed, "false_failure", each["service"], each["summary"])
+            meant = "is now meant to be stopped" in each["summary"] and self.story.platform != PROCESS
+            self._require(not meant, "false_resolve", each["service"], each["summary"])
+
     def _check_causes(self):
         """A failure after a recovery is not described by the one before it."""
         for event, (first, last) in self._periods.items():
@@ -670,6 +679,12 @@ class Oracle:
             unchanged = len(self._runs_between(one["service"], first - PAGE_S, last)) == 1
             repeated = unchanged and one["summary"] == other["summary"]
             self._require(not repeated, "repeated_message", one["service"], one["summary"])
+        for (first, page), (last, later) in combinations([] if self.story.repeats else self.world.messages, 2):
+            follows = page["incident"] and page["cause"] and not later["incident"] and last - first < 2 * PAGE_S
+            news = re.search(r"data|snapshot|had run", later["text"].replace(page["cause"] or "", ""))
+            repeated = follows and " failed" in page["summary"] and page["cause"] in later["text"] and not news
+            repeated = repeated or (follows and f"{page['service']} failed after its restart" in later["summary"])
+            self._require(not repeated, "repeated_message", later["service"], later["summary"])
 
     def _is_worth_a_page(self, shape, at):
         kinds = {kind for name in self.story.application(shape.name) for kind in self._kinds(name, 0, at)}

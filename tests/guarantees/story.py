@@ -93,6 +93,7 @@ class Story:
     restarts_per_hour: int = 20
     needs_approval: tuple[str, ...] = ()  # of restart, deploy and rollback
     observation_s: int = 10  # the reconciler's interval
+    repeats: bool = True  # of its notification target
 
     __repr__ = _brief
 
@@ -400,7 +401,7 @@ def generate_interruptions(seed):
 
 
 def generate_sequels(seed):
-    """A bad release, and a second event while its incident or its messages are still open."""
+    """A failure or a release, and a second event while its incident or its messages are still open."""
     delay_s = Random(f"sequels {seed}").choice((0, 3, 6))
     web = Shape("web", needs="db", exits_alone=True, released_by="hand")
     first, second = (
@@ -408,9 +409,11 @@ def generate_sequels(seed):
         (Event(3, "stop", "db", 100), Event(145, "release", "web", 0, "crash")),
         (Event(3, "release", "web", 0, "late"), Event(65, "vote", "web", 0, "grant")),
         (Event(3, "release", "web", 0, "mute"), Event(1000, "rollout", "web", 0, "pause")),
-    )[seed % 4]
+        (Event(3, "release", "web", 0, "good"), Event(40, "rollout", "web", 0, "abort")),
+        (Event(3, "failing_starts", "web", 210, "mute"), Event(200, "stop", "web", 20)),
+    )[seed % 6]
     shapes, events = (Shape("db", volume=True), web), (first, replace(second, at=second.at + delay_s))
-    return Story(COMPOSE, shapes, events, needs_approval=("rollback",))
+    return Story(COMPOSE, shapes, events, needs_approval=("rollback",), repeats=seed % 12 < 6)
 
 
 def generate_outages(seed):

@@ -153,7 +153,7 @@ def test_the_guarantees_hold_when_a_person_decides_between_a_restore_and_a_fix(s
 
 @pytest.mark.parametrize(
     "seeds",
-    [pytest.param(range(4), marks=pytest.mark.slow), pytest.param(range(4, 24), marks=pytest.mark.deep)],
+    [pytest.param(range(7), marks=pytest.mark.slow), pytest.param(range(7, 36), marks=pytest.mark.deep)],
     ids=str,
 )
 def test_the_guarantees_hold_when_a_second_event_follows_a_failure(seeds):

@@ -175,6 +175,18 @@ def test_a_target_can_opt_out_of_a_verdict_that_repeats_an_incident(monkeypatch,
         assert delivery_states(world, "watch") == {"default": "delivered", "brief": "withdrawn", "low": "delivered"}
 
 
+@pytest.mark.parametrize(("rollout", "brief"), [((), "withdrawn"), ((("snapshot", ("/data",)),), "delivered")])
+def test_a_target_can_opt_out_of_a_failed_deploy_unless_that_has_news_about_data(monkeypatch, rollout, brief):
+    shape = replace(WEB, released_by="hand", volume=True, rollout=rollout)
+    with with_targets(single(COMPOSE, shape), monkeypatch) as world:
+        world.begin(Event(0, "release", "web"), Build(2, "crash"))
+        until(world, lambda: world.get("/quarantines")["items"])
+        world.wait(40)
+        actions = (each for each in world.get("/messages")["items"] if each["route_kind"] == "action")
+        states = {each["target"]: each["state"] for each in actions if each["severity"] == "warning"}
+        assert states == {"default": "delivered", "brief": brief, "low": "delivered"}
+
+
 def test_a_target_can_opt_out_of_a_second_message_about_a_storm(monkeypatch):
     shapes = tuple(Shape(name, restart_policy=False) for name in ("web", "queue", "worker", "cache"))
     with with_targets(Story(COMPOSE, shapes, ()), monkeypatch) as world:

@@ -48,14 +48,14 @@ from fleetwarden.domain.blocks import Block, Cause, Disposition
 from fleetwarden.domain.fleet import Fleet, ObservedService, Service
 from fleetwarden.domain.identifiers import JsonValue, Micros, show_id
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
-from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.notifications.kinds import REPORTS, NoticeKind
 from fleetwarden.domain.notifications.wording import headline, noun
 from fleetwarden.domain.reconciliation.planner import with_evidence
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts import steps
 from fleetwarden.domain.rollouts.coexistence import supersedes
 from fleetwarden.domain.rollouts.rollback import Target, stable
-from fleetwarden.domain.rollouts.versions import SUPERSEDED
+from fleetwarden.domain.rollouts.versions import DATA_STAYS, SUPERSEDED
 from fleetwarden.ports.stores import Tx
 
 __all__ = [
@@ -255,7 +255,12 @@ def _notify(tx: Tx, record: OutboxRecord) -> None:
         actor=request.asked_by,
         subject=request.target,
         summary=f"{headline(request)} {verb}: {request.reason}",
-        detail={**NoticeKind.ACTION.detail(), "decision": show_id("D", record.decision_seq), "action": record.id},
+        detail={
+            **NoticeKind.ACTION.detail(),
+            "decision": show_id("D", record.decision_seq),
+            "action": record.id,
+            REPORTS: [] if DATA_STAYS in request.reason.lower() else [record.id],
+        },
     )
 
 

@@ -24,11 +24,11 @@ from fleetwarden.domain.errors import NotCalled
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
-from fleetwarden.domain.notifications.kinds import UNCOVERED, NoticeKind
+from fleetwarden.domain.notifications.kinds import REPORTS, UNCOVERED, NoticeKind
 from fleetwarden.domain.notifications.wording import headline
 from fleetwarden.domain.rollout_state import Rollout
 from fleetwarden.domain.rollouts.progression import is_behind_job
-from fleetwarden.domain.rollouts.report import failure_cause, failure_report, success_report
+from fleetwarden.domain.rollouts.report import failure_cause, failure_report, has_caveat, success_report
 from fleetwarden.domain.rollouts.revisions import releases_edit
 from fleetwarden.domain.rollouts.snapshots import left_removed
 from fleetwarden.domain.rollouts.steps import noted, outcome_of
@@ -188,8 +188,7 @@ def _evidence(tx: Tx, record: OutboxRecord, outcome: Outcome, settled_by: str) -
     return evidence
 
 
-def _notify(tx: Tx, record: OutboxRecord, to: OutboxState, outcome: Outcome, settled_by: str) -> None:
-    request = record.request
+def _severity_and_label(to: OutboxState, outcome: Outcome) -> tuple[str, str]:
     severity, label = {
         OutboxState.SUCCEEDED: ("info", "is done"),
         OutboxState.SIMULATED: ("info", "was simulated, and nothing was changed"),
@@ -204,6 +203,12 @@ def _notify(tx: Tx, record: OutboxRecord, to: OutboxState, outcome: Outcome, set
         severity, label = "info", "was cancelled"
     elif outcome.code == BACKUP_LATER:
         severity, label = "info", "was postponed"
+    return severity, label
+
+
+def _notify(tx: Tx, record: OutboxRecord, to: OutboxState, outcome: Outcome, settled_by: str) -> None:
+    request = record.request
+    severity, label = _severity_and_label(to, outcome)
     summary = f"{headline(request)} {label}"
     if record.rollout is not None and to is OutboxState.SUCCEEDED:
         summary = success_report(summary, record.rollout)
@@ -213,6 +218,8 @@ def _notify(tx: Tx, record: OutboxRecord, to: OutboxState, outcome: Outcome, set
     if left := record.rollout and to is OutboxState.FAILED and left_removed(record.rollout):
         summary = f"{request.target} is down: {left}. Cause: {failure_cause(record.rollout, outcome)}"
         severity, kind = "critical", {**kind, UNCOVERED: True}
+    elif request.kind == Kind.DEPLOY and not has_caveat(record.rollout, outcome):
+        kind = {**kind, REPORTS: [record.id]}
     if unknown:
         summary += ". It is not retried. Unless an observation settles it, check the service and record the outcome"
         command = f"fleetwarden recover settle {record.id} --as succeeded|failed --reason TEXT"

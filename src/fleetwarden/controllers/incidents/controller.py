@@ -7,14 +7,14 @@ loses one.
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from functools import partial
 
 from fleetwarden.controllers.incidents.timeline import with_ledger
 from fleetwarden.controllers.observation.circuit_breaker import known_storms
 from fleetwarden.controllers.state.names import incident_names
 from fleetwarden.domain.actions import LeaseFence
-from fleetwarden.domain.identifiers import SECOND, Micros
+from fleetwarden.domain.identifiers import SECOND, Micros, show_id
 from fleetwarden.domain.incidents import lifecycle
 from fleetwarden.domain.incidents.grouping import Group, grouped
 from fleetwarden.domain.incidents.model import Incident, Remedy
@@ -113,12 +113,16 @@ def _last_line(incident: Incident) -> str:
     return next(filter(_EXHAUSTED.search, lines), lines[0] if lines else "")
 
 
-def _quarantines(tx: Tx, incident: Incident) -> list[str]:
-    """The ids of those of its failed release, if its cause is that failure."""
-    releases = tx.releases.of(incident.subject).releases if incident.release and incident.subject else ()
-    watches = {each.watch_seq for each in releases if each.action_seq == incident.release}
-    rows = (row for row in tx.quarantines.standing([incident.subject]) if row.watch_seq in watches)
-    return [row.id for row in rows if split_output(row.reason)[0] in incident.cause]
+def _reported(tx: Tx, incident: Incident) -> Iterator[str]:
+    """The ids of the quarantines, deploy and rollback of its failed release, if its cause is that failure."""
+    for release in tx.releases.of(incident.subject).releases if incident.release and incident.subject else ():
+        if release.action_seq != incident.release:
+            continue
+        rows = (row for row in tx.quarantines.standing([incident.subject]) if row.watch_seq == release.watch_seq)
+        yield from (row.id for row in rows if split_output(row.reason)[0] in incident.cause)
+        if release.failure is not None and split_output(release.failure.text)[0] in incident.cause:
+            rollback = release.rollback.action_seq if release.rollback and not release.members else None
+            yield from (show_id("X", seq) for seq in (release.action_seq, rollback) if seq)
 
 
 def _notify(tx: Tx, incident: Incident, severity: str, summary: str) -> None:
@@ -147,7 +151,7 @@ def _notify(tx: Tx, incident: Incident, severity: str, summary: str) -> None:
             "cause": "" if outdated else cause,
             "output": "" if outdated else quoted or _last_line(incident),
             "blocked_by": "" if step is not None and step.action is Remedy.APPROVE else incident.blocked_by,
-            REPORTS: [] if closed else [*_quarantines(tx, incident), *incident.storms],
+            REPORTS: [] if closed else [*_reported(tx, incident), *incident.storms],
             "command": "" if step is None else step.command,
             "approval": step.ref if step is not None and step.action is Remedy.APPROVE else "",
         },

@@ -14,7 +14,7 @@ from threading import Lock
 import structlog
 
 from fleetwarden.controllers.notifications.formatting import message_of
-from fleetwarden.controllers.notifications.needless import why_needless, why_repeated, without_answered
+from fleetwarden.controllers.notifications.needless import why_needless, without_answered, without_repeats
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.errors import Conflict, FleetError
 from fleetwarden.domain.identifiers import SECOND, Micros
@@ -113,7 +113,9 @@ class NotificationSender:
             claimed = without_answered(tx, tx.deliveries.claim(due.seq, until=now + CLAIM))
             answered = "" if claimed.lines else f"{due.lines[0].awaits} is no longer pending"
             reason = answered or why_needless(tx, name, claimed.fields)
-            if not (reason := reason or ("" if repeats else why_repeated(tx, claimed))):
+            if not (reason or repeats):
+                claimed, reason = without_repeats(tx, claimed)
+            if not reason:
                 return claimed
             tx.deliveries.finish(claimed, state=DeliveryState.WITHDRAWN, not_before=claimed.not_before, error=reason)
             waiting.remove(due)

@@ -8,11 +8,11 @@ from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.identifiers import parse_id
 from fleetwarden.domain.incidents.faults import is_repair
 from fleetwarden.domain.lifecycles import ApprovalState
-from fleetwarden.domain.notifications.grouping import WINDOW, Delivery, DeliveryState, Fields
-from fleetwarden.domain.notifications.kinds import INTERRUPTED, NoticeKind
+from fleetwarden.domain.notifications.grouping import WINDOW, Delivery, DeliveryState, Fields, Line
+from fleetwarden.domain.notifications.kinds import OUTAGE, NoticeKind
 from fleetwarden.ports.stores import Tx
 
-__all__ = ["why_needless", "why_repeated", "without_answered"]
+__all__ = ["why_needless", "without_answered", "without_repeats"]
 
 
 def why_needless(tx: Tx, target: str, fields: Fields) -> str:
@@ -44,14 +44,27 @@ def without_answered(tx: Tx, delivery: Delivery) -> Delivery:
     return replace(delivery, lines=lines, count=delivery.count - count)
 
 
-def why_repeated(tx: Tx, delivery: Delivery) -> str:
-    """Why it is no news, or "": an incident has reported all that it does, or its drift has ended."""
-    if delivery.key or delivery.count != sum(bool(line.reports) for line in delivery.lines):
+def without_repeats(tx: Tx, delivery: Delivery) -> tuple[Delivery, str]:
+    """Drop the lines that are no news. If that would be all of them, the second value says why."""
+    if delivery.key or delivery.count != sum(line.count for line in delivery.lines):
+        return delivery, ""
+    reasons = [_why_repeated(tx, delivery, line) for line in delivery.lines]
+    if all(reasons):
+        return delivery, reasons[0]
+    if delivery.severity != "info":  # its first line explains that
+        reasons[0] = ""
+    lines = tuple(line for line, reason in zip(delivery.lines, reasons, strict=True) if not reason)
+    return replace(delivery, lines=lines, count=sum(line.count for line in lines)), ""
+
+
+def _why_repeated(tx: Tx, delivery: Delivery, line: Line) -> str:
+    """An incident has reported all that it does, or its drift has ended."""
+    if not line.reports or line.count > 1:  # only the first of equal notices has left its ids
         return ""
-    named = {name for line in delivery.lines for name in (*line.reports, line.awaits) if name}
+    named = {*line.reports, line.awaits} - {""}
     if delivery.fields.kind == NoticeKind.DRIFT:
         return f"{min(named)} has ended" if named.isdisjoint(each.id for each in tx.foreign.standing()) else ""
-    if named == {INTERRUPTED}:
+    if named == {OUTAGE}:
         return _why_covered(tx, delivery.target, delivery.subject)
     recent = tx.deliveries.recent(delivery.target, delivery.at - WINDOW)
     told = (each for each in recent if each.fields.incident and each.state is DeliveryState.DELIVERED)

@@ -25,6 +25,7 @@ __all__ = [
     "failed_replicas",
     "has_failed",
     "is_healthy",
+    "is_stop_tolerated",
     "is_stopped_by_hand",
     "is_stopping",
     "judge",
@@ -104,11 +105,16 @@ def is_stopped_by_hand(service: Service, seen: ObservedService) -> bool:
     return seen.presence is Presence.STOPPED_BY_OTHER and service.count_as_found
 
 
+def is_stop_tolerated(service: Service) -> bool:
+    """Whether it is to stay stopped only because drift is held."""
+    held = service.held and service.state_wish is not None and not service.state_wish.person
+    return bool(held) and service.desired is DesiredState.STOPPED
+
+
 def _is_stopped(service: Service, seen: ObservedService) -> bool:
     """A stop that is only tolerated as drift is over once a replica has been started again."""
-    tolerated = service.held and service.state_wish is not None and not service.state_wish.person
     ran = seen.existing or failed_replicas(seen) or _all(seen, Inactive.UNEXPLAINED_EXIT)
-    return service.desired is DesiredState.STOPPED and not (tolerated and ran)
+    return service.desired is DesiredState.STOPPED and not (is_stop_tolerated(service) and ran)
 
 
 def _is_scaled_to_zero(service: Service, seen: ObservedService) -> bool:

@@ -9,7 +9,14 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind
-from fleetwarden.domain.availability.judgement import Availability, failed_replicas, has_failed, is_healthy, judge
+from fleetwarden.domain.availability.judgement import (
+    Availability,
+    failed_replicas,
+    has_failed,
+    is_healthy,
+    is_stop_tolerated,
+    judge,
+)
 from fleetwarden.domain.availability.outages import OUTAGE_MIN, Shortage, is_overdue
 from fleetwarden.domain.blocks import Block, Cause
 from fleetwarden.domain.fleet import (
@@ -227,6 +234,7 @@ def _reported(known: Fault | None, situation: Situation, delays: Delays) -> Faul
     # A stop that nobody has adopted contradicts the files only if they declare a count.
     drifted = situation.block is not None and situation.block.cause is Cause.DRIFT and not service.count_as_found
     if (reason := judge(service, observed).exemption) and not drifted and not (situation.escalation and service.wanted):
+        reason = Availability.STOPPED_BY_HAND.exemption if is_stop_tolerated(service) else reason
         return None if known is None else ended(known, f"{service.name} {reason}", now)
     idle = known is None or known.observer or known.healthy_since is not None
     if idle and situation.escalation is None and _is_unobserved(situation):
@@ -488,12 +496,14 @@ def _title(
         )
     elif release is not None:
         state = (
-            f"{abbreviated(release.revision.version)} failed" if release.revision.version else "has a failed release"
+            f"{abbreviated(release.revision.version)} {_ending(release)}"
+            if release.revision.version
+            else "has a failed release"
         )
     elif watched is not None:
         state = f"{watched} is failing" if watched else "has a failing release"
     elif restored:
-        state = f"{abbreviated(fault.failed_version or 'had a release that')} failed"
+        state = f"{abbreviated(fault.failed_version or 'had a release that')} {_ending(situation.release)}"
         state += _aftermath(situation)
     elif fault.failed_version is not None:
         state = (
@@ -511,6 +521,10 @@ def _title(
     else:
         state = "is degraded" if observed.ready else "is down"
     return f"{fault.service} {state}, {fault.ready} of {fault.total} ready"
+
+
+def _ending(release: Release | None) -> str:
+    return "failed" if release is None else release.ending
 
 
 def _aftermath(situation: Situation) -> str:
@@ -768,8 +782,7 @@ def _title_after_release(fault: Fault, situation: Situation, observed: ObservedS
         runs = f"{other or _EARLIER} runs on the data that its job has left"
     else:
         runs = f"{other or _EARLIER} runs again"
-    how = "was halted" if release is not None and release.halted else "failed"
-    failed = f"{fault.service} {fault.failed_version or 'had a release that'} {how}"
+    failed = f"{fault.service} {fault.failed_version or 'had a release that'} {_ending(release)}"
     return abbreviated(f"{failed} and {runs}, {fault.ready} of {fault.total} ready")
 
 
@@ -793,15 +806,17 @@ def _recovering(fault: Fault, situation: Situation, observed: ObservedService, r
         fault = replace(_healthy(fault, title, now), notify_at=fault.escalated_at, critical=critical)
         fault = replace(fault, observed_at=observed.observed_at)
         return replace(fault, steps=(remedies.inspect(name),)) if escalated else fault
-    settled = not (situation.changing or observed.stepping or observed.rolling_out or fault.withdrawn)
-    if settled and release is not None and abbreviated(observed.version) not in fault.title:
-        fault = replace(fault, title=_title_after_release(fault, situation, observed, release))
     healthy_for = (now if situation.final else observed.observed_at) - fault.healthy_since
     verified = (
         situation.final or bool(fault.observer) or situation.verified_at > max(fault.since, fault.escalated_at or 0)
     )
     stable = verified or healthy_for >= (STABLE_AFTER_RELAPSE if fault.relapsed else STABLE)
-    return None if stable and now - fault.healthy_since >= SHOWN_MIN else fault
+    if stable and now - fault.healthy_since >= SHOWN_MIN:
+        return None
+    settled = not (situation.changing or observed.stepping or observed.rolling_out or fault.withdrawn)
+    if settled and release is not None and abbreviated(observed.version) not in fault.title:
+        return replace(fault, title=_title_after_release(fault, situation, observed, release))
+    return fault
 
 
 def _is_undeployed(fault: Fault, situation: Situation, observed: ObservedService) -> bool:

@@ -133,6 +133,11 @@ class Release(Record, omit_defaults=True):
         return self.cause in _NO_VERDICT
 
     @property
+    def ending(self) -> str:
+        """The words that follow its version, if it has a failure."""
+        return "was halted" if self.halted else "was aborted" if self.cause is FailureCause.ABORTED else "failed"
+
+    @property
     def has_failed(self) -> bool:
         """Whether a failure counts against its revision."""
         failure = self.failure

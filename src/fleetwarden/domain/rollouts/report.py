@@ -12,12 +12,23 @@ from fleetwarden.domain.actions import Outcome
 from fleetwarden.domain.redaction import LAST_OUTPUT, split_output
 from fleetwarden.domain.rollout_state import JobProgress, Rollout
 from fleetwarden.domain.rollouts.backup import EXECS
+from fleetwarden.domain.rollouts.progression import TEXT_MAX
 from fleetwarden.domain.rollouts.versions import DATA_STAYS, SNAPSHOT
 from fleetwarden.domain.sentences import clipped, listed, prose
 
-__all__ = ["BYTES_READ", "LINES_READ", "excerpt", "failure_cause", "failure_report", "success_report"]
+__all__ = [
+    "BYTES_READ",
+    "LINES_READ",
+    "excerpt",
+    "failure_cause",
+    "failure_report",
+    "has_caveat",
+    "revert_note",
+    "success_report",
+]
 
 LINES_READ, BYTES_READ = 100, 20_000  # of a program's output, for its excerpt
+_REVERTED = "the old container of "
 _ERROR = re.compile(r"(Error|Exception)\b|\b(ERROR|FATAL)\b|^(error|fatal|panic):")
 
 
@@ -51,6 +62,20 @@ def success_report(headline: str, rollout: Rollout) -> str:
     steps += _jobs(rollout)
     unchanged = "no replica had to be replaced" * (not rollout.replaced)
     return prose(headline + f", after {listed(steps)}" * bool(steps), unchanged, *rollout.notes)
+
+
+def revert_note(replica: str, *, alive: bool) -> str:
+    return f"{_REVERTED}{replica} was {'kept' if alive else 'restored'}"
+
+
+def has_caveat(rollout: Rollout | None, outcome: Outcome) -> bool:
+    """Whether its report has more than the cause that its release keeps, and the state of its replicas."""
+    if not outcome.ok and len(split_output(failure_cause(rollout, outcome))[0]) > TEXT_MAX:
+        return True
+    if rollout is None:
+        return outcome.ok
+    notes = (each for each in rollout.notes if not each.startswith((_REVERTED, LAST_OUTPUT, DATA_STAYS)))
+    return bool(any(notes) or _jobs(rollout) or rollout.evidence.get(SNAPSHOT) or rollout.evidence.get(EXECS))
 
 
 def _jobs(rollout: Rollout) -> list[str]:

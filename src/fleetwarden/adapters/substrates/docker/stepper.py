@@ -45,7 +45,7 @@ from fleetwarden.domain.identifiers import seconds
 from fleetwarden.domain.redaction import LAST_OUTPUT
 from fleetwarden.domain.rollout_state import SNAPSHOT_VERBS, Halt, Rollout, Stage, Step, Verb
 from fleetwarden.domain.rollouts.applications import application_of
-from fleetwarden.domain.rollouts.report import BYTES_READ, LINES_READ, excerpt
+from fleetwarden.domain.rollouts.report import BYTES_READ, LINES_READ, excerpt, revert_note
 from fleetwarden.domain.rollouts.revisions import DEFINITION
 from fleetwarden.domain.rollouts.steps import Copy, Life, Replica, View
 from fleetwarden.domain.rollouts.versions import (
@@ -578,4 +578,4 @@ class _Steps:
                 self._endpoint.state.update(old.id, own_cause=ExitCause.INTERRUPTED)
             self.operation.note(output and LAST_OUTPUT + output)
             if halt is not None and not self._rollout.stopped:
-                self.operation.note(f"the old container of {replica.name} was {'kept' if old.alive else 'restored'}")
+                self.operation.note(revert_note(replica.name, alive=old.alive))
