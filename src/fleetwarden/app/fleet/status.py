@@ -360,6 +360,11 @@ class FleetViews:
         require(caller, Role.VIEWER)
         return self._status(None)
 
+    def plane_status(self, caller: Caller) -> core.Status:
+        """`status` for no service, at a cost that does not grow with the fleet."""
+        require(caller, Role.VIEWER)
+        return self._status(())
+
     def overview(
         self,
         caller: Caller,

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import contextlib
+import re
 from collections.abc import AsyncIterator, Callable
+from functools import cache
 from importlib.resources import files
 
 import anyio.to_thread
@@ -24,10 +26,12 @@ POLLS = 6  # a stream is short, so that it never delays a shutdown; the browser 
 STREAMS_MAX = 64
 _STATIC = files("fleetwarden.web") / "static"
 _BUNDLES = {
-    "page.css": ("vendor/uPlot.min.css", "page.css"),
+    "page.css": ("page.css",),
+    "chart.css": ("vendor/uPlot.min.css",),
     "page.js": ("vendor/idiomorph.min.js", "times.js", "steady.js", "page.js"),
     "chart.js": ("vendor/uPlot.iife.min.js", "chart.js"),
 }
+_UNSERVED = re.compile(rb"^ *(// .*|/\* .*\*/)?\n|^ +", re.MULTILINE)  # comment lines and indentation
 router = APIRouter(include_in_schema=False)
 
 
@@ -69,9 +73,14 @@ async def changes(request: Request) -> Response:
     return StreamingResponse(stream, media_type="text/event-stream", headers={"X-Accel-Buffering": "no"})
 
 
+@cache
+def _bundle(name: str) -> bytes:
+    parts = {part: _STATIC.joinpath(part).read_bytes() for part in _BUNDLES[name]}
+    return b"\n".join(text if part.startswith("vendor/") else _UNSERVED.sub(b"", text) for part, text in parts.items())
+
+
 @router.get("/static/{name}")
 def static(name: str) -> Response:
     if name not in _BUNDLES:
         raise NotFound("no such file")
-    content = b"\n".join(_STATIC.joinpath(part).read_bytes() for part in _BUNDLES[name])
-    return Response(content, media_type="text/css" if name.endswith(".css") else "text/javascript")
+    return Response(_bundle(name), media_type="text/css" if name.endswith(".css") else "text/javascript")

@@ -92,7 +92,7 @@ def _page(path: str, template: str = "") -> Callable[[Reader], Reader]:
                     raise Misconfigured(problem)
                 if isinstance(values := read(plane, caller, query), Response):
                     return values
-                status = values.pop("status", None) or plane.fleet.overview(caller, limit=0)
+                status = values.pop("status", None) or plane.fleet.plane_status(caller)
                 breakers = plane.remedies.storms.status(caller)["open"]
             except SignInEnded as error:
                 return render(request, "login.html", refusal=describe_error(error), back=back)
@@ -152,7 +152,7 @@ def fleet(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> Value
 
 @_page("/updates", "updates.html")
 def updates(plane: ServedPlane, caller: Caller, _: Mapping[str, str]) -> Values:
-    found, status = plane.remedies.updates.operations.list(caller, named=False), plane.fleet.overview(caller, limit=0)
+    found, status = plane.remedies.updates.operations.list(caller, named=False), plane.fleet.plane_status(caller)
     names = plane.versions.names(caller, [each["service"] for each in found["items"]])
     return {**found, "status": status, "names": names, "pending": Steps(plane, caller, status).pending}
 
@@ -166,7 +166,7 @@ def _updates(plane: ServedPlane, caller: Caller) -> Mapping[str, Mapping[str, An
 
 @_page("/incidents", "incidents.html")
 def incidents(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> Values:
-    views, status = plane.remedies.incidents.views, plane.fleet.overview(caller, limit=0)
+    views, status = plane.remedies.incidents.views, plane.fleet.plane_status(caller)
     before, steps = _number(query, "before") or None, Steps(plane, caller, status)
     opened = views.page(caller, Page(state="open", before=_number(query, "open_before") or None, limit=RECORDS_SHOWN))
     return {
@@ -180,7 +180,7 @@ def incidents(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> V
 
 @_page("/incidents/{id}", "incident.html")
 def incident(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> Values:
-    views, status = plane.remedies.incidents.views, plane.fleet.overview(caller, limit=0)
+    views, status = plane.remedies.incidents.views, plane.fleet.plane_status(caller)
     item = asked = views.show(caller, query["id"])
     for _ in range(MERGES_MAX):  # the link in an earlier notification leads straight to the current next step
         if item["merged_into"]:
@@ -201,7 +201,7 @@ def incident_as_markdown(plane: ServedPlane, caller: Caller, query: Mapping[str,
 def service(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> Values:
     name, views = query["name"], plane.remedies.incidents.views
     item, recent = plane.fleet.service(caller, name), Page(target=name, limit=RECORDS_SHOWN)
-    status = plane.fleet.overview(caller, limit=0)
+    status = plane.fleet.plane_status(caller)
     actions = _with_watches(plane, caller, plane.lists.page(caller, "actions", recent)["items"])
     marks = [(each["started_at"], act(each["kind"])) for each in actions if each["started_at"] and not each["dry_run"]]
     marks += [(change["at"], "drift") for change in plane.lists.page(caller, "foreign", recent)["items"]]
@@ -286,7 +286,7 @@ def propose(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> Val
         preview["verdict"],
     )
     stops = action["kind"] == Kind.STOP or action["params"].get("replicas") == 0
-    status = plane.fleet.overview(caller, limit=0)
+    status = plane.fleet.plane_status(caller)
     may_approve = status["policy"]["allow_self_approval"] and caller.may(Role.APPROVER, plane.fleet.group_of(name))
     return {
         "status": status,
@@ -302,7 +302,7 @@ def propose(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> Val
 
 @_page("/approvals", "approvals.html")
 def approvals(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> Values:
-    status, offset = plane.fleet.overview(caller, limit=0), _number(query, "offset")
+    status, offset = plane.fleet.plane_status(caller), _number(query, "offset")
     pending = list(Steps(plane, caller, status).pending.values())
     pending.sort(key=lambda approval: approval["evidence"].get("status") != "down")  # outages first, then by age
     if only := query.get("id"):
