@@ -63,6 +63,7 @@ def test_a_campaign_writes_evidence_that_verifies_only_under_its_key(tmp_path):
 
 
 @pytest.mark.slow
+@pytest.mark.deep
 def test_a_terminated_campaign_removes_its_store(tmp_path):
     program = [sys.executable, "-m", "fleetwarden", "campaign", "--services", "10000"]
     environment = os.environ | {"TMPDIR": str(tmp_path), "PYTHONUNBUFFERED": "1"}

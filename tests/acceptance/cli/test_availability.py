@@ -164,6 +164,7 @@ def test_a_program_that_daemonizes_is_named_as_such(world):
     eventually(lambda: "seems to have daemonized" in json.dumps(world.ask("/services/web")))
 
 
+@pytest.mark.deep
 def test_a_deleted_log_is_drained_also_by_the_next_plane_which_raises_its_descriptor_limit(world):
     serve(world, {"command": ["sh", "-c", "echo hello; exec sleep 600"]})
     world.up(until="Try:").ends(signal.SIGTERM)
@@ -175,6 +176,7 @@ def test_a_deleted_log_is_drained_also_by_the_next_plane_which_raises_its_descri
     assert psutil.Process(plane.process.pid).rlimit(psutil.RLIMIT_NOFILE) == (4096, 4096)
 
 
+@pytest.mark.deep
 def test_cpu_and_ram_of_child_processes_drive_scaling_without_a_metrics_server(world):
     world.write("busy", "")
     signals = [{"signal": "cpu", "target": 2}, {"signal": "ram", "target": 1e9}]

@@ -101,6 +101,7 @@ def test_errors_are_named_and_nothing_is_written(shop: World) -> None:
 
 
 @pytest.mark.needs("prometheus")
+@pytest.mark.deep
 def test_a_range_of_a_real_prometheus_is_played(shop: World, tmp_path: Path) -> None:
     shop.write(
         "signals.yml",

@@ -86,6 +86,7 @@ def broken(world: World) -> Broken:
     return Broken(world)
 
 
+@pytest.mark.deep
 def test_a_broken_version_goes_back_to_the_verified_one_and_stays_away(broken: Broken, world: World) -> None:
     broken.verified()
     others = world.pids("worker")
@@ -127,6 +128,7 @@ def test_a_rollback_that_requires_approval_waits_and_notifies(broken: Broken, wo
     assert [one["approval_id"] for one in done] == [waiting["short_id"]]
 
 
+@pytest.mark.deep
 def test_a_version_that_was_ready_is_a_rollback_target_before_its_watch_ends(broken: Broken, world: World) -> None:
     broken.window_s = 300
     broken.declare("1.0")

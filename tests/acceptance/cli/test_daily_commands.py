@@ -53,6 +53,7 @@ def test_a_basic_password_is_a_token_for_events_only(world):
         assert client.get(f"{url}/status").status_code == 401
 
 
+@pytest.mark.deep
 def test_an_mcp_client_explains_and_proposes(world):
     world.write("policy.yml", GUARDED)
     world.write("fleet.yml", REGISTRY + "    scaling: {max: 3, signal: backlog, target: 5}")

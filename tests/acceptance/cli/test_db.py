@@ -15,6 +15,7 @@ def ended(world: World, pid: int) -> bool:
     return pid not in world.pids("web")
 
 
+@pytest.mark.deep
 def test_a_restored_plane_touches_nothing_until_an_admin_releases_it(world: World) -> None:
     plane = world.up(until="Try:")
     eventually(lambda: len(world.pids("web")) == 2)

@@ -5,12 +5,14 @@ import signal
 import zipfile
 from pathlib import Path
 
+import pytest
 from hatchling.builders.wheel import WheelBuilder
 
 from tests.acceptance.cli.test_examples import bring
 from tests.acceptance.cli.world import eventually
 
 
+@pytest.mark.deep
 def test_the_demo_heals_scales_and_stops(world):
     [wheel] = WheelBuilder(str(Path(__file__).parents[3])).build(directory=str(world.folder), versions=["standard"])
     with zipfile.ZipFile(wheel) as archive:

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.acceptance.cli.world import World, eventually
 
 
+@pytest.mark.deep
 def test_events_are_sent_listed_and_shown(world: World) -> None:
     world.up(until="Try:")
     assert world.run("events").lines == ["no event on record"]

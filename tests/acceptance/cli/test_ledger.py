@@ -8,10 +8,13 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from fleetwarden import ledger_verifier
 from tests.acceptance.cli.world import World, eventually
 
 
+@pytest.mark.deep
 def test_a_changed_row_is_named_and_an_untouched_ledger_is_sound(world: World) -> None:
     plane = world.up(until="Try:")
     eventually(lambda: len(world.pids("web")) == 2)

@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import signal
 
+import pytest
+
 from tests.acceptance.cli.world import World, eventually
 
 
+@pytest.mark.deep
 def test_an_override_is_set_survives_the_plane_and_is_cleared(world: World) -> None:
     plane = world.up(until="Try:")
     eventually(lambda: len(world.pids("web")) == 2)
@@ -42,6 +45,7 @@ def test_an_override_is_set_survives_the_plane_and_is_cleared(world: World) -> N
     assert unexplained.lines[0].endswith("by admin: no reason was given")
 
 
+@pytest.mark.deep
 def test_invalid_input_is_refused_with_the_expected_form(world: World) -> None:
     world.up(until="Try:")
     eventually(lambda: len(world.pids("web")) == 2)

@@ -178,6 +178,7 @@ def test_a_killed_plane_does_not_block_the_next_start(world: World) -> None:
     assert world.pids("web") == before
 
 
+@pytest.mark.deep
 def test_down_ends_the_plane_and_with_services_also_them(world: World) -> None:
     plane = world.up(until="Try:")
     ended = world.run("down")
@@ -254,6 +255,7 @@ services:
 """
 
 
+@pytest.mark.deep
 def test_up_lists_thirty_services_and_summarises_the_rest(world: World) -> None:
     entries = "".join(f"  - {{name: s{number}, process: {{command: [sleep, '1000']}}}}\n" for number in range(32))
     world.write("fleet.yml", f"version: 1\nservices:\n{entries}")

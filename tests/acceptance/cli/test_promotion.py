@@ -41,6 +41,7 @@ def page() -> Iterator[str]:
             thread.join()
 
 
+@pytest.mark.deep
 def test_a_pipeline_merges_after_approval(world: World) -> None:
     plane = world.up()
     secret = world.run("token", "create", "pipeline", "--role", "operator").lines[1].strip()
@@ -81,6 +82,7 @@ def test_an_invalid_response_never_counts_as_approval(world: World) -> None:
             ActionsOverHttp(*wrong)
 
 
+@pytest.mark.deep
 def test_unusable_input_is_refused_with_a_reason(world: World) -> None:
     plane = world.up()
     secret = world.run("token", "create", "pipeline", "--role", "operator").lines[1].strip()

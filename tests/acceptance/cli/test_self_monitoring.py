@@ -41,6 +41,7 @@ def receiver():
 
 
 @pytest.mark.needs("prometheus")
+@pytest.mark.deep
 def test_the_shipped_queries(world):
     world.write("fleet.yml", SCALED)
     world.write("policy.yml", AUTO + "  - {kind: start_service, target: web, tier: approval_required}")

@@ -39,6 +39,7 @@ def as_(world: World, secret: str, *words: str) -> Ran:
     return world.run(*words, FLEET_TOKEN=secret)
 
 
+@pytest.mark.deep
 def test_one_person_runs_a_fleet_from_the_page_alone(world: World) -> None:
     configure(world, "one-person-fleet.md")
     assert world.run("policy", "check").code == 0
@@ -115,6 +116,7 @@ def test_the_page_about_two_teams_configures_them(world: World) -> None:
     assert "needs 2 of team dba" in world.run("approvals", "show", "A-1").out
 
 
+@pytest.mark.deep
 def test_waiting_ends_with_the_outcome_and_a_repeated_key_changes_nothing(world: World) -> None:
     world.up()
     eventually(lambda: world.ask("/status")["services_by_status"]["up"] == 2)

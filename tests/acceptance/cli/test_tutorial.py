@@ -31,7 +31,7 @@ def run_step(world: World, command: str, service: str) -> None:
     ("page", "example", "service"),
     [
         ("README.md", "01-quickstart", "web"),
-        ("docs/tutorial/01-restarts-and-autoscaling.md", "01-quickstart", "web"),
+        pytest.param("docs/tutorial/01-restarts-and-autoscaling.md", "01-quickstart", "web", marks=pytest.mark.deep),
         ("docs/tutorial/02-approvals.md", "02-approvals", "hello"),
     ],
 )

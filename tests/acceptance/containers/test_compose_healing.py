@@ -37,6 +37,7 @@ def await_passes(world):
     eventually(lambda: passes() >= before + 3)
 
 
+@pytest.mark.deep
 def test_only_the_unhealthy_replica_is_restarted_once_and_explain_says_why(world, rig):
     project, names = rig.compose()
     before = rig.started(*names)
@@ -104,6 +105,7 @@ def test_scaling_redeploying_and_stopping_by_hand_cause_no_action_and_do_not_end
     assert rig.inspect(".State.Status", *names) == ["exited", "paused", "running"]
 
 
+@pytest.mark.deep
 def test_doctor_names_a_wrong_container_and_an_unreachable_engine(world):
     world.write("fleet.yml", "version: 1\nservices: [{name: web, docker: {container: wbe}}]\n")
     assert "container wbe not found" in world.run("doctor").out

@@ -48,6 +48,7 @@ def test_a_rebuilt_image_under_a_quarantined_tag_is_deployed(world, rig):
     assert (rig.version(name), web(world)["notes"]) == ("fixed", [])
 
 
+@pytest.mark.deep
 def test_a_failed_release_under_the_running_tag_is_rolled_back_to_the_image_that_ran(world, rig):
     rig.docker("tag", IMAGE, TAG)
     project, [name] = rig.compose(replicas=1, image=TAG)

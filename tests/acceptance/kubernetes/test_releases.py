@@ -36,6 +36,7 @@ def answer(kube):
     return ready and kube.kubectl("exec", ready[0]["metadata"]["name"], "--", "wget", "-qO-", "127.0.0.1:8080").strip()
 
 
+@pytest.mark.deep
 def test_a_helm_upgrade_that_breaks_a_variable_is_noticed_and_one_approval_restores_service(plane, kube, tmp_path):
     env = [{"name": "MODE", "value": "{{ .Values.mode }}"}, {"name": "REVISION_{{ .Release.Revision }}", "value": "1"}]
     container = {"command": NEEDS_MODE, "env": env, **PROBED}

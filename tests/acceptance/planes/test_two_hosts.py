@@ -22,6 +22,7 @@ def leads(hosts: Hosts, plane: Running) -> bool:
     return bool(hosts.h1.ask("/status", plane)["controllers"]["fleet_reconciler"]["leads"])
 
 
+@pytest.mark.deep
 def test_the_leader_proposes_and_the_plane_of_the_host_executes(make_hosts: MakeHosts) -> None:
     hosts = make_hosts()
     first = hosts.h1.up(until="Console ")

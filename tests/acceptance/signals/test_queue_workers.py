@@ -120,6 +120,7 @@ def test_running_jobs_keep_a_worker_and_survive_a_scale_down(workers):
 
 
 @on(celery=[DEEP], rabbitmq=[DEEP])
+@pytest.mark.deep
 def test_a_broker_outage_changes_no_count(workers):
     workers.process["command"] = ["sleep", "900"]  # so that the jobs stay queued
     workers.up(interval_s=1, target=1)

@@ -57,6 +57,7 @@ def configuration(sources: dict[str, str]) -> tuple[str, str]:
     return json.dumps(signals), json.dumps({"version": 1, "services": services})
 
 
+@pytest.mark.deep
 def test_each_rejection_has_its_own_reason_and_scales_nothing(tmp_path: Path) -> None:
     with ExitStack() as stack:
         current, late, early = (stack.enter_context(closing(Exporter())) for _ in range(3))

@@ -125,6 +125,7 @@ def test_other_targets_are_not_touched(bench: Bench, kind: str) -> None:
     assert [traces(bench.see(one)) for one in others] == before
 
 
+@pytest.mark.deep
 def test_calls_for_different_targets_run_side_by_side(bench: Bench) -> None:
     kinds = [kind for kind in (Kind.START, Kind.RESTART, Kind.STOP) if kind in bench.actuator.kinds]
     declare = bench.stopped if Kind.START in kinds else bench.running

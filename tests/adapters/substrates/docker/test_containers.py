@@ -108,6 +108,7 @@ def test_new_containers_get_the_secrets_that_compose_copied_and_those_that_it_mo
         assert found.split() == [f"{0 if PODMAN else 7}:444", "from-file", "from-environment"]
 
 
+@pytest.mark.deep
 def test_volumes_from_follows_an_owner_that_was_recreated(bench, rig):
     owner = container(bench, "--volume=/data")
     rig.docker("exec", "app", "touch", "/data/kept")

@@ -78,6 +78,7 @@ def test_a_recreated_container_voids_the_request(bench, rig):
     assert rig.started("app") == before
 
 
+@pytest.mark.deep
 def test_a_rolling_restart_stops_at_a_replica_that_does_not_recover(bench, rig):
     _, names = rig.compose("web")
     service, before = bench.service(), rig.started(*names)

@@ -161,6 +161,7 @@ def test_a_restart_that_stops_every_pod_needs_an_operator_and_says_so(bench, kub
     assert "this is an outage" in bench.actuator.actuate(call).detail
 
 
+@pytest.mark.deep
 def test_a_former_leader_is_not_evicted_and_declared_standbys_are_no_failure(bench, kube, monkeypatch):
     kube.create(container=PROBED)
     service, (leader, standby) = bench.declare(), uids(kube)
@@ -177,6 +178,7 @@ def test_a_former_leader_is_not_evicted_and_declared_standbys_are_no_failure(ben
     assert bench.see(declared).status == "down"
 
 
+@pytest.mark.deep
 def test_under_on_delete_only_an_operator_evicts_and_the_outage_lasts_until_a_pod_is_ready(bench, kube):
     script = "test -e /data/broken || echo 1 >/tmp/index.html; exec httpd -f -p 8080 -h /tmp"
     mounts = [{"name": "data", "mountPath": "/data"}]
