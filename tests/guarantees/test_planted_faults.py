@@ -192,6 +192,11 @@ def the_source_of_a_bind_mount_is_not_checked(patch):
 
 def the_search_for_secrets_creates_a_missing_folder(patch):
     patch(Engine, "require_sources", lambda *_: None)
+    a_recreated_folder_passes_for_the_data(patch)  # as in an image without `ls`
+
+
+def a_recreated_folder_passes_for_the_data(patch):
+    patch(bind_sources, "_is_replaced", lambda *_: False)
 
 
 def a_final_save_gets_no_time(patch):
@@ -199,6 +204,7 @@ def a_final_save_gets_no_time(patch):
 
 
 GENERATORS = {
+    a_recreated_folder_passes_for_the_data: generate_host_faults,
     a_final_save_gets_no_time: generate_host_faults,
     the_search_for_secrets_creates_a_missing_folder: generate_host_faults,
     the_source_of_a_bind_mount_is_not_checked: generate_host_faults,
@@ -253,6 +259,7 @@ PLANTED = [
     (a_sidecar_outlives_the_network_of_its_owner, "silent_outage", 18),
     (the_source_of_a_bind_mount_is_not_checked, "damaged_data", 2),
     (the_search_for_secrets_creates_a_missing_folder, "damaged_data", 2),
+    (a_recreated_folder_passes_for_the_data, "damaged_data", 74),
     (a_final_save_gets_no_time, "damaged_data", 4),
     (a_canary_has_no_known_networks, "silent_outage", 27),
     (a_namesake_inherits_the_selection, "not_selected", 8),

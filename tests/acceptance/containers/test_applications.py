@@ -308,10 +308,12 @@ def test_a_database_outside_every_volume_holds_the_update(world, rig, shop):
 
 @pytest.mark.deep
 @not_on_podman("looks for the image before it validates mounts")
-def test_a_data_folder_that_was_moved_holds_the_update(world, rig, shop, tmp_path):
+@pytest.mark.parametrize("strict", [False, True], ids=["volume", "mount"])
+def test_a_data_folder_that_was_moved_holds_the_update(world, rig, shop, tmp_path, strict):
     (folder := tmp_path / "uploads").mkdir()
     (folder / "file").write_text("kept")
-    shop.up(job=False, edit=lambda of: of["web"].update(volumes=[*of["web"]["volumes"], f"{folder}:/uploads"]))
+    mount = {"type": "bind", "source": str(folder), "target": "/uploads", "bind": {"create_host_path": not strict}}
+    shop.up(job=False, edit=lambda of: of["web"].update(volumes=[*of["web"]["volumes"], mount]))
     manage(world, hooks=True)
     moved = folder.rename(tmp_path / "moved")
     rig.docker("exec", "shop-web-1", "sh", "-c", "echo a line to mask >/proc/1/fd/1")
@@ -320,7 +322,7 @@ def test_a_data_folder_that_was_moved_holds_the_update(world, rig, shop, tmp_pat
     wait_for(lambda: "uploads went missing on the host" in str(world.ask("/updates")), lambda: world.run("updates").out)
     assert (shop.log(), folder.exists()) == ([], False)
     moved.rename(folder)
-    assert world.run("rollout", "promote", "shop-web").code == 0
+    assert strict or world.run("rollout", "promote", "shop-web").code == 0
     assert shop.ended(2) == ["succeeded"] * 2
     assert rig.docker("exec", "shop-web-1", "cat", "/uploads/file") == "kept"
 

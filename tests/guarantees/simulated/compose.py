@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import json
+import tarfile
 from dataclasses import replace
+
+from msgspec import Raw
 
 from tests.guarantees.simulated.engine import Engine, Health, health_check, reference_of, refusal, sha, timestamp
 from tests.guarantees.simulated.snapshots import Snapshots
@@ -385,7 +388,7 @@ class Compose(Engine):
         self.end_lost_address(shape)
 
     def begin_copy_out(self, shape):
-        self.applications[shape.name].stray_data = ""
+        self.applications[shape.name].stray_data = "recreated"
 
     def begin_prune(self, _):
         for image in sorted(self.images - {each.image for each in self.containers}):
@@ -429,11 +432,25 @@ class Compose(Engine):
         path = self.applications[self._named(name).service].stray_data
         return [{"Path": path, "Kind": 1}] * ("/" in path)
 
-    def get_containers_archive(self, name, *_):
+    def get_containers_archive(self, name, _body, query):
         """The engine mounts the container's volumes for this, and creates their sources."""
         if (application := self.applications[self._named(name).service]).stray_data == "moved":
-            application.stray_data = ""
-        raise refusal(404, "Could not find the file")
+            application.stray_data = "recreated"
+        if query["path"] != "/data":
+            raise refusal(404, "Could not find the file")
+        folder, file = tarfile.TarInfo("data"), tarfile.TarInfo("data/rows")
+        folder.type = tarfile.DIRTYPE
+        return Raw(folder.tobuf() + file.tobuf() * (application.stray_data != "recreated") + bytes(1024))
+
+    def post_containers_exec(self, name, body, _query):
+        assert (self._named(name).state, body["Cmd"]) == ("running", ["ls", "-AF", "/data"])
+        return {"Id": "listing"}
+
+    def post_exec_start(self, *_):
+        return b"rows\n"
+
+    def get_exec_json(self, *_):
+        return {"ExitCode": 0}
 
     def get_containers_json(self, name, _body, query):
         if name:

@@ -106,7 +106,7 @@ class Engine:
     def request(self, method, path, body, query):
         if not (self.reachable and self.powered):
             raise refusal(None, "cannot reach Docker: connection refused")
-        verbs = "json|archive|changes|logs|create|start|stop|restart|unpause|rename|update|tag|connect|disconnect"
+        verbs = "json|exec|archive|changes|logs|create|start|stop|restart|unpause|rename|update|tag|connect|disconnect"
         collection, name, verb = re.fullmatch(rf"/(\w+)(?:/(.+?))??(?:/({verbs}))?", path).groups()
         handler = getattr(self, "_".join(filter(None, (method.lower(), collection, verb))))
         return handler(name, body, query)

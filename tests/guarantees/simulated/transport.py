@@ -52,6 +52,9 @@ class Client(Engine):
         self._transport.deliver()
         return response or {}
 
+    def attach(self, path, _timeout_s):
+        return self._engine.request("POST", path, None, {})
+
     def pull(self, image, platform=""):
         yield {"status": self._engine.pull(image)}
 

@@ -550,7 +550,9 @@ def _left_alone(situation: Situation, observed: ObservedService) -> tuple[str, N
         return why, remedies.restart(name, _to_restart(observed, [replica]), "If it should run, restart it")
     for replica in (each for each in observed.instances if each.protected):
         state = "is" if replica.recovering else "has not been seen ready, and may be migrating or"
-        why = f"It {state} recovering data, so it is left running"
+        release = None if running or situation.superseded else situation.release
+        subject = _EARLIER.capitalize() if release is not None and not release.runs else "It"
+        why = f"{subject} {state} recovering data, so it is left running"
         if running is not None and running.kind == Kind.DEPLOY:
             return why, remedies.abort(name)
         failed = _is_unresolved(situation, observed)

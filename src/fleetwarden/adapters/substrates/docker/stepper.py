@@ -27,7 +27,11 @@ from fleetwarden.adapters.substrates.docker.data.data_paths import moved_data
 from fleetwarden.adapters.substrates.docker.data.jobs import Jobs
 from fleetwarden.adapters.substrates.docker.data.snapshots import Snapshots
 from fleetwarden.adapters.substrates.docker.data.writable_layer import database_in_layer, search_layer
-from fleetwarden.adapters.substrates.docker.observation.bind_sources import check_sources, missing_source
+from fleetwarden.adapters.substrates.docker.observation.bind_sources import (
+    check_sources,
+    missing_source,
+    refused_source,
+)
 from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.observation.evidence import Capture
 from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver
@@ -151,9 +155,12 @@ class _Steps:
         unattended = ahead and not self._call.request.is_manual
         moved = self._moved_data(first, image_id) if unattended else ""
         prepares = unattended and rollout.stage is Stage.PULL
-        missing = missing_source(endpoint, first) if prepares else ""
         searches = prepares and self._may_lose_data(first, image_id)
         lost = search_layer(endpoint.engine, first, self._background, self._key) if searches else ""
+        compare = lost is not None and not rollout.unconfirmed  # not at every turn of a wait
+        missing = (
+            missing_source(endpoint, first, compare=compare) or refused_source(endpoint, first) if prepares else ""
+        )
         pulling = f"pulling {self.operation.version}" if self._background.running(self._key, PULL) else ""
         return View(
             replicas=replicas,

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import io
 import json
+import tarfile
+from contextlib import suppress
 
 from msgspec.structs import replace
 
-from fleetwarden.adapters.substrates.docker.client.engine import Json
+from fleetwarden.adapters.substrates.docker.client.engine import Engine, EngineError, Json
 from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.workloads.container import Container, is_data_mount
 from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
@@ -14,7 +17,10 @@ from fleetwarden.domain.actions import ActionRequest, Kind
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.fleet import InstanceStatus, Service
 
-__all__ = ["check_sources", "missing_source", "with_missing_source"]
+__all__ = ["check_sources", "missing_source", "refused_source", "with_missing_source"]
+
+_LIST_S = 5
+_EMPTY_BYTES_MAX = 16_384  # of the archive of an empty folder
 
 
 def check_sources(request: ActionRequest, service: Service, endpoint: Endpoint, container: Container) -> None:
@@ -32,19 +38,56 @@ def with_missing_source(service: Service, endpoint: Endpoint, replica: Replica) 
     return replace(replica, incurable=True, detail=f"{risk}, and then restart it")
 
 
-def missing_source(endpoint: Endpoint, container: Container) -> str:
-    """The risk in words, or "". It lasts for the container's run, since even `docker cp` creates an empty folder."""
-    if not _recorded(endpoint, container) and (path := endpoint.engine.missing_source(_at_risk(container))):
-        endpoint.state.update(container.id, missing_source=(container.started_at, path))
+def missing_source(endpoint: Endpoint, container: Container, *, compare: bool = True) -> str:
+    """The risk in words, or "". It lasts for the container's run, since even `docker cp` creates an empty folder.
+
+    Only with `compare` does it notice that this has happened already.
+    """
+    if not _recorded(endpoint, container):
+        engine, mounts = endpoint.engine, _data_mounts(container, strict=False)
+        replaced = (each["Source"] for each in mounts if compare and _is_replaced(engine, container, each))
+        if path := engine.missing_source(mounts) or next(replaced, ""):
+            endpoint.state.update(container.id, missing_source=(container.started_at, path))
     return _recorded(endpoint, container)
 
 
-def _at_risk(container: Container) -> list[Json]:
-    """The engine itself refuses to start it without the source of a `--mount`."""
+def refused_source(endpoint: Endpoint, container: Container) -> str:
+    """Why the engine would not create its successor, or ""."""
+    path = endpoint.engine.missing_source(_data_mounts(container, strict=True))
+    return path and f"{path} went missing on the host, and a new container needs it: move it back"
+
+
+def _data_mounts(container: Container, *, strict: bool) -> list[Json]:
+    """A `--mount` is `strict`: the engine itself refuses to start a container without its source."""
     body = json.loads(container.inspection)
     declared = body["HostConfig"].get("Mounts") or ()
-    strict = {each["Target"] for each in declared if not (each.get("BindOptions") or {}).get("CreateMountpoint")}
-    return [each for each in body["Mounts"] or () if is_data_mount(each) and each["Destination"] not in strict]
+    required = {each["Target"] for each in declared if not (each.get("BindOptions") or {}).get("CreateMountpoint")}
+    binds = (each for each in body["Mounts"] or () if each["Type"] == "bind" and each["RW"] and is_data_mount(each))
+    return [each for each in binds if (each["Destination"] in required) == strict]
+
+
+def _is_replaced(engine: Engine, container: Container, mount: Json) -> bool:
+    """Whether the running container still has files in a folder that is empty on the host."""
+    propagates = mount.get("Propagation", "").endswith(("shared", "slave"))  # as for FUSE, which may be what hangs
+    if container.state != "running" or engine.is_podman or propagates:
+        return False
+    folder = mount["Destination"]
+    with suppress(EngineError, tarfile.TarError):
+        if _is_empty(engine, container, folder):
+            body = {"Cmd": ["ls", "-AF", folder], "AttachStdout": True}
+            run = engine.write("POST", f"/containers/{container.id}/exec", body, {}, _LIST_S)["Id"]
+            names = engine.attach(f"/exec/{run}/start", _LIST_S).splitlines()
+            listed = any(not name.endswith(b"=") for name in names)  # that marks a socket, which no archive has
+            listed = listed and engine.get(f"/exec/{run}/json")["ExitCode"] == 0
+            return listed and _is_empty(engine, container, folder)  # a first file may have come meanwhile
+    return False
+
+
+def _is_empty(engine: Engine, container: Container, folder: str) -> bool:
+    """For an archive the engine mounts the source anew, so it shows the host's folder."""
+    start = engine.read_start(f"/containers/{container.id}/archive", _EMPTY_BYTES_MAX, path=folder)
+    with tarfile.open(fileobj=io.BytesIO(start), mode="r:") as archive:
+        return len(start) < _EMPTY_BYTES_MAX and [each.isdir() for each in archive] == [True]
 
 
 def _recorded(endpoint: Endpoint, container: Container) -> str:

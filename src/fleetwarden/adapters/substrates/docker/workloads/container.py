@@ -144,7 +144,7 @@ class Container(Record):
             has_volume=any(each["RW"] and is_data_mount(each) for each in body.get("Mounts") or ()),
             probe_output=(health.get("Log") or [{}])[-1].get("Output", ""),
             probed=(0, 0) if unpaused else _probed(health, check),
-            start_error=" ".join(": ".join(state.get("Error", "").split(": ")[-2:]).split()),
+            start_error=" ".join(": ".join(state.get("Error", "").removesuffix(": unknown").split(": ")[-2:]).split()),
             failing=failing,
             exit_code=state["ExitCode"],
             oom_killed=state["OOMKilled"],
