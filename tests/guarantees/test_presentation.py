@@ -66,6 +66,22 @@ def test_a_reverted_deploy_leads_to_its_own_outcome():
         assert incident["progress"] == "Its earlier revision is starting again"
         code, shown = world.command(*incident["next_steps"][0]["command"].split()[1:])
         assert (code, "crashed" in shown, "Open the deploy" in user.open("/")) == (0, True, True)
+        history = user.open("/services/web").partition("History")[2]
+        assert ("crashed during its start" in history, "; the old container" in history) == (True, False)
+
+
+def test_a_service_page_does_not_link_to_itself_during_a_rollback():
+    with released(single(COMPOSE, replace(WEB, released_by="follow")), "late") as (world, user):
+        until(world, lambda: "Follow the rollback" in str(world.get("/incidents")))
+        assert ["Open web" in user.open(page) for page in ("/", "/services/web")] == [True, False]
+
+
+def test_a_restored_revision_that_hangs_is_not_taken_for_the_failed_one():
+    with released(single(COMPOSE, replace(WEB, released_by="hand", volume=True)), "crash") as (world, _):
+        until(world, lambda: world.get("/quarantines")["items"])
+        world.begin(Event(0, "recovery", "web", 0, 600))
+        shown = until(world, lambda: [each for each in world.get("/incidents")["items"] if "left" in each["progress"]])
+        assert shown[0]["progress"].startswith("Its earlier revision "), shown
 
 
 def test_the_writes_at_stake_precede_every_way_to_approve_a_restore():

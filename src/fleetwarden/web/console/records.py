@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from fleetwarden.app.responses.overrides import Entry
+from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.incidents.wording import action_phrase
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.presentation.labels import act, asked_for
@@ -58,12 +59,16 @@ def summary(topic: str, record: Item) -> Summary:
             detail = " · ".join(filter(None, [record["severity"], record["source"], remediation]))
         case "watches":
             title = f"watch after {act(record['kind'])}"
-            detail = detail or f"{record['healthy']} of {record['looks']} checks passed"
+            detail = detail or _checks(record)
         case "foreign":
             title, detail = f"{record['field']} {record['before']} → {record['after']}", record["note"]
         case "journal":
             title, state, detail = record["kind"], record["severity"], record["summary"]
     return Summary(title, state, detail)
+
+
+def _checks(watch: Item) -> str:
+    return f"{watch['healthy']} of {watch['looks']} checks passed" if watch["looks"] else ""
 
 
 def _outcome(action: Item) -> tuple[str, str]:
@@ -72,7 +77,7 @@ def _outcome(action: Item) -> tuple[str, str]:
     if watch is None or watch["status"] == "success":
         return action["state"], detail
     if watch["status"] == "running":
-        return "verifying", f"{watch['healthy']} of {watch['looks']} checks passed"
+        return "verifying", _checks(watch)
     if watch["status"] == "failed":
         return "failed_afterwards", watch["reason"]
     if watch["status"] == "replaced":
@@ -85,6 +90,8 @@ def history(entries: Sequence[Entry], actions: Sequence[Item], incidents: Sequen
     events, actors = [], {entry["id"]: entry["actor"] for entry in entries}
     for action in actions:
         state, detail = _outcome(action)
+        if action["kind"] == Kind.DEPLOY:  # its steps follow the cause, and its release shows them
+            detail = detail.partition("; ")[0]
         title = _phrase(action) + (" (dry run)" if action["dry_run"] else "")
         row = Summary(title, state, "" if state == "succeeded" else detail)
         by = actors.get(action["id"]) or str(action["requested_by"])
