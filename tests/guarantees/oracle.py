@@ -683,7 +683,6 @@ class Oracle:
             follows = page["incident"] and page["cause"] and not later["incident"] and last - first < 2 * PAGE_S
             news = re.search(r"data|snapshot|had run", later["text"].replace(page["cause"] or "", ""))
             repeated = follows and " failed" in page["summary"] and page["cause"] in later["text"] and not news
-            repeated = repeated or (follows and f"{page['service']} failed after its restart" in later["summary"])
             self._require(not repeated, "repeated_message", later["service"], later["summary"])
 
     def _is_worth_a_page(self, shape, at):

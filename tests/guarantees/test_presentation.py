@@ -203,6 +203,13 @@ def test_a_target_can_opt_out_of_a_failed_deploy_unless_that_has_news_about_data
         assert states == {"default": "delivered", "brief": brief, "low": "delivered"}
 
 
+def test_a_target_that_hears_of_a_restart_also_hears_that_it_has_not_helped(monkeypatch):
+    with with_targets(single(COMPOSE, WEB), monkeypatch) as world:
+        world.begin(Event(0, "failing_starts", "web", 900, "mute"))
+        until(world, lambda: world.get("/watches?state=failed")["items"])
+        assert delivery_states(world, "watch")["brief"] == "delivered"
+
+
 def test_a_target_can_opt_out_of_a_second_message_about_a_storm(monkeypatch):
     shapes = tuple(Shape(name, restart_policy=False) for name in ("web", "queue", "worker", "cache"))
     with with_targets(Story(COMPOSE, shapes, ()), monkeypatch) as world:

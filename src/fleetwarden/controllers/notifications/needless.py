@@ -9,7 +9,7 @@ from fleetwarden.domain.identifiers import parse_id
 from fleetwarden.domain.incidents.faults import is_repair
 from fleetwarden.domain.lifecycles import ApprovalState
 from fleetwarden.domain.notifications.grouping import WINDOW, Delivery, DeliveryState, Fields, Line
-from fleetwarden.domain.notifications.kinds import OUTAGE, NoticeKind
+from fleetwarden.domain.notifications.kinds import INTERRUPTED, NoticeKind
 from fleetwarden.ports.stores import Tx
 
 __all__ = ["why_needless", "without_answered", "without_repeats"]
@@ -64,7 +64,7 @@ def _why_repeated(tx: Tx, delivery: Delivery, line: Line) -> str:
     named = {*line.reports, line.awaits} - {""}
     if delivery.fields.kind == NoticeKind.DRIFT:
         return f"{min(named)} has ended" if named.isdisjoint(each.id for each in tx.foreign.standing()) else ""
-    if named == {OUTAGE}:
+    if named == {INTERRUPTED}:
         return _why_covered(tx, delivery.target, delivery.subject)
     recent = tx.deliveries.recent(delivery.target, delivery.at - WINDOW)
     told = (each for each in recent if each.fields.incident and each.state is DeliveryState.DELIVERED)

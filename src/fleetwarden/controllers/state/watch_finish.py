@@ -19,7 +19,7 @@ from fleetwarden.domain.identifiers import show_id
 from fleetwarden.domain.incidents.faults import RELAPSE
 from fleetwarden.domain.incidents.wording import action_phrase
 from fleetwarden.domain.lifecycles import Phase
-from fleetwarden.domain.notifications.kinds import AWAITS, OUTAGE, REPORTS, NoticeKind
+from fleetwarden.domain.notifications.kinds import AWAITS, INTERRUPTED, REPORTS, NoticeKind
 from fleetwarden.domain.redaction import split_output
 from fleetwarden.domain.rollouts.releases import EXTERNAL, FailureCause, Origin, Release, Rollback
 from fleetwarden.domain.rollouts.versions import ROLLOUTS
@@ -97,12 +97,12 @@ def end_watch(tx: Tx, watch: DeployWatch, verdict: WatchVerdict) -> DeployWatch:
         if crashed:  # its repair goes on, so this alone wakes nobody
             escalate_service(tx, ended.service, RELAPSE, verdict.reason)
         severity = "error" if crashed or (follows and not ended.changes_version) else "critical"
-        notify_watch(tx, ended, severity, summary, reports=quarantined.id if quarantined else OUTAGE * crashed)
+        notify_watch(tx, ended, severity, summary, reports=quarantined.id if quarantined else "")
         if ended.kind == Kind.RESTART and ended.action_seq is not None:
             escalate(tx, tx.outbox.get(ended.action_seq), Outcome(ok=False, detail="down again within its watch"))
     elif verdict.status is WatchStatus.UNOBSERVED and not (release and release.due and release.resumed):
         summary = f"{ended.service} could not be judged after {_occasion(ended)}: {verdict.reason}"
-        notify_watch(tx, ended, "warning", summary, reports=OUTAGE * verdict.repeatable)
+        notify_watch(tx, ended, "warning", summary, reports=INTERRUPTED * verdict.repeatable)
     return ended
 
 
