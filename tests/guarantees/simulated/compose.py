@@ -438,16 +438,18 @@ class Compose(Engine):
             application.stray_data = "recreated"
         if query["path"] != "/data":
             raise refusal(404, "Could not find the file")
-        folder, file = tarfile.TarInfo("data"), tarfile.TarInfo("data/rows")
-        folder.type = tarfile.DIRTYPE
-        return Raw(folder.tobuf() + file.tobuf() * (application.stray_data != "recreated") + bytes(1024))
+        folder, inner, file = map(tarfile.TarInfo, ("data", "data/uploads", "data/rows"))
+        folder.type = inner.type = tarfile.DIRTYPE  # another mount may create the inner one too
+        return Raw(
+            folder.tobuf() + inner.tobuf() + file.tobuf() * (application.stray_data != "recreated") + bytes(1024)
+        )
 
     def post_containers_exec(self, name, body, _query):
         assert (self._named(name).state, body["Cmd"]) == ("running", ["ls", "-AF", "/data"])
         return {"Id": "listing"}
 
     def post_exec_start(self, *_):
-        return b"rows\n"
+        return b"rows\nuploads/\n"
 
     def get_exec_json(self, *_):
         return {"ExitCode": 0}

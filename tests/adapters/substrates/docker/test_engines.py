@@ -308,23 +308,27 @@ def test_a_crash_is_left_to_a_person_once_its_data_folder_was_missing(bench, rig
 
 @pytest.mark.deep
 @pytest.mark.skipif(CONFIGURATION.engine == "podman", reason="its folders are not checked")
-@pytest.mark.parametrize("content", ["nothing", "socket", "file", "moved file"])
+@pytest.mark.parametrize(
+    "content", ["nothing", "socket", "folder", "file", "moved file", "moved file with a new folder"]
+)
 def test_a_hang_is_left_to_a_person_only_if_an_empty_folder_has_replaced_its_data(bench, rig, tmp_path, content):
     (folder := tmp_path / "data").mkdir()
     if content == "socket":
         os.mknod(folder / "control", stat.S_IFSOCK)
+    elif content == "folder":
+        (folder / "für später" / "inner").mkdir(parents=True)
     elif content != "nothing":
         (folder / "rows").write_bytes(bytes(20_000_000))
     health = "--health-cmd=test -e /tmp/index.html", "--health-interval=500ms"
     service = container(bench, f"--volume={folder}:/data", *health)
     eventually(lambda: bench.see(service).status == "up")
-    if content == "moved file":
+    if "moved" in content:
         folder.rename(tmp_path / "moved")
-        folder.mkdir()
+        (folder / ("uploads" if "folder" in content else "")).mkdir(parents=True)
     rig.make_unhealthy("app")
     eventually(lambda: bench.see(service).status == "down")
     outcome = repair(bench, service, replica="app")
-    assert outcome.code == "data_missing" if content == "moved file" else outcome.ok, outcome
+    assert outcome.code == "data_missing" if "moved" in content else outcome.ok, outcome
 
 
 @pytest.mark.deep

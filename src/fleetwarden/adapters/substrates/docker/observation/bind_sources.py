@@ -20,7 +20,7 @@ from fleetwarden.domain.fleet import InstanceStatus, Service
 __all__ = ["check_sources", "missing_source", "refused_source", "with_missing_source"]
 
 _LIST_S = 5
-_EMPTY_BYTES_MAX = 16_384  # of the archive of an empty folder
+_EMPTY_BYTES_MAX = 16_384  # of the archive of a folder that the engine has just created
 
 
 def check_sources(request: ActionRequest, service: Service, endpoint: Endpoint, container: Container) -> None:
@@ -67,27 +67,31 @@ def _data_mounts(container: Container, *, strict: bool) -> list[Json]:
 
 
 def _is_replaced(engine: Engine, container: Container, mount: Json) -> bool:
-    """Whether the running container still has files in a folder that is empty on the host."""
+    """Whether the running container still has entries in a folder that has none but subfolders on the host."""
     propagates = mount.get("Propagation", "").endswith(("shared", "slave"))  # as for FUSE, which may be what hangs
     if container.state != "running" or engine.is_podman or propagates:
         return False
     folder = mount["Destination"]
     with suppress(EngineError, tarfile.TarError):
-        if _is_empty(engine, container, folder):
+        if (before := _only_folders(engine, container, folder)) is not None:
             body = {"Cmd": ["ls", "-AF", folder], "AttachStdout": True}
             run = engine.write("POST", f"/containers/{container.id}/exec", body, {}, _LIST_S)["Id"]
             names = engine.attach(f"/exec/{run}/start", _LIST_S).splitlines()
-            listed = any(not name.endswith(b"=") for name in names)  # that marks a socket, which no archive has
-            listed = listed and engine.get(f"/exec/{run}/json")["ExitCode"] == 0
-            return listed and _is_empty(engine, container, folder)  # a first file may have come meanwhile
+            files = [name for name in names if not name.endswith((b"/", b"="))]  # = marks a socket: no archive has one
+            more = bool(files) or sum(name.endswith(b"/") for name in names) > len(before)
+            more = more and engine.get(f"/exec/{run}/json")["ExitCode"] == 0
+            return more and _only_folders(engine, container, folder) == before  # a file may have come meanwhile
     return False
 
 
-def _is_empty(engine: Engine, container: Container, folder: str) -> bool:
-    """For an archive the engine mounts the source anew, so it shows the host's folder."""
+def _only_folders(engine: Engine, container: Container, folder: str) -> list[str] | None:
+    """Its subfolders on the host, or None if it has files or much else. An archive mounts the source anew."""
     start = engine.read_start(f"/containers/{container.id}/archive", _EMPTY_BYTES_MAX, path=folder)
+    if len(start) == _EMPTY_BYTES_MAX:
+        return None
     with tarfile.open(fileobj=io.BytesIO(start), mode="r:") as archive:
-        return len(start) < _EMPTY_BYTES_MAX and [each.isdir() for each in archive] == [True]
+        top = [each for each in archive if each.name.count("/") <= 1]
+    return [each.name for each in top[1:]] if top and all(each.isdir() for each in top) else None
 
 
 def _recorded(endpoint: Endpoint, container: Container) -> str:
