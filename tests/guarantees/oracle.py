@@ -230,8 +230,16 @@ class Oracle:
         since, paged = self._outages[shape.name].since, {each["key"] for _, each in self._pages()}
         merged = (each for at, each in self.world.messages if at >= since and "of a wider incident" in each["summary"])
         keys = {incidents[0]["key"], *paged.intersection(each["key"] for each in merged)}
-        texts = (each["summary"] for _, each in self.world.messages if each["key"] in keys)
+        first = since - self._lag_s if self._had_recovered(shape.name, since) else 0
+        texts = (each["summary"] for at, each in self.world.messages if each["key"] in keys and at >= first)
         return "" if any(re.search(rf"\b{shape.name}\b|\d+ more", text) for text in texts) else "and no page names it"
+
+    def _had_recovered(self, name, until):
+        """Whether it had served for so long that a person takes an earlier page to be dealt with."""
+        since = until - 2 * PAGE_S - self._lag_s
+        unseen = self._kinds(name, since, self.world.now()) & {*UNOBSERVABLE, "store_outage", "plane_outage"}
+        runs, *later = self._runs_between(name, since, until - 1)
+        return any(run.ready for run in runs) and not (later or unseen)
 
     def _was_warned_of_guess(self, shape):
         """Nothing tells the plane whether a container without a restart policy was meant to end."""

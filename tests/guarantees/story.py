@@ -416,6 +416,15 @@ def generate_sequels(seed):
     return Story(COMPOSE, shapes, events, needs_approval=("rollback",), repeats=seed % 12 < 6)
 
 
+def generate_relapses(seed):
+    """An outage, a recovery that leaves its incident open, and another outage."""
+    random = Random(f"relapses {seed}")
+    web = Shape("web", released_by="hand", restart_policy=random.random() < 0.5)
+    outages = ((300, "failing_starts", 90), (random.choice((620, 660)), "failing_starts", 300))
+    earlier = ((3, "release", 0, "good"), (40, "rollout", 0, "abort")) if seed % 2 else ((3, "failing_starts", 90),)
+    return single(COMPOSE, web, *earlier, *outages, needs_approval=("rollback",))
+
+
 def generate_outages(seed):
     """A release of a service that exits without its database, which has outages before the verdict."""
     random = Random(f"outages {seed}")

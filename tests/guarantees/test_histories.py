@@ -18,6 +18,7 @@ from tests.guarantees.story import (
     generate_interruptions,
     generate_outages,
     generate_rare_passes,
+    generate_relapses,
     generate_releases,
     generate_sequels,
     shrink,
@@ -167,6 +168,16 @@ def test_the_guarantees_hold_when_a_second_event_follows_a_failure(seeds):
 def test_the_guarantees_hold_through_faults_of_the_host(seeds):
     for seed in seeds:
         check(generate_host_faults(seed), f"--hosts {seed}")
+
+
+@pytest.mark.parametrize(
+    "seeds",
+    [pytest.param(range(2), marks=pytest.mark.slow), pytest.param(range(2, 12), marks=pytest.mark.deep)],
+    ids=str,
+)
+def test_the_guarantees_hold_when_a_recovered_service_fails_again(seeds):
+    for seed in seeds:
+        check(generate_relapses(seed), f"--relapses {seed}")
 
 
 def test_the_fixed_seeds_have_every_kind_of_event():

@@ -30,6 +30,7 @@ from tests.guarantees.story import (
     generate_host_faults,
     generate_outages,
     generate_rare_passes,
+    generate_relapses,
     generate_releases,
 )
 
@@ -203,7 +204,12 @@ def a_final_save_gets_no_time(patch):
     patch(container, "SAVE_TIMEOUT_S", 10)
 
 
+def one_page_stands_for_every_outage_of_its_incident(patch):
+    patch(lifecycle, "_with_relapses", lambda incident, *_: incident)
+
+
 GENERATORS = {
+    one_page_stands_for_every_outage_of_its_incident: generate_relapses,
     a_recreated_folder_passes_for_the_data: generate_host_faults,
     a_final_save_gets_no_time: generate_host_faults,
     the_search_for_secrets_creates_a_missing_folder: generate_host_faults,
@@ -230,6 +236,7 @@ GENERATORS = {
     a_release_has_no_time_to_reconnect: generate_outages,
 }
 PLANTED = [
+    (one_page_stands_for_every_outage_of_its_incident, "silent_outage", 0),
     (an_outage_needs_a_failed_replica, "silent_outage", 27),
     (a_page_names_only_the_root_cause, "silent_outage", 42),
     (every_start_pages, "needless_page", 6),

@@ -23,6 +23,7 @@ GATHER: Micros = 3 * SECOND  # without a new service, before the first notificat
 GATHER_MAX: Micros = 30 * SECOND
 ONSET: Micros = 15 * SECOND  # a failure this close to the opening of a breaker stands for its storm
 UPDATE_AFTER: Micros = 60 * SECOND
+STEADY: Micros = 60 * SECOND  # a person takes a service that has served this long to be repaired
 JOINED_AFTER: Micros = 9 * SECOND  # between the notifications of outages that join an incident
 PAGE_AGAIN_AFTER: Micros = 900 * SECOND  # an earlier update is only an error: the person is still awake
 REMIND_AFTER: Micros = 4 * 3600 * SECOND
@@ -39,7 +40,7 @@ def advanced(group: Group, now: Micros) -> Incident:
     before = group.incidents[0] if group.incidents else Incident(opened_at=opened_at, kind=IncidentKind.DOWN, title="")
     failing = [fault for fault in group.faults if fault.healthy_since is None]
     leading = sorted(_roots(failing), key=lambda fault: _asks(fault.steps) == "")
-    after = _with_cause(_with_services(before, group, now), group)
+    after = _with_cause(_with_relapses(_with_services(before, group, now), group, now), group)
     lead = leading[0] if leading else None
     after = replace(
         after,
@@ -100,6 +101,15 @@ def _with_services(incident: Incident, group: Group, now: Micros) -> Incident:
         groups=tuple(sorted({*incident.groups, *(fault.group for fault in group.faults), *scopes})[:SERVICES_MAX]),
         grew_at=now if affected > incident.affected or not incident.seq else incident.grew_at,
     )
+
+
+def _with_relapses(incident: Incident, group: Group, now: Micros) -> Incident:
+    """An incident may outlast an outage, and its notifications do not stand for the next one."""
+    earlier = {name: since for each in group.incidents for name, since in each.serving.items()}
+    serving = {each.name: earlier.get(each.name, now) for each in incident.services if each.ready}
+    lost = {name for name, since in earlier.items() if name not in serving and now - since >= STEADY}
+    relapsed = lost.union(*(each.relapsed for each in group.incidents))
+    return replace(incident, serving=serving, relapsed=tuple(sorted(relapsed)))
 
 
 def _with_cause(incident: Incident, group: Group) -> Incident:
@@ -250,7 +260,8 @@ def severity_due(incident: Incident, group: Group, now: Micros) -> str:
         causes = {name for fault in group.faults if fault.service in announced for name in fault.needs}
         explained = all(fault.service in causes or announced.intersection(fault.needs) for fault in joined)
         return ERROR if explained else severity
-    if now - incident.notified_at >= REMIND_AFTER and (incident.failing or incident.storms):
+    relapsed = any(fault.overdue and fault.service in incident.relapsed for fault in due)
+    if relapsed or (now - incident.notified_at >= REMIND_AFTER and (incident.failing or incident.storms)):
         return severity
     news = _news(incident.steps) not in ("", incident.notified_of)
     unanswered = incident.notified_of.startswith(Remedy.APPROVE) and not any(fault.declined for fault in group.faults)
@@ -301,7 +312,7 @@ def _is_in_repair(fault: Fault) -> bool:
 def notified(incident: Incident, group: Group, severity: str, now: Micros) -> Incident:
     paged_at = now if severity == CRITICAL else incident.paged_at
     after = replace(incident, notified_at=now, notified_of=_news(incident.steps), paged_at=paged_at)
-    after = replace(after, notified_unobserved=_is_unobserved(group))
+    after = replace(after, notified_unobserved=_is_unobserved(group), relapsed=())
     before = set(incident.announced or ())
     after = replace(after, announced=tuple(each.name for each in after.services if each.failing or each.name in before))
     return _logged(after, now, f"Notified as {severity}")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from enum import StrEnum, auto
 
 from fleetwarden.domain.identifiers import Micros, show_id
@@ -153,6 +154,8 @@ class Incident(Record):
     - `grew_at`: when a service last joined it.
     - `notified_at`, `notified_of`, `paged_at`: the last notification, the next step in it, and the last critical one.
     - `announced`: the services that were failing at one of its notifications.
+    - `serving`: since when each has had a ready replica. `relapsed`: those that have lost it after a steady period,
+      since the last notification.
     """
 
     seq: int = 0
@@ -181,6 +184,8 @@ class Incident(Record):
     paged_at: Micros | None = None
     merged_into: int | None = None
     announced: tuple[str, ...] | None = None
+    serving: Mapping[str, Micros] = {}
+    relapsed: tuple[str, ...] = ()
 
     @property
     def id(self) -> str:
