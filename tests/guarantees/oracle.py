@@ -551,9 +551,13 @@ class Oracle:
         runs = (run for each in self._runs_between(shape.name, 0, min(agreed, default=math.inf)) for run in each)
         moved = shape.volume and any(run.build.behaviour == "moves" for run in runs)
         self._require(not moved, "damaged_data", shape.name, "has taken an image with another volume unasked")
-        starts = {run.started_at for _, each in self._states[shape.name] for run in each}
+        since = min((first for each, (first, _) in self._periods.items() if each.kind == "stray_data"), default=0)
+        starts = {run.started_at for each in self._runs_between(shape.name, since) for run in each}
         left = "stray_data" in self._kinds(shape.name) and len(starts) > 1
         self._require(not left, "damaged_data", shape.name, "was started unasked, without its data")
+        for _, page in self._pages():
+            harms = "went missing" in (page["cause"] or "") and re.search("rollback|restart", page["command"] or "")
+            self._require(not harms, "bad_step", page["service"], f"offers a start without its data: {page['command']}")
 
     def _check_offered_restore(self, shape):
         if "invalid_entry" in self._kinds(shape.name):  # the API has no such service
@@ -811,7 +815,9 @@ class Oracle:
                 text = f"went back to {named}, although {build and build.tag} had served"
                 self._require(not wrong or chosen, "wrong_target", shape.name, text)
         for at, message in self.world.messages:
-            if message["service"] == shape.name and "no good version" in message["text"]:
+            if message["service"] == shape.name and re.search(
+                "no good version|rollback has failed too", message["text"]
+            ):
                 build, since = self._last_proven(shape, at)
                 kinds = {kind for name in self.story.application(shape.name) for kind in self._kinds(name, since, at)}
                 failed_since = kinds - {*RELEASES, *HARMLESS, "clear"}

@@ -468,6 +468,8 @@ def generate_host_faults(seed):
         hangs = place == "moved" and seed % 8 == 2  # a restart keeps the container's own files
         events = (3, "stray_data", FOREVER, place), (17, "hang") if hangs else (17, "release", 0, "good")
         events = sorted(events + ((300 if seed < 72 else 10, "copy_out"),) * (place == "moved"))
+        if hangs and seed > 144:  # in the watch of a release, so that a rollback follows
+            events = (3, "release", 0, "good"), (120, "stray_data", FOREVER, place), (130, "hang")
         return single(COMPOSE, Shape("web", volume=True, bind=True, released_by="follow"), *events)
     if seed % 9 == 4:
         shape = Shape("web", volume=True, released_by="follow", saves_s=(25, 200)[seed % 2])

@@ -76,6 +76,14 @@ def test_a_service_page_does_not_link_to_itself_during_a_rollback():
         assert ["Open web" in user.open(page) for page in ("/", "/services/web")] == [True, False]
 
 
+def test_a_rollback_that_fails_leads_to_its_own_outcome():
+    with released(single(COMPOSE, replace(WEB, released_by="hand")), "good") as (world, _):
+        world.wait(60)
+        world.begin(Event(0, "failing_starts", "web", 900, "crash"))
+        command = message(world, "Its rollback has failed too")["command"]
+        assert "rollback" in world.command(*command.split()[1:])[1]
+
+
 def test_a_restored_revision_that_hangs_is_not_taken_for_the_failed_one():
     with released(single(COMPOSE, replace(WEB, released_by="hand", volume=True)), "crash") as (world, _):
         until(world, lambda: world.get("/quarantines")["items"])

@@ -139,7 +139,7 @@ CORRECTIONS = (
     Correction(
         code="missing_folder",
         release="0.4.0",
-        wrong="a repair started it on an empty folder if the source of its bind mount was gone",
+        wrong="a repair, rollback or scale-up started it on an empty folder if the source of its bind mount was gone",
         right="it waits for a person, unless it has rollout.reversible: true",
         affects=_has_container_data,
     ),

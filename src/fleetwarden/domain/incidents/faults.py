@@ -614,7 +614,7 @@ def _plan(fault: Fault, situation: Situation, observed: ObservedService, release
     if not _approvals(situation) and (left := _left_alone(situation, observed)) is not None:
         progress, steps, blocked_by = left[0], [left[1], remedies.inspect(name)], ""
     progress, steps = _against_rollback(situation, observed, release, steps) or (progress, steps)
-    progress, steps = _of_rollout(situation, observed) or _reconnection(name, failed, release) or (progress, steps)
+    progress, steps = _of_rollout(situation, observed) or _host_repair(name, failed, release) or (progress, steps)
     progress = progress or _tag_in_quarantine(situation.service, release)
     steps = _past_denial(steps, situation.denial)
     if situation.simulated or situation.service.mode is Mode.OBSERVE:
@@ -632,10 +632,12 @@ def _plan(fault: Fault, situation: Situation, observed: ObservedService, release
     }
 
 
-def _reconnection(
+def _host_repair(
     name: str, failed: list[ObservedInstance], release: Release | None
 ) -> tuple[str, list[NextStep]] | None:
-    """A lost network is no reason to roll back a release that has not failed."""
+    """A lost network is no reason to roll back a release that has not failed, and no start is safe without data."""
+    if any(each.lacks_data for each in failed):
+        return "", [remedies.explained(name, "Move its data folder back, and then restart it")]
     cut_off = release is None and any(each.disconnected for each in failed)
     return ("", [remedies.explained(name, "Reconnect its network")]) if cut_off else None
 
@@ -743,7 +745,11 @@ def _way_out(situation: Situation, current: str) -> list[NextStep]:
     stuck = not stopped and (remedy is None or remedy.outlook is Outlook.ESCALATE)
     if stuck and situation.service.rollout.snapshot is not None:
         return [remedies.restore_snapshot(name)]
-    return [remedies.inspect(name, "There is no good version to roll back to: deploy a fix")] * stuck
+    steps = [remedies.inspect(name, "There is no good version to roll back to: deploy a fix")]
+    if (rollback := situation.rollback) and rollback.failure and rollback.partial and rollback.action_seq:
+        outcome = remedies.read_outcome(name, show_id("X", rollback.action_seq))
+        steps.insert(0, replace(outcome, label="Its rollback has failed too. Read why"))
+    return steps * stuck
 
 
 def _past_block(block: Block, observed: ObservedService, failed: list[ObservedInstance]) -> NextStep:

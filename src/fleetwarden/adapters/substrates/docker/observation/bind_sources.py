@@ -24,9 +24,10 @@ _EMPTY_BYTES_MAX = 16_384  # of the archive of a folder that the engine has just
 
 
 def check_sources(request: ActionRequest, service: Service, endpoint: Endpoint, container: Container) -> None:
-    """Refuse an automatic repair that would serve from an empty folder, unless its data is disposable."""
-    repairs = request.kind in (Kind.RESTART, Kind.START) and not (request.is_manual or service.rollout.reversible)
-    if repairs and (risk := missing_source(endpoint, container)):
+    """Refuse an automatic start on an empty folder, unless its data is disposable. A deploy waits instead."""
+    starts = request.kind in (Kind.RESTART, Kind.START, Kind.ROLLBACK) or request.direction == "up"
+    guarded = starts and not (request.is_manual or service.rollout.reversible)
+    if guarded and (risk := missing_source(endpoint, container)):
         raise Refused(risk, code="data_missing")
 
 
@@ -35,7 +36,7 @@ def with_missing_source(service: Service, endpoint: Endpoint, replica: Replica) 
     risk = replica.status is InstanceStatus.DOWN and _recorded(endpoint, replica.container)
     if not risk or service.rollout.reversible:
         return replica
-    return replace(replica, incurable=True, detail=f"{risk}, and then restart it")
+    return replace(replica, incurable=True, lacks_data=True, detail=f"{risk}, and then restart it")
 
 
 def missing_source(endpoint: Endpoint, container: Container, *, compare: bool = True) -> str:

@@ -40,6 +40,7 @@ class Replica(Record):
     starting_since: Micros | None = None  # see `ObservedInstance`
     interrupted: bool = False  # see `ObservedInstance`
     incurable: bool = False  # a restart would only reset the backoff of its crash loop, or leave it without a network
+    lacks_data: bool = False
     crashed_after_s: float | None = None  # see `ObservedInstance`
     crashes: int | None = None  # see `ObservedInstance`
     recycles: bool = False  # it has repeatedly exited with 0 after serving
@@ -131,6 +132,7 @@ def _instance(replica: Replica) -> ObservedInstance:
         start_grace_s=replica.container.startup_s if replica.container.in_first_start else 0.0,
         incurable=replica.status is InstanceStatus.DOWN and replica.incurable,
         disconnected=replica.status is InstanceStatus.DOWN and replica.cut_off,
+        lacks_data=replica.lacks_data,
         inactive=replica.inactive,
         stopping=replica.container.state == "running" and replica.cause is ExitCause.STOPPED,
         interrupted=replica.interrupted,
