@@ -193,7 +193,7 @@ def the_source_of_a_bind_mount_is_not_checked(patch):
 
 def the_search_for_secrets_creates_a_missing_folder(patch):
     patch(Engine, "require_sources", lambda *_: None)
-    a_recreated_folder_passes_for_the_data(patch)  # as in an image without `ls`
+    a_recreated_folder_passes_for_the_data(patch)  # as in an image without `find`
 
 
 def a_recreated_folder_passes_for_the_data(patch):

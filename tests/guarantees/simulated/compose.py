@@ -438,21 +438,18 @@ class Compose(Engine):
             application.stray_data = "recreated"
         if query["path"] != "/data":
             raise refusal(404, "Could not find the file")
-        folder, inner, file = map(tarfile.TarInfo, ("data", "data/uploads", "data/rows"))
+        folder, inner, file = map(tarfile.TarInfo, ("data", "data/db", "data/db/rows"))
         folder.type = inner.type = tarfile.DIRTYPE  # another mount may create the inner one too
         return Raw(
             folder.tobuf() + inner.tobuf() + file.tobuf() * (application.stray_data != "recreated") + bytes(1024)
         )
 
     def post_containers_exec(self, name, body, _query):
-        assert (self._named(name).state, body["Cmd"]) == ("running", ["ls", "-AF", "/data"])
+        assert (self._named(name).state, body["Cmd"][:2]) == ("running", ["find", "/data"])
         return {"Id": "listing"}
 
     def post_exec_start(self, *_):
-        return b"rows\nuploads/\n"
-
-    def get_exec_json(self, *_):
-        return {"ExitCode": 0}
+        return b"/data\n/data/db\n/data/db/rows\n"
 
     def get_containers_json(self, name, _body, query):
         if name:

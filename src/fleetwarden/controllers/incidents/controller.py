@@ -83,6 +83,8 @@ def _write(fence: LeaseFence | None, tx: Tx) -> int:
         if severity := lifecycle.severity_due(incident, group, now):
             names = [fault.service for fault in lifecycle.unannounced(incident, group)]
             news = f"New in this incident: {listed(names)}" if names and incident.failing > 1 else ""
+            if not news and (again := lifecycle.new_outages(incident, group)):
+                news = f"This is a new outage of {listed(again)}"
             incident = lifecycle.notified(incident, group, severity, now)
             steps = [step.label for step in incident.steps[:1]]
             _notify(

@@ -16,7 +16,17 @@ from fleetwarden.domain.incidents.grouping import Group
 from fleetwarden.domain.incidents.model import Affected, Entry, Fault, Incident, IncidentKind, NextStep, Remedy
 from fleetwarden.domain.sentences import listed
 
-__all__ = ["CRITICAL", "REMIND_AFTER", "advanced", "merged", "notified", "resolved", "severity_due", "unannounced"]
+__all__ = [
+    "CRITICAL",
+    "REMIND_AFTER",
+    "advanced",
+    "merged",
+    "new_outages",
+    "notified",
+    "resolved",
+    "severity_due",
+    "unannounced",
+]
 
 CRITICAL, ERROR = "critical", "error"
 GATHER: Micros = 3 * SECOND  # without a new service, before the first notification
@@ -260,8 +270,8 @@ def severity_due(incident: Incident, group: Group, now: Micros) -> str:
         causes = {name for fault in group.faults if fault.service in announced for name in fault.needs}
         explained = all(fault.service in causes or announced.intersection(fault.needs) for fault in joined)
         return ERROR if explained else severity
-    relapsed = any(fault.overdue and fault.service in incident.relapsed for fault in due)
-    if relapsed or (now - incident.notified_at >= REMIND_AFTER and (incident.failing or incident.storms)):
+    reminder = now - incident.notified_at >= REMIND_AFTER and (incident.failing or incident.storms)
+    if reminder or new_outages(incident, group):
         return severity
     news = _news(incident.steps) not in ("", incident.notified_of)
     unanswered = incident.notified_of.startswith(Remedy.APPROVE) and not any(fault.declined for fault in group.faults)
@@ -290,6 +300,12 @@ def unannounced(incident: Incident, group: Group) -> list[Fault]:
         return []
     missing = {each.name for each in incident.services}.difference(incident.announced or ())
     return [fault for fault in group.faults if fault.overdue and fault.service in missing]
+
+
+def new_outages(incident: Incident, group: Group) -> list[str]:
+    """The services with an overdue outage that have served steadily since an earlier notification."""
+    overdue = (fault.service for fault in group.faults if fault.managed and fault.overdue)
+    return [name for name in overdue if name in incident.relapsed and incident.notified_at is not None]
 
 
 def _awaits_rollback_decision(fault: Fault, now: Micros) -> bool:

@@ -318,7 +318,8 @@ def test_a_hang_is_left_to_a_person_only_if_an_empty_folder_has_replaced_its_dat
     elif content == "folder":
         (folder / "für später" / "inner").mkdir(parents=True)
     elif content != "nothing":
-        (folder / "rows").write_bytes(bytes(20_000_000))
+        (folder / "uploads").mkdir()
+        (folder / "uploads" / "rows").write_bytes(bytes(20_000_000))
     health = "--health-cmd=test -e /tmp/index.html", "--health-interval=500ms"
     service = container(bench, f"--volume={folder}:/data", *health)
     eventually(lambda: bench.see(service).status == "up")

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import io
 import json
+import os
 import tarfile
-from contextlib import suppress
 
 from msgspec.structs import replace
 
@@ -68,34 +68,47 @@ def _data_mounts(container: Container, *, strict: bool) -> list[Json]:
 
 
 def _is_replaced(engine: Engine, container: Container, mount: Json) -> bool:
-    """Whether the running container still has entries in a folder that has none but subfolders on the host."""
+    """Whether the running container still has files that the host's folder lacks."""
     propagates = mount.get("Propagation", "").endswith(("shared", "slave"))  # as for FUSE, which may be what hangs
     if container.state != "running" or engine.is_podman or propagates:
         return False
     folder = mount["Destination"]
-    with suppress(EngineError, tarfile.TarError):
-        if (before := _only_folders(engine, container, folder)) is not None:
-            body = {"Cmd": ["ls", "-AF", folder], "AttachStdout": True}
-            run = engine.write("POST", f"/containers/{container.id}/exec", body, {}, _LIST_S)["Id"]
-            names = engine.attach(f"/exec/{run}/start", _LIST_S).splitlines()
-            files = [name for name in names if not name.endswith((b"/", b"="))]  # = marks a socket: no archive has one
-            more = bool(files) or sum(name.endswith(b"/") for name in names) > len(before)
-            more = more and engine.get(f"/exec/{run}/json")["ExitCode"] == 0
-            return more and _only_folders(engine, container, folder) == before  # a file may have come meanwhile
-    return False
+    unmatched: set[bytes] | None = None
+    try:
+        for _ in range(2):  # a file may come and go between two listings
+            if (on_host := _host_paths(engine, container, folder)) is None:
+                return False
+            own = _container_paths(engine, container, folder) - on_host
+            if not (unmatched := own & (unmatched or own)):
+                return False
+    except (EngineError, tarfile.TarError):
+        return False
+    return True
 
 
-def _only_folders(engine: Engine, container: Container, folder: str) -> list[str] | None:
-    """Its subfolders on the host, or None if it has files or much else. An archive mounts the source anew."""
+def _host_paths(engine: Engine, container: Container, folder: str) -> set[bytes] | None:
+    """None if it has files of its own or much below it, unlike a new mount point. An archive mounts the source anew."""
     start = engine.read_start(f"/containers/{container.id}/archive", _EMPTY_BYTES_MAX, path=folder)
     if len(start) == _EMPTY_BYTES_MAX:
         return None
     with tarfile.open(fileobj=io.BytesIO(start), mode="r:") as archive:
-        top = [each for each in archive if each.name.count("/") <= 1]
-    return [each.name for each in top[1:]] if top and all(each.isdir() for each in top) else None
+        paths = {os.fsencode(each.name).partition(b"/")[2]: each.isdir() for each in archive}
+    return set(paths) if all(is_folder or b"/" in path for path, is_folder in paths.items()) else None
+
+
+def _container_paths(engine: Engine, container: Container, folder: str) -> set[bytes]:
+    """Without sockets and other file systems, which an archive may lack. Empty if its image has no `find`."""
+    body = {"Cmd": ["find", folder, "-maxdepth", "4", "-xdev", "!", "-type", "s"], "AttachStdout": True}
+    run = engine.write("POST", f"/containers/{container.id}/exec", body, {}, _LIST_S)["Id"]
+    lines, prefix = engine.attach(f"/exec/{run}/start", _LIST_S).splitlines(), f"{folder}/".encode()
+    return {line.removeprefix(prefix) for line in lines if line.startswith(prefix)}
 
 
 def _recorded(endpoint: Endpoint, container: Container) -> str:
     run, path = endpoint.state.history(container.id).missing_source
     risk = f"{path} went missing on the host, so the container may start without that data"
-    return f"{risk}: move it back with mv -T, which replaces an empty folder" if run == container.started_at else ""
+    return (
+        f"{risk}: move it back with mv -T, after setting aside what has taken its place"
+        if run == container.started_at
+        else ""
+    )
