@@ -65,7 +65,7 @@ if __name__ == "__main__":
         ("--decisions", generate_decisions, "a bad release, a fix that may need a person, and what they decide"),
         ("--outages", generate_outages, "a release whose database has outages"),
         ("--sequels", generate_sequels, "a second event right after a failure"),
-        ("--relapses", generate_relapses, "another outage within an open incident"),
+        ("--relapses", generate_relapses, "a failure that may return after a recovery"),
         ("--hosts", generate_host_faults, "a restart of the engine, a lost network, or data at risk"),
         ("--rare-passes", generate_rare_passes, "the general histories under the reconciler's built-in interval"),
     ):

@@ -332,6 +332,7 @@ class Oracle:
             self._require("namesake" not in self._kinds(shape.name), "not_selected", shape.name, "is still managed")
             self._check_found_down(shape)
             self._check_titles(shape)
+            self._check_second_try(shape, actions)
             self._check_moved_data(shape)
             self._check_quiet(shape, actions)
             self._check_recovery(shape)
@@ -648,6 +649,13 @@ class Oracle:
             for _, each in self.world.messages:
                 unnamed = re.search(rf"{shape.name} \S+ failed and its earlier revision runs again", each["summary"])
                 self._require(not unnamed, "unnamed_version", shape.name, each["summary"])
+
+    def _check_second_try(self, shape, actions):
+        """A bad build that a person has released under the followed tag is not tried again unasked."""
+        releases = [(each.kind, each.value) for each in self.story.events if each.kind in RELEASES]
+        if releases in ([("outside_release", "crash")], [("outside_release", "late")]):
+            again = any((each["target"], each["source"]) == (shape.name, "follow") for each in actions)
+            self._require(not again, "wrong_target", shape.name, "was updated to a build that had failed")
 
     def _check_attribution(self):
         """An abort is no failure of its version, and a stop with the platform's own tool shows no intent."""

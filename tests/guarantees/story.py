@@ -417,9 +417,12 @@ def generate_sequels(seed):
 
 
 def generate_relapses(seed):
-    """An outage, a recovery that leaves its incident open, and another outage."""
+    """A recovery, and then another outage in the same incident or another offer of the failed build."""
     random = Random(f"relapses {seed}")
     web = Shape("web", released_by="hand", restart_policy=random.random() < 0.5)
+    if seed % 6 == 5:  # the registry goes on offering what a person has pulled and rolled back
+        events = (20, "outside_release", 0, random.choice(("crash", "late"))), (200, "vote", 0, "grant")
+        return single(COMPOSE, replace(web, released_by="follow"), *events, needs_approval=("rollback",))
     outages = ((300, "failing_starts", 90), (random.choice((620, 660)), "failing_starts", 300))
     earlier = ((3, "release", 0, "good"), (40, "rollout", 0, "abort")) if seed % 2 else ((3, "failing_starts", 90),)
     return single(COMPOSE, web, *earlier, *outages, needs_approval=("rollback",))

@@ -193,6 +193,13 @@ CORRECTIONS = (
         affects=lambda subject: _runs_containers(subject) and subject.service.follow is not None,
     ),
     Correction(
+        code="failed_outside",
+        release="0.4.0",
+        wrong="an image that another tool had released was deployed again after its failure and rollback",
+        right="that update is held",
+        affects=lambda subject: bool(subject.service.follow and subject.service.capabilities.resolves_tags),
+    ),
+    Correction(
         code="stable_revision",
         release="0.4.0",
         wrong="a release that failed once was never a rollback target again, and an interrupted one got no verdict",

@@ -31,7 +31,7 @@ from fleetwarden.domain.rollouts.applications import application_of, request_of_
 from fleetwarden.domain.rollouts.releases import REPLACES
 from fleetwarden.domain.specs.follow import Track
 from fleetwarden.domain.updates.candidates import Follower, follower_of
-from fleetwarden.domain.updates.model import Repository, Update, UpdateState, with_labels
+from fleetwarden.domain.updates.model import Repository, Update, UpdateState, with_known_images
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.ports.system import IdSource
@@ -205,7 +205,7 @@ class UpdateController:
         unused: Sequence[str],
     ) -> None:
         known = ((each, before.get(each.service)) for each in updates)
-        states = {each.service: with_labels(as_announced(each, old), old) for each, old in known}
+        states = {each.service: with_known_images(as_announced(each, old), old) for each, old in known}
         changed = [each for each in states.values() if each != before.get(each.service)]
         gone = before.keys() - states.keys()
 

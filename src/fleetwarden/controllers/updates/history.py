@@ -22,6 +22,7 @@ from fleetwarden.domain.rollouts.versions import (
     SNAPSHOT_FAILED,
 )
 from fleetwarden.domain.updates.candidates import Follower
+from fleetwarden.domain.updates.model import Update
 from fleetwarden.ports.stores import Tx
 
 __all__ = ["Attempt", "Stage", "attempt_of", "change_in_progress", "release_of_tag"]
@@ -74,7 +75,9 @@ def change_in_progress(tx: Tx, name: str) -> tuple[str, str]:
     return ("", "") if release is None else (release.revision.version, "it is being watched")
 
 
-def attempt_of(tx: Tx, follower: Follower, digests: Collection[str], requested_at: Micros) -> Attempt:
+def attempt_of(
+    tx: Tx, follower: Follower, digests: Collection[str], requested_at: Micros, known: Update | None = None
+) -> Attempt:
     """`digests` name the image. An approval that expired before `requested_at` may be requested again."""
     name = follower.service.name
     version, reason = change_in_progress(tx, name)
@@ -91,7 +94,7 @@ def attempt_of(tx: Tx, follower: Follower, digests: Collection[str], requested_a
     history = tx.releases.of(name)
     if any(each in digests for each in follower.image.digests):
         return _with_others(tx, history) or _present(history, follower, digests)
-    absent = _absent(history, follower, digests, requested_at)
+    absent = _absent(history, follower, digests, requested_at) or _failed_outside(history, digests, known)
     return absent or _answered(tx, history, digests, requested_at) or Attempt()
 
 
@@ -170,6 +173,15 @@ def _absent(history: History, follower: Follower, digests: Collection[str], requ
         return None
     reason = "it was deployed, and another tool has replaced it: pull it there, or update the file that names it"
     return Attempt(stage=Stage.UNDONE, reason=reason)
+
+
+def _failed_outside(history: History, digests: Collection[str], known: Update | None) -> Attempt | None:
+    """Another tool's release has no quarantine, so this keeps its image from returning as an update."""
+    number, brought = known.external if known and known.external else (None, ())
+    release = history.numbered(number)
+    if release is None or not release.has_failed or set(brought).isdisjoint(digests):
+        return None
+    return Attempt(stage=Stage.DECLINED, reason=f"it failed on {history.service}, where it was released by its tag")
 
 
 def _cause(outcome: Outcome) -> str:

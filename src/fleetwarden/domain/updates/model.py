@@ -11,7 +11,7 @@ from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.specs.follow import FollowBlock, Track
 
-__all__ = ["RETRY", "Image", "Offer", "Repository", "Update", "UpdateState", "offer_key", "with_labels"]
+__all__ = ["RETRY", "Image", "Offer", "Repository", "Update", "UpdateState", "offer_key", "with_known_images"]
 
 LABELS_MAX = 20
 RETRY = "fleetwarden updates check"  # the command of an update whose attempt has changed nothing
@@ -105,6 +105,7 @@ class Update(Record):
     `until` is when a wait ends, `approval` the one that it waits for, and `command` what a person can do.
     `verified` are the digests of the running image if that has passed the watch of a release that named only its tag.
     `announced` is the last image of which people were notified. `labels` has the version label of each recent image.
+    `external` is the number of the last release by another tool that named only a tag, with the digests of its image.
     """
 
     service: str
@@ -124,13 +125,14 @@ class Update(Record):
     approval: str = ""
     command: str = ""
     verified: tuple[str, ...] = ()
+    external: tuple[int, tuple[str, ...]] | None = None
     announced: str = ""
     urgency: str = ""  # why it should not wait, if policy has delayed it
     mislabelled: bool = False  # an invalid label keeps it from following
 
 
-def with_labels(update: Update, before: Update | None) -> Update:
-    """Add the labels of its running and its new image. A tag that has had two keeps neither.
+def with_known_images(update: Update, before: Update | None) -> Update:
+    """Keep `external`, and add the labels of its running and its new image. A tag that has had two keeps neither.
 
     The label of a known image does not count: during a rollback, the tag is observed with the image that it replaces.
     """
@@ -139,4 +141,5 @@ def with_labels(update: Update, before: Update | None) -> Update:
         if version and label and labels.setdefault(version, label) != label and label not in labels.values():
             labels[version] = ""
     recent = {*list(labels)[-LABELS_MAX:], update.running}
+    update = replace(update, external=update.external or (before.external if before else None))
     return replace(update, labels={version: label for version, label in labels.items() if version in recent})
