@@ -84,6 +84,14 @@ def test_a_rollback_that_fails_leads_to_its_own_outcome():
         assert "rollback" in world.command(*command.split()[1:])[1]
 
 
+def test_a_hang_in_a_wait_for_a_data_folder_offers_no_promotion_before_that_is_back():
+    with released(single(COMPOSE, Shape("web", volume=True, bind=True, released_by="follow")), "good") as (world, _):
+        world.begin(Event(0, "stray_data", "web", 900, "moved"))
+        message(world, "the rollout waits")
+        world.begin(Event(0, "hang", "web"))
+        assert message(world, "folder back, and then promote")["command"] == "fleetwarden explain web"
+
+
 def test_a_restored_revision_that_hangs_is_not_taken_for_the_failed_one():
     with released(single(COMPOSE, replace(WEB, released_by="hand", volume=True)), "crash") as (world, _):
         until(world, lambda: world.get("/quarantines")["items"])

@@ -614,7 +614,8 @@ def _plan(fault: Fault, situation: Situation, observed: ObservedService, release
     if not _approvals(situation) and (left := _left_alone(situation, observed)) is not None:
         progress, steps, blocked_by = left[0], [left[1], remedies.inspect(name)], ""
     progress, steps = _against_rollback(situation, observed, release, steps) or (progress, steps)
-    progress, steps = _of_rollout(situation, observed) or _host_repair(name, failed, release) or (progress, steps)
+    progress, steps = _of_rollout(situation, observed) or _reconnection(name, failed, release) or (progress, steps)
+    progress, steps = _without_data(situation, failed) or (progress, steps)
     progress = progress or _tag_in_quarantine(situation.service, release)
     steps = _past_denial(steps, situation.denial)
     if situation.simulated or situation.service.mode is Mode.OBSERVE:
@@ -632,12 +633,17 @@ def _plan(fault: Fault, situation: Situation, observed: ObservedService, release
     }
 
 
-def _host_repair(
+def _without_data(situation: Situation, failed: list[ObservedInstance]) -> tuple[str, list[NextStep]] | None:
+    """No step that starts it is safe yet."""
+    then = "promote its rollout" if situation.unconfirmed else "restart it"
+    step = remedies.explained(situation.service.name, f"Move its data folder back, and then {then}")
+    return ("", [step]) if any(each.lacks_data for each in failed) else None
+
+
+def _reconnection(
     name: str, failed: list[ObservedInstance], release: Release | None
 ) -> tuple[str, list[NextStep]] | None:
-    """A lost network is no reason to roll back a release that has not failed, and no start is safe without data."""
-    if any(each.lacks_data for each in failed):
-        return "", [remedies.explained(name, "Move its data folder back, and then restart it")]
+    """A lost network is no reason to roll back a release that has not failed."""
     cut_off = release is None and any(each.disconnected for each in failed)
     return ("", [remedies.explained(name, "Reconnect its network")]) if cut_off else None
 

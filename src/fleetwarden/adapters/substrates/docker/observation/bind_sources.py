@@ -108,7 +108,7 @@ def _recorded(endpoint: Endpoint, container: Container) -> str:
     run, path = endpoint.state.history(container.id).missing_source
     risk = f"{path} went missing on the host, so the container may start without that data"
     return (
-        f"{risk}: move it back with mv -T, after setting aside what has taken its place"
+        f"{risk}: unless it is back already, set aside any new folder there and move it back"
         if run == container.started_at
         else ""
     )
