@@ -420,6 +420,9 @@ def _measured(fault: Fault, situation: Situation, observed: ObservedService) -> 
         needs=situation.needs,
         managed=service.mode is not Mode.OBSERVE or fault.escalated_at is not None,
         ready=observed.ready,
+        started_at=min(
+            (each.started_at or 0 for each in observed.instances if each.status is InstanceStatus.UP), default=0
+        ),
         total=observed.total or service.replicas,
         version=observed.version or next((each.version for each in observed.instances), "") or fault.version,
     )

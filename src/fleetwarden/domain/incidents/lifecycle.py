@@ -116,8 +116,10 @@ def _with_services(incident: Incident, group: Group, now: Micros) -> Incident:
 def _with_relapses(incident: Incident, group: Group, now: Micros) -> Incident:
     """An incident may outlast an outage, and its notifications do not stand for the next one."""
     earlier = {name: since for each in group.incidents for name, since in each.serving.items()}
-    serving = {each.name: earlier.get(each.name, now) for each in incident.services if each.ready}
-    lost = {name for name, since in earlier.items() if name not in serving and now - since >= STEADY}
+    starts = {fault.service: fault.started_at for fault in group.faults}  # a crash may fall between two observations
+    ready = (each.name for each in incident.services if each.ready)
+    serving = {name: max(earlier.get(name, now), starts.get(name, 0)) for name in ready}
+    lost = {name for name, since in earlier.items() if serving.get(name) != since and now - since >= STEADY}
     relapsed = lost.union(*(each.relapsed for each in group.incidents))
     return replace(incident, serving=serving, relapsed=tuple(sorted(relapsed)))
 

@@ -122,6 +122,7 @@ class Fault(Record):
     withdrawn: bool = False
     declined: bool = False
     overdue: bool = False
+    started_at: Micros = 0  # of its oldest ready replica
 
 
 class Affected(Record):
