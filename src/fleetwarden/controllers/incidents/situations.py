@@ -97,6 +97,7 @@ def situations(
             split=split_of(tx, history, files.fleet.services) if judged else "",
             beside_job=release is not None and _runs_job(release, records),
             undeployed=judged and _was_attempted(history, service.version),
+            scale_failed_at=last.at if last is not None and last.kind == Kind.SCALE and not last.ok else 0,
             unconfirmed=() if rollout is None else rollout.unconfirmed,
             stopped_for=rollout.waiting if rollout and rollout.release and rollout.stopped and not rollout.halt else "",
             restore_stalled=rollout is not None and rollout.restoring and rollout.needs_person,

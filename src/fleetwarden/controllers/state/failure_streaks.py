@@ -37,7 +37,8 @@ def escalate(tx: Tx, record: OutboxRecord, outcome: Outcome) -> bool:
     row = streak_of(request, tx.executions.failing([request.target], tx.now() - SPAN))
     if row is None or row.count != ESCALATE_AT:
         return False
-    summary = escalation(row, failure_cause(record.rollout, outcome) or outcome.code)
+    cause = failure_cause(record.rollout, outcome) or outcome.code
+    summary = escalation(row, cause, autoscaled=request.source == Source.AUTOSCALER)
     escalate_service(tx, request.target, REPEATED_FAILURE, summary)
     tx.journal.write(
         topic="notice",

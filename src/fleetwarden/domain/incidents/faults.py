@@ -64,6 +64,7 @@ SHOWN_MIN: Micros = 4 * SECOND  # a fault that has ended stays this long, for it
 FOLLOW_UP_MAX: Micros = 20 * SECOND  # a failed release waits this long for its rollback to be decided
 VERDICT_MAX: Micros = 45 * SECOND  # a failing release waits at least this long for the verdict of its watch
 STUCK_MIN: Micros = 30 * SECOND  # the restart of a younger run is not offered
+RETRY_MAX: Micros = 480 * SECOND  # the longest backoff, and the wait for the next pass
 RELAPSE = "relapse"  # the code of an escalation that only reports a crash
 REPEATED_FAILURE = "repeated_failure"
 _EARLIER = "its earlier revision"
@@ -137,6 +138,7 @@ class Situation(Record):
     split: str = ""
     beside_job: bool = False
     undeployed: bool = False
+    scale_failed_at: Micros = 0  # if that was its last action
     unconfirmed: tuple[str, ...] = ()
     stopped_for: str = ""
     restore_stalled: bool = False
@@ -272,7 +274,7 @@ def _assess_observed(
         fault = _caused_by(fault, release)
     application = situation.application or (release and release.application)
     fault = replace(fault, application=application or fault.application)
-    lasts = unresolved or _is_undeployed(fault, situation, observed) or _is_on_migrated_data(situation)
+    lasts = unresolved or bool(_failing_change(fault, situation, observed)) or _is_on_migrated_data(situation)
     lasts = lasts or bool(situation.split) or situation.beside_job or _precedes_rollback(fault, situation, observed)
     if is_healthy(observed) and not (lasts or _unrestored(situation, observed)):
         return _recovering(fault, situation, observed, release)
@@ -514,9 +516,7 @@ def _title(
         )
         state += " on data that its job may have changed" * _is_on_migrated_data(situation)
     elif fault.escalation == REPEATED_FAILURE or (fault.escalation and fault.relapsed):
-        state = (
-            "cannot be deployed" if fault.escalation == REPEATED_FAILURE and is_healthy(observed) else "keeps failing"
-        )
+        state = (is_healthy(observed) and _failing_change(fault, situation, observed)) or "keeps failing"
     elif fault.relapsed or fault.healthy_since is not None:
         state = "is failing repeatedly"
     elif 0 < fault.total <= fault.ready:
@@ -786,7 +786,7 @@ def _runs(observed: ObservedService) -> bool:
 
 
 def _title_after_release(fault: Fault, situation: Situation, observed: ObservedService, release: Release | None) -> str:
-    """What runs instead of a failed release."""
+    """Name the failed version and the running one."""
     running = [observed.version] if observed.version else versions.running(observed)
     other, *more = [each for each in running if each != fault.failed_version] or [""]
     if release is not None and release.runs:
@@ -836,11 +836,15 @@ def _recovering(fault: Fault, situation: Situation, observed: ObservedService, r
     return fault
 
 
-def _is_undeployed(fault: Fault, situation: Situation, observed: ObservedService) -> bool:
-    """Whether the deploy of its declared version has failed repeatedly, and is still being retried."""
+def _failing_change(fault: Fault, situation: Situation, observed: ObservedService) -> str:
+    """The title's words for a deploy or scale that has failed repeatedly and is still being retried, or ""."""
+    if fault.escalation != REPEATED_FAILURE:
+        return ""
     service = situation.service
-    retried = fault.escalation == REPEATED_FAILURE and not (service.quarantined or service.rolled_back)
-    return retried and situation.undeployed and versions.differing(service, observed) is not None
+    retried = situation.undeployed and not (service.quarantined or service.rolled_back)
+    if retried and versions.differing(service, observed) is not None:
+        return "cannot be deployed"
+    return "cannot be scaled" * (0 < situation.scale_failed_at > situation.now - RETRY_MAX)
 
 
 def _healthy(fault: Fault, title: str, now: Micros) -> Fault:

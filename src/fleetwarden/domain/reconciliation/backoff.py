@@ -90,10 +90,11 @@ def held_reason(streak: Streak, interval_s: float, rationed: Micros = 0) -> str:
     )
 
 
-def escalation(streak: Streak, detail: str) -> str:
+def escalation(streak: Streak, detail: str, *, autoscaled: bool = False) -> str:
     """Return the notice text for a streak that reached the threshold."""
     suffix = f". The last failure: {detail}" if detail else ""
+    pace = "while it is needed," if autoscaled else f"with backoff, at most {PAUSE_MAX_S / 60:.0f} minutes apart"
     return (
         f"{streak.target}: its {streak.kind.removesuffix('_service')} failed {streak.count} times in a row, and is"
-        f" retried with backoff, at most {PAUSE_MAX_S / 60:.0f} minutes apart if its rate limit allows{suffix}"
+        f" retried {pace} if its rate limit allows{suffix}"
     )
