@@ -11,7 +11,9 @@ from tests.guarantees.story import (
     generate,
     generate_application,
     generate_decisions,
+    generate_failed_returns,
     generate_fixes,
+    generate_folders,
     generate_host_faults,
     generate_interruptions,
     generate_outages,
@@ -67,6 +69,8 @@ if __name__ == "__main__":
         ("--sequels", generate_sequels, "a second event right after a failure"),
         ("--relapses", generate_relapses, "a failure that may return after a recovery"),
         ("--hosts", generate_host_faults, "a restart of the engine, a lost network, or data at risk"),
+        ("--folders", generate_folders, "a data folder that is moved, recreated or emptied"),
+        ("--returns", generate_failed_returns, "a failed release whose predecessor does not start either"),
         ("--rare-passes", generate_rare_passes, "the general histories under the reconciler's built-in interval"),
     ):
         parser.add_argument(flag, dest="generator", action="store_const", const=generator, help=f"play {subject}")

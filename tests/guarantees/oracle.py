@@ -322,6 +322,7 @@ class Oracle:
         self._check_messages()
         self._check_causes()
         self._check_attribution()
+        self._check_failed_returns(actions)
         self._check_requests()
         self._check_repetition()
         self._check_watches(actions)
@@ -334,6 +335,7 @@ class Oracle:
             self._check_titles(shape)
             self._check_second_try(shape, actions)
             self._check_moved_data(shape)
+            self._check_stray_data(shape, actions)
             self._check_quiet(shape, actions)
             self._check_recovery(shape)
             self._check_fix(shape, actions)
@@ -552,12 +554,31 @@ class Oracle:
         runs = (run for each in self._runs_between(shape.name, 0, min(agreed, default=math.inf)) for run in each)
         moved = shape.volume and any(run.build.behaviour == "moves" for run in runs)
         self._require(not moved, "damaged_data", shape.name, "has taken an image with another volume unasked")
-        since = min((first for each, (first, _) in self._periods.items() if each.kind == "stray_data"), default=0)
-        starts = {run.started_at for each in self._runs_between(shape.name, since) for run in each}
-        left = "stray_data" in self._kinds(shape.name) and len(starts) > 1
-        self._require(not left, "damaged_data", shape.name, "was started unasked, without its data")
+
+    def _check_stray_data(self, shape, actions):
+        """Only the engine starts it without its data, unless its folder may just as well be an emptied spool."""
+        name, kinds = shape.name, self._kinds(shape.name, 0)
+        own = [each for each in actions if each["target"] == name]
+        held = "drain" in kinds and not (
+            self._is_as_declared(shape) and len(self.world.runs(name)) >= self._needed(shape)
+        )
+        self._require(not held, "slow_recovery", name, "is not served for its empty spool")
+        if "stray_data" not in kinds:
+            return
+        since = min(first for each, (first, _) in self._periods.items() if each.kind == "stray_data")
+        starts = {run.started_at for each in self._runs_between(name, since) for run in each}
+        by_engine = "crash" in kinds and shape.restart_policy
+        blind = kinds & {"copy_out", "refill"} and (shape.distroless or ("crash" in kinds and not by_engine))
+        told = any(f"/srv/{name}" in each["text"] for _, each in self.world.messages)
+        deploys = {each["state"] for each in own if each["kind"] == "deploy_service" and _time(each["at"]) > since}
+        if not (blind and "refill" in kinds):
+            self._require(len(starts) <= 1 + by_engine or blind, "damaged_data", name, "was started without its data")
+            self._require(deploys <= {"running"}, "damaged_data", name, "has an update that did not wait for its data")
+            moved = any(each.value == "moved" for each in self.story.events)
+            self._require(told or not moved, "damaged_data", name, "has lost its folder, and no message names that")
         for _, page in self._pages():
-            harms = "went missing" in (page["cause"] or "") and re.search("rollback|restart", page["command"] or "")
+            starting = re.search("rollback|restart|promote", page["command"] or "")
+            harms = "went missing" in (page["cause"] or "") and starting
             self._require(not harms, "bad_step", page["service"], f"offers a start without its data: {page['command']}")
 
     def _check_offered_restore(self, shape):
@@ -664,6 +685,20 @@ class Oracle:
             self._require(not blamed, "false_failure", each["service"], each["summary"])
             meant = "is now meant to be stopped" in each["summary"] and self.story.platform != PROCESS
             self._require(not meant, "false_resolve", each["service"], each["summary"])
+
+    def _check_failed_returns(self, actions):
+        """A page tells the failure of the earlier revision from that of the release."""
+        for at, page in (each for each in self._pages() if each[1]["service"] in self._states):
+            name, text = page["service"], page["summary"]
+            own = [each for each in actions if each["target"] == name and _time(each["at"]) < at]
+            last = max(own, key=lambda each: each["at"], default={})
+            if last.get("state") != "failed" or "was restored" not in last["detail"] or _time(last["finished_at"]) > at:
+                continue
+            hidden = last["kind"] == "rollback_service" and "There is no good version" in page["text"]
+            self._require(not hidden, "bad_step", name, f"is silent on its failed rollback: {text}")
+            tag = last["params"].get("version", "?").rpartition(":")[2] if last["kind"] == "deploy_service" else "?"
+            blamed = f"{tag} failed, 0 of 1 ready. It has not been seen ready" in page["text"]
+            self._require(not blamed, "stale_cause", name, f"takes the restored revision for the failed one: {text}")
 
     def _check_causes(self):
         """A failure after a recovery is not described by the one before it."""

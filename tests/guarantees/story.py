@@ -58,7 +58,8 @@ class Shape:
     auto_remove: bool = False  # the engine removes it when it ends
     selected: bool = False  # a plain container that a selector finds; it has no entry in fleet.yml
     reached_by: str = ""  # with a second network, what only its first has: its "port" or its "alias"
-    bind: bool = False  # its volume is a folder of the host
+    bind: bool | str = False  # its volume is a folder of the host; with "mount", the engine does not create that
+    distroless: bool = False  # its image has no tools
     saves_s: int = 0  # it needs so long to save its data when it is stopped, and declares no stop timeout
     sidecar: bool = False  # it shares the network namespace of the service that it needs
     rollout: tuple[tuple[str, object], ...] = ()  # further keys of its block
@@ -208,6 +209,8 @@ OF_HOSTS = {
         values=("moved", "/srv/dump.rdb", "/srv/appendonlydir/appendonly.aof.1.incr.aof", "/srv/app.db"),
     ),
     "copy_out": _compose("a person copies a file out of it, for which the engine creates a missing folder", 0),
+    "refill": _compose("a one-off container creates its missing folder, and files of the same names in it", 0),
+    "drain": _compose("it deletes the last file in its folder, as in a spool", 0),
     "namesake": _compose("a person runs another container under its name, without its label", 0, like="remove"),
 }
 KINDS = COMMON | RARE | OF_RELEASES | OF_HOSTS
@@ -487,6 +490,33 @@ def generate_host_faults(seed):
     if shapes[-1].selected and random.random() < 0.4:
         events = (*events * random.randint(0, 1), Event(700, "namesake", RUNNER.name, FOREVER))
     return Story(COMPOSE, shapes, events)
+
+
+def generate_folders(seed):
+    """A data folder is moved and perhaps recreated, or is merely emptied. Then the service needs a new start."""
+    moved, release = (50, "stray_data", FOREVER, "moved"), (90, "release", 0, "good")
+    sequels = [release], [(90, "hang")], [(90, "crash", 0, 1)], [(90, "load", 0, 40)]
+    sequels += [release, (300, "crash", 0, 1)], [release, (300, "hang")]
+    changes = [moved], [moved, (60, "copy_out")], [moved, (60, "refill")], [(50, "drain")], [moved]
+    variant, change, sequel = seed // 30, seed // 6 % 5, seed % 6
+    shape = Shape(
+        "web",
+        volume=True,
+        bind="mount" if change == 4 else True,
+        distroless=bool(variant % 2),
+        released_by="follow",
+        restart_policy=sequel != 2,
+        autoscaled=sequel == 3,
+    )
+    return single(COMPOSE, shape, *changes[change], *sequels[sequel])
+
+
+def generate_failed_returns(seed):
+    """A release fails, and so does the start of the revision before it."""
+    web = Shape("web", released_by="hand", volume=bool(seed % 2), restart_policy=seed % 4 < 2)
+    if seed % 2:
+        return single(COMPOSE, web, (3, "release", 0, "crash"), (20, "recovery", 0, 600))
+    return single(COMPOSE, web, (3, "release", 0, "good"), (63, "failing_starts", 900))
 
 
 def _with_lost_network(shapes, random):

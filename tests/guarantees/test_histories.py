@@ -13,7 +13,9 @@ from tests.guarantees.story import (
     generate,
     generate_application,
     generate_decisions,
+    generate_failed_returns,
     generate_fixes,
+    generate_folders,
     generate_host_faults,
     generate_interruptions,
     generate_outages,
@@ -45,7 +47,8 @@ OF_APPLICATIONS = (
 )
 OF_FIXES = (5, 16)
 OF_DECISIONS = (1, 46, 54)
-OF_HOSTS = (0, 2, 4, 8, 9, 19, 24, 27, 38, 44, 49, 74, 110, 146)
+OF_HOSTS = (0, 2, 4, 8, 9, 19, 24, 27, 38, 44, 49, 146)
+OF_FOLDERS = (3, 16, 20, 36)
 OF_OUTAGES = (8, 11, 34, 36, 188, 336)
 
 
@@ -172,6 +175,22 @@ def test_the_guarantees_hold_through_faults_of_the_host(seeds):
 
 @pytest.mark.parametrize(
     "seeds",
+    [pytest.param(OF_FOLDERS, marks=pytest.mark.slow), pytest.param(range(60), marks=pytest.mark.deep)],
+    ids=str,
+)
+def test_the_guarantees_hold_when_a_data_folder_changes(seeds):
+    for seed in seeds:
+        check(generate_folders(seed), f"--folders {seed}")
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize("seed", range(4))
+def test_the_guarantees_hold_when_the_earlier_revision_fails_too(seed):
+    check(generate_failed_returns(seed), f"--returns {seed}")
+
+
+@pytest.mark.parametrize(
+    "seeds",
     [pytest.param((0, 1), marks=pytest.mark.slow), pytest.param((2, 3, 4, 6, 7, 8, 9), marks=pytest.mark.deep)],
     ids=str,
 )
@@ -192,6 +211,7 @@ def test_a_build_that_failed_under_the_followed_tag_does_not_return(seed):
 def test_the_fixed_seeds_have_every_kind_of_event():
     stories = (*map(generate, range(IN_CI)), *map(generate_releases, OF_RELEASES), *map(generate_fixes, OF_FIXES))
     stories += (*map(generate_decisions, OF_DECISIONS), *map(generate_host_faults, OF_HOSTS))
+    stories += tuple(map(generate_folders, OF_FOLDERS))
     assert {event.kind for story in stories for event in story.events} == set(KINDS)
 
 

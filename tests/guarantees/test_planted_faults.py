@@ -7,10 +7,12 @@ import pytest
 from msgspec.structs import replace
 
 from fleetwarden.adapters.substrates.docker import side_effects
+from fleetwarden.adapters.substrates.docker.actions import container_actions
 from fleetwarden.adapters.substrates.docker.client.engine import Engine
 from fleetwarden.adapters.substrates.docker.data import snapshots
 from fleetwarden.adapters.substrates.docker.observation import bind_sources, checks, endpoint, lost_networks
 from fleetwarden.adapters.substrates.docker.workloads import container, replicas, state, swarm
+from fleetwarden.adapters.substrates.docker.workloads.state import EndpointState
 from fleetwarden.app.config import selection
 from fleetwarden.app.monitoring import alert_rules
 from fleetwarden.controllers.incidents import recorder
@@ -27,6 +29,8 @@ from tests.guarantees.simulated.world import play
 from tests.guarantees.story import (
     generate,
     generate_decisions,
+    generate_failed_returns,
+    generate_folders,
     generate_host_faults,
     generate_outages,
     generate_rare_passes,
@@ -193,11 +197,42 @@ def the_source_of_a_bind_mount_is_not_checked(patch):
 
 def the_search_for_secrets_creates_a_missing_folder(patch):
     patch(Engine, "require_sources", lambda *_: None)
-    a_recreated_folder_passes_for_the_data(patch)  # as in an image without `find`
+    a_recreated_folder_passes_for_the_data(patch)
 
 
 def a_recreated_folder_passes_for_the_data(patch):
-    patch(bind_sources, "_is_replaced", lambda *_: False)
+    patch(bind_sources, "compare", lambda *_: None)
+
+
+def a_restart_ends_the_wait_for_a_folder(patch):
+    update = EndpointState.update
+    patch(EndpointState, "update", lambda *given, **fields: "held_deploy" in fields or update(*given, **fields))
+
+
+def a_missing_mount_source_fails_its_update(patch):
+    mounts = bind_sources._data_mounts
+    patch(bind_sources, "_data_mounts", lambda container, strict: [] if strict else mounts(container, strict=False))
+
+
+def a_scale_up_needs_no_folder(patch):
+    patch(container_actions, "check_sources", lambda *_: "")
+
+
+def a_scale_that_keeps_failing_is_resolved(patch):
+    patch(faults, "RETRY_MAX", 0)
+
+
+def a_promotion_is_offered_without_the_folder(patch):
+    patch(faults, "_without_data", lambda *_: None)
+
+
+def a_failed_rollback_is_not_mentioned(patch):
+    way_out = faults._way_out
+    patch(faults, "_way_out", lambda *given: way_out(*given)[-1:])
+
+
+def a_restored_revision_is_taken_for_the_failed_one(patch):
+    patch(faults, "_EARLIER", "it")
 
 
 def a_final_save_gets_no_time(patch):
@@ -209,6 +244,13 @@ def one_page_stands_for_every_outage_of_its_incident(patch):
 
 
 GENERATORS = {
+    a_restart_ends_the_wait_for_a_folder: generate_folders,
+    a_missing_mount_source_fails_its_update: generate_folders,
+    a_scale_up_needs_no_folder: generate_folders,
+    a_scale_that_keeps_failing_is_resolved: generate_folders,
+    a_promotion_is_offered_without_the_folder: generate_folders,
+    a_failed_rollback_is_not_mentioned: generate_failed_returns,
+    a_restored_revision_is_taken_for_the_failed_one: generate_failed_returns,
     one_page_stands_for_every_outage_of_its_incident: generate_relapses,
     a_recreated_folder_passes_for_the_data: generate_host_faults,
     a_final_save_gets_no_time: generate_host_faults,
@@ -236,6 +278,13 @@ GENERATORS = {
     a_release_has_no_time_to_reconnect: generate_outages,
 }
 PLANTED = [
+    (a_restart_ends_the_wait_for_a_folder, "damaged_data", 4),
+    (a_missing_mount_source_fails_its_update, "damaged_data", 24),
+    (a_scale_up_needs_no_folder, "damaged_data", 3),
+    (a_scale_that_keeps_failing_is_resolved, "restless", 3),
+    (a_promotion_is_offered_without_the_folder, "bad_step", 5),
+    (a_failed_rollback_is_not_mentioned, "bad_step", 0),
+    (a_restored_revision_is_taken_for_the_failed_one, "stale_cause", 1),
     (one_page_stands_for_every_outage_of_its_incident, "silent_outage", 0),
     (an_outage_needs_a_failed_replica, "silent_outage", 27),
     (a_page_names_only_the_root_cause, "silent_outage", 42),

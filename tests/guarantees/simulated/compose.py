@@ -46,13 +46,18 @@ class Container:
     def start(self, *, by_policy=False, by_hand=False):
         self.stopped, self.error = False, "driver failed: port is already allocated" * ("failed_start" in self.faults)
         self.error = next((f"network {name} not found" for name in self.missing_networks), self.error)
+        application = self.engine.applications[self.service]
+        if application.stray_data == "moved" and self.host.get("Mounts"):
+            self.error = f"failed to create task: stat /srv/{self.service}: no such file or directory: unknown"
+        elif application.stray_data in ("moved", "recreated"):
+            self.engine.begin_refill(application.shape)
         if self.error:
             self.state = "created" if self.process is None else "exited"
             return
         self.restarts, self.delay_s = (self.restarts + 1, self.delay_s) if by_policy else (0, 0)
         self.state, self.process = "running", self.engine.launch(self.service, self.image, self.config["Env"])
         if not by_hand:
-            self.engine.applications[self.service].note_start(self.process)
+            application.note_start(self.process)
         if self.config.get("Healthcheck"):
             self.health = Health(self.process, self.health.log if self.health else ())
         self.emit("start")
@@ -180,7 +185,8 @@ class Container:
                 {"Start": timestamp(at), "ExitCode": int(not passed), "Output": ""} for at, passed in self.health.log
             ]
             state["Health"] = {"Status": self.health.status, "FailingStreak": self.health.streak, "Log": log}
-        binds = (bind.split(":") for bind in self.host["Binds"])
+        binds = [bind.split(":") for bind in self.host["Binds"]]
+        binds += [(each["Source"], each["Target"]) for each in self.host.get("Mounts") or ()]
         return {
             "Id": self.id,
             "Name": f"/{self.name}",
@@ -246,7 +252,7 @@ class Compose(Engine):
 
     def up(self, shape, build):
         """`docker compose pull && docker compose up -d`."""
-        if not self.registry.available:
+        if not self.registry.available or (shape.bind == "mount" and self.applications[shape.name].stray_data):
             return
         self.pull(image := reference_of(shape, build))
         self.declared[shape.name] = build
@@ -278,11 +284,14 @@ class Compose(Engine):
                     "AutoRemove": shape.auto_remove,
                     "ReadonlyRootfs": True,
                     "NetworkMode": "shop_default",
-                    "Binds": ["/srv/" * shape.bind + f"{owner}:/data"] if shape.volume else [],
+                    "Binds": ["/srv/" * bool(shape.bind) + f"{owner}:/data"] if shape.volume else [],
                     "RestartPolicy": {"Name": "unless-stopped" if shape.restart_policy else "no"},
                 },
             }
             self._add_networks(body, shape)
+            if shape.bind == "mount":
+                mount = {"Type": "bind", "Source": f"/srv/{owner}", "Target": "/data"}
+                body["HostConfig"] |= {"Binds": [], "Mounts": [mount]}
             if shape.selected:
                 label = "other" if "namesake" in self.applications[shape.name].faults else "selected"
                 body["Labels"] = {f"{LABEL}service": shape.name, label: "true"}
@@ -387,8 +396,15 @@ class Compose(Engine):
             container.endpoints["renamed"] = container.endpoints.pop("shop_default")
         self.end_lost_address(shape)
 
-    def begin_copy_out(self, shape):
-        self.applications[shape.name].stray_data = "recreated"
+    def begin_copy_out(self, shape, state="recreated"):
+        application = self.applications[shape.name]
+        application.stray_data, application.folder_changed_at = state, int(self.now())
+
+    def begin_refill(self, shape):
+        self.begin_copy_out(shape, "refilled")
+
+    def begin_drain(self, shape):
+        self.begin_copy_out(shape, "drained")
 
     def begin_prune(self, _):
         for image in sorted(self.images - {each.image for each in self.containers}):
@@ -435,21 +451,35 @@ class Compose(Engine):
     def get_containers_archive(self, name, _body, query):
         """The engine mounts the container's volumes for this, and creates their sources."""
         if (application := self.applications[self._named(name).service]).stray_data == "moved":
-            application.stray_data = "recreated"
+            if application.shape.bind == "mount":
+                raise refusal(500, "no such file or directory")
+            self.begin_copy_out(application.shape)
         if query["path"] != "/data":
             raise refusal(404, "Could not find the file")
         folder, inner, file = map(tarfile.TarInfo, ("data", "data/db", "data/db/rows"))
         folder.type = inner.type = tarfile.DIRTYPE  # another mount may create the inner one too
-        return Raw(
-            folder.tobuf() + inner.tobuf() + file.tobuf() * (application.stray_data != "recreated") + bytes(1024)
-        )
+        folder.mtime = inner.mtime = file.mtime = application.folder_changed_at
+        folder.mode, is_empty = 0o755, application.stray_data in ("recreated", "drained")
+        return Raw(folder.tobuf() + inner.tobuf() + file.tobuf() * (not is_empty) + bytes(1024))
+
+    def head_containers_archive(self, name, *_):
+        return timestamp(self.applications[self._named(name).service].folder_changed_at)
 
     def post_containers_exec(self, name, body, _query):
-        assert (self._named(name).state, body["Cmd"][:2]) == ("running", ["find", "/data"])
-        return {"Id": "listing"}
+        assert (self._named(name).state, "/data" in body["Cmd"]) == ("running", True)
+        return {"Id": f"{name}.{body['Cmd'][0]}"}
 
-    def post_exec_start(self, *_):
-        return b"/data\n/data/db\n/data/db/rows\n"
+    def post_exec_start(self, run, *_):
+        name, program = run.split(".")
+        application = (process := self._named(name).process).application
+        if application.shape.distroless:
+            return b"OCI runtime exec failed: executable file not found in $PATH"
+        same = application.stray_data == "drained" or application.folder_changed_at <= process.started_at
+        return (
+            b"db\n"
+            if program == "ls"
+            else b"%d 2026-01-01 00:00:00.000000000 +0000\n" % (application.folder_changed_at * same)
+        )
 
     def get_containers_json(self, name, _body, query):
         if name:

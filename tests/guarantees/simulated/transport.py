@@ -42,6 +42,9 @@ class Client(Engine):
     def read_start(self, path, _bytes_max, /, **query):
         return self.read(path, **query)
 
+    def modified_at(self, container_id, path):
+        return self._engine.request("HEAD", f"/containers/{container_id}/archive", None, {"path": path})
+
     def changes(self, container_id, _timeout_s):
         return self.get(f"/containers/{container_id}/changes")
 

@@ -3,6 +3,7 @@
 import gzip
 import json
 import os
+import shutil
 import stat
 import uuid
 from contextlib import closing
@@ -286,7 +287,6 @@ def test_a_long_error_of_the_engine_keeps_its_root_cause(bench, rig):
 
 
 @pytest.mark.deep
-@pytest.mark.skipif(CONFIGURATION.engine == "podman", reason="it looks for the image before it validates mounts")
 def test_a_crash_is_left_to_a_person_once_its_data_folder_was_missing(bench, rig, tmp_path):
     (folder := tmp_path / "data").mkdir()
     service = container(bench, f"--volume={folder}:/data")
@@ -307,11 +307,22 @@ def test_a_crash_is_left_to_a_person_once_its_data_folder_was_missing(bench, rig
 
 
 @pytest.mark.deep
-@pytest.mark.skipif(CONFIGURATION.engine == "podman", reason="its folders are not checked")
+@pytest.mark.skipif(CONFIGURATION.engine == "podman", reason="its archives show the container's own folder")
 @pytest.mark.parametrize(
-    "content", ["nothing", "socket", "folder", "file", "moved file", "moved file with a new folder"]
+    "content",
+    [
+        "nothing",
+        "socket",
+        "folder",
+        "file",
+        "moved file",
+        "moved file with a new folder",
+        "moved file with a new file",
+        "restored copy",
+        "deleted file",
+    ],
 )
-def test_a_hang_is_left_to_a_person_only_if_an_empty_folder_has_replaced_its_data(bench, rig, tmp_path, content):
+def test_a_hang_is_left_to_a_person_only_if_a_new_folder_has_replaced_its_data(bench, rig, tmp_path, content):
     (folder := tmp_path / "data").mkdir()
     if content == "socket":
         os.mknod(folder / "control", stat.S_IFSOCK)
@@ -320,16 +331,49 @@ def test_a_hang_is_left_to_a_person_only_if_an_empty_folder_has_replaced_its_dat
     elif content != "nothing":
         (folder / "uploads").mkdir()
         (folder / "uploads" / "rows").write_bytes(bytes(20_000_000))
+        os.utime(folder / "uploads" / "rows", (1, 1))
     health = "--health-cmd=test -e /tmp/index.html", "--health-interval=500ms"
     service = container(bench, f"--volume={folder}:/data", *health)
     eventually(lambda: bench.see(service).status == "up")
     if "moved" in content:
         folder.rename(tmp_path / "moved")
         (folder / ("uploads" if "folder" in content else "")).mkdir(parents=True)
+    if "new file" in content:
+        (folder / "rows").write_bytes(bytes(100_000))
+    elif content == "restored copy":
+        shutil.copytree(folder.rename(tmp_path / "moved"), folder).touch()
+    elif content == "deleted file":
+        shutil.rmtree(folder)
+        folder.mkdir()
     rig.make_unhealthy("app")
     eventually(lambda: bench.see(service).status == "down")
     outcome = repair(bench, service, replica="app")
     assert outcome.code == "data_missing" if "moved" in content else outcome.ok, outcome
+
+
+@pytest.mark.deep
+@pytest.mark.skipif(CONFIGURATION.engine == "podman", reason="its folders are not compared")
+def test_the_repair_of_a_crash_names_a_folder_that_has_become_empty(bench, rig, tmp_path):
+    (folder := tmp_path / "data").mkdir()
+    service = container(bench, f"--volume={folder}:/data")
+    eventually(lambda: bench.see(service).status == "up")
+    os.utime(folder, (1, folder.stat().st_mtime + 600))
+    rig.crash("app")
+    eventually(lambda: bench.see(service).status == "down")
+    outcome = repair(bench, service, replica="app")
+    assert (outcome.ok, f"{folder} was emptied" in outcome.detail) == (True, True), outcome
+
+
+@pytest.mark.deep
+def test_a_start_that_fails_for_a_mount_source_names_its_path(bench, rig, tmp_path):
+    (folder := tmp_path / "data").mkdir()
+    service = container(bench, f"--mount=type=bind,source={folder},target=/data")
+    eventually(lambda: bench.see(service).status == "up")
+    folder.rmdir()
+    rig.crash("app")
+    eventually(lambda: bench.see(service).status == "down")
+    assert not repair(bench, service, replica="app").ok
+    eventually(lambda: str(folder) in bench.see(service).instances[0].detail)
 
 
 @pytest.mark.deep

@@ -27,11 +27,7 @@ from fleetwarden.adapters.substrates.docker.data.data_paths import moved_data
 from fleetwarden.adapters.substrates.docker.data.jobs import Jobs
 from fleetwarden.adapters.substrates.docker.data.snapshots import Snapshots
 from fleetwarden.adapters.substrates.docker.data.writable_layer import database_in_layer, search_layer
-from fleetwarden.adapters.substrates.docker.observation.bind_sources import (
-    check_sources,
-    missing_source,
-    refused_source,
-)
+from fleetwarden.adapters.substrates.docker.observation.bind_sources import check_sources, source_risk
 from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.observation.evidence import Capture
 from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver
@@ -157,14 +153,13 @@ class _Steps:
         prepares = unattended and rollout.stage is Stage.PULL
         searches = prepares and self._may_lose_data(first, image_id)
         lost = search_layer(endpoint.engine, first, self._background, self._key) if searches else ""
-        compare = lost is not None and not rollout.unconfirmed  # not at every turn of a wait
-        missing = (
-            missing_source(endpoint, first, compare=compare) or refused_source(endpoint, first) if prepares else ""
-        )
+        risks = moved, lost, backups.risk(found) if ahead else ""
+        compares = lost is not None and set(risks).isdisjoint(rollout.unconfirmed)  # not at every turn of a wait
+        missing = source_risk(self._call, endpoint, first, compares=compares) if prepares else ""
         pulling = f"pulling {self.operation.version}" if self._background.running(self._key, PULL) else ""
         return View(
             replicas=replicas,
-            risks=tuple(filter(None, (moved, missing, lost, backups.risk(found) if ahead else ""))),
+            risks=tuple(filter(None, (missing, *risks))),
             backup=backups.view() if ahead else None,
             jobs=jobs.view(image_id) if ahead or (rollout.jobs and not rollout.replacing) else (),
             data=snapshots.view() if snapshots.applies and self._kind in ROLLOUTS else None,

@@ -29,9 +29,14 @@ class ContainerActions:
         self._replicas = list(replicas)
 
     def run(self) -> None:
-        operation, kind = self._operation, self._operation.call.request.kind
+        operation, warning = self._operation, ""
         for replica in self._replicas[:1]:
-            check_sources(operation.call.request, operation.call.service, self._endpoint, replica.container)
+            warning = check_sources(operation.call.request, operation.call.service, self._endpoint, replica.container)
+        self._change()
+        operation.note(warning)
+
+    def _change(self) -> None:
+        operation, kind = self._operation, self._operation.call.request.kind
         if kind == Kind.RESTART:
             self._restart()
             return

@@ -5,6 +5,7 @@ Requests are sent as they are given: the SDK's helpers add defaults, which makes
 
 from __future__ import annotations
 
+import base64
 import json
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -93,6 +94,13 @@ class Engine:
         with self._client() as client:
             return _request(client, "GET", f"/containers/{container_id}/changes", timeout=timeout_s).json() or []
 
+    def modified_at(self, container_id: str, path: str) -> str:
+        """The modification time of a path. For a bind mount, Docker reads it from the current source on the host."""
+        with self._client() as client:
+            options = {"params": {"path": path}, "timeout": READ_TIMEOUT_S}
+            headers = _request(client, "HEAD", f"/containers/{container_id}/archive", **options).headers
+            return str(json.loads(base64.b64decode(headers.get("X-Docker-Container-Path-Stat", "")))["mtime"])
+
     def find(self, path: str, **query: object) -> Json | None:
         """The object, or None if it does not exist."""
         try:
@@ -129,23 +137,29 @@ class Engine:
     def missing_source(self, mounts: Iterable[Json]) -> str:
         """The first source of a writable bind mount that the host lacks, or "".
 
-        Docker validates a new container's mounts before it looks for the image, so this request creates nothing.
+        An engine validates a new container's mounts before it looks for the image, so this request creates nothing.
         """
         writable = (each for each in mounts if each["Type"] == "bind" and each["RW"])
         binds = [{"Type": "bind", "Source": each["Source"], "Target": each["Destination"]} for each in writable]
         try:
-            if binds and not self.is_podman:
+            if binds and self.is_podman:  # its compatible API would create the sources
+                own = [{"type": "bind", "source": each["Source"], "destination": each["Target"]} for each in binds]
+                body: Json = {"rootfs": "/dev/null/none", "command": ["none"], "mounts": own}
+                self.write("POST", "/libpod/containers/create", body, {}, READ_TIMEOUT_S)
+            elif binds:
                 body = {"Image": f"sha256:{'0' * 64}", "HostConfig": {"Mounts": binds}}
                 self.write("POST", "/containers/create", body, {}, READ_TIMEOUT_S)
         except EngineError as error:
             if error.status is None:
                 raise
-            return str(error).partition("source path does not exist: ")[2]
+            if found := re.search("source path does not exist: (.+)|statfs (.+): no such file", str(error)):
+                return found[1] or found[2]
         return ""
 
     def require_sources(self, container_id: str) -> None:
         """Call this before reading a container's files: for that, Docker replaces a missing source by an empty one."""
-        if self.acting and (path := self.missing_source(self.get(f"/containers/{container_id}/json")["Mounts"] or ())):
+        creates = self.acting and not self.is_podman
+        if creates and (path := self.missing_source(self.get(f"/containers/{container_id}/json")["Mounts"] or ())):
             raise EngineError(f"{path} is no longer on the host")
 
     def attach(self, path: str, timeout_s: float) -> bytes:
