@@ -204,8 +204,7 @@ def test_the_guarantees_hold_when_a_recovered_service_fails_again(seeds):
     [pytest.param(5, marks=pytest.mark.slow), *(pytest.param(each, marks=pytest.mark.deep) for each in (11, 17, 23))],
 )
 def test_a_build_that_failed_under_the_followed_tag_does_not_return(seed):
-    findings, trace = play(generate_relapses(seed))
-    assert [each.rule for each in findings] == ["unnamed_version"], trace  # a known failure: two images share one name
+    check(generate_relapses(seed), f"--relapses {seed}")
 
 
 def test_the_fixed_seeds_have_every_kind_of_event():

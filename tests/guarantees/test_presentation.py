@@ -23,11 +23,11 @@ pytestmark = pytest.mark.slow
 
 
 @contextmanager
-def released(story, behaviour):
+def released(story, behaviour, kind="release"):
     with SimulatedWorld(story) as world:
         user = User(world.start().plane)
         user.shows(user.http.post("/login", data={"token": os.environ["FLEET_TOKEN"]}))
-        world.begin(Event(0, "release", "web"), Build(2, behaviour))
+        world.begin(Event(0, kind, "web"), Build(2, behaviour))
         yield world, user
 
 
@@ -116,6 +116,7 @@ def test_commands_show_and_take_short_names():
             shown = world.command(*words)[1].partition("NAME")[0]
             assert (" 2.0" in shown, "@" in shown) == (True, False), shown
         assert ("the tag 1.0" in user.open("/services/web"), ">1.0</option>" in user.page) == (False, True)
+        assert ["move the tag" in str(each) for each in (user.page, world.get("/journal"))] == [False, True]
         assert world.command("rollback", "web", "1.0")[0] == 0
         until(world, lambda: [each.build.number for each in world.runs("web") if each.ready] == [1])
         world.wait(20)
@@ -138,6 +139,23 @@ def test_a_version_has_its_name_before_the_first_update_and_after_compose_up(mon
         world.begin(Event(0, "outside_release", "web"), Build(2))
         world.wait(40)
         assert list(world.get("/services/web")["version_names"].values()) == ["2.0"]
+
+
+@pytest.mark.parametrize(("labelled", "old", "new"), [(True, "1.0", "2.0"), (False, "latest@c1", "latest@")])
+def test_images_under_one_tag_have_names_of_their_own(monkeypatch, labelled, old, new):
+    def create(engine, name, body, query, original=Compose.post_containers_create):
+        version = engine.registry.image("", engine.image_id(body["Image"])).version
+        body["Labels"]["org.opencontainers.image.version"] = version * labelled
+        return original(engine, name, body, query)
+
+    monkeypatch.setattr(Compose, "post_containers_create", create)
+    with released(single(COMPOSE, replace(WEB, released_by="follow")), "crash", "outside_release") as (world, user):
+        world.managed.registry.available = False  # so only the containers have labels
+        page = message(world, "Approve the rollback")
+        assert re.match(rf"web {new}\w* failed.* rollback to (web:)?{old}", page["text"]), page
+        assert world.command(*(["rollback", "web", old] if labelled else page["command"].split()[1:]))[0] == 0
+        assert re.search(rf"{new}\w* failed and (web:)?{old}\w* runs again", message(world, "Resolved")["text"])
+        assert re.search(rf"{old}\w* runs now.*{new}\w* released by another", user.open("/services/web"), re.DOTALL)
 
 
 def test_a_crash_during_the_watch_of_a_good_release_is_not_blamed_on_that_one():

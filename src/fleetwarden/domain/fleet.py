@@ -501,6 +501,7 @@ class ObservedInstance(Record, gc=False):  # 10,000 per pass, and never in a ref
     left_exited: bool = False  # it is no job, has exited, and is restarted only on request
     disconnected: bool = False  # down for a lost network, which says nothing about its revision
     lacks_data: bool = False  # down, and its next start would be without its data folder
+    version_label: str = ""  # of its image
     # What follows is set by the plane, never by an observer: see `domain.availability.allowance`.
     quiet_until: Micros = 0  # it is stopped for a snapshot, which is no outage before then
     allowance_s: float = 0.0

@@ -25,6 +25,7 @@ __all__ = [
     "same_tag",
     "unpinned",
     "version_label",
+    "with_image_id",
 ]
 
 LABEL_MAX = 200
@@ -135,6 +136,12 @@ def image_in(definition: str) -> str:
     """The short image id with which a container's definition begins, or ""."""
     found = re.match(r"(sha256:[0-9a-f]{12})(\+|$)", definition)
     return found[1] if found else ""
+
+
+def with_image_id(version: str, definition: str) -> str:
+    """For a text about a tag that another tool may have moved. `rollouts.names` has the short name of the result."""
+    image = image_in(definition).removeprefix("sha256:")
+    return f"{version}@{image}" if image and "@" not in version and parse_reference(version) else version
 
 
 def version_label(labels: Mapping[str, str]) -> str:

@@ -229,6 +229,8 @@ def test_an_unobserved_count_is_not_shown_as_zero() -> None:
 def test_a_service_that_is_meant_to_be_stopped_is_not_called_down() -> None:
     stopped = {"state": "stopped", "replicas": 2}
     gone = a_service(desired=stopped, status="down", observed={"existing": 0})
+    states = [formatting.service_state(a_service(status="degraded", ready=ready)) for ready in (0, 1)]
+    assert states == ["not ready", "degraded"]
     assert formatting.service_state(gone) == "stopped, as declared"
     assert formatting.service_state(a_service(desired=stopped)) == "up, declared stopped"
     assert (

@@ -29,7 +29,7 @@ from fleetwarden.domain.availability.judgement import is_healthy
 from fleetwarden.domain.errors import Conflict, Misconfigured, NotFound, Refused, Retryable
 from fleetwarden.domain.fleet import DesiredState, Mode, ObservedService, Service
 from fleetwarden.domain.identifiers import JsonValue
-from fleetwarden.domain.images import same_tag
+from fleetwarden.domain.images import same_tag, with_image_id
 from fleetwarden.domain.policy.difference import IMPLIED_KIND
 from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.reconciliation.impact import summary_of, with_impact, with_note
@@ -118,6 +118,8 @@ class ProposalOperations:
             named, given = str(before.request.params.get("version")), str(params.get("version"))
             if "@" not in given and same_tag(given, named):
                 repeated["version"] = named  # its tag was resolved
+            elif named != given == with_image_id(named, str(before.request.params.get(revisions.DEFINITION, ""))):
+                repeated |= {each: before.request.params[each] for each in ("version", revisions.DEFINITION)}
             _refuse_other_body(before.request, kind, target, repeated, reason, break_glass)
             return self._answer(before)
         request = self._request(caller, service, kind, params, reason, inner, break_glass)
@@ -165,7 +167,10 @@ class ProposalOperations:
         if not isinstance(version := params.get("version"), str) or params.keys() & {revisions.DEFINITION, "image"}:
             return dict(params)
         if kind == Kind.ROLLBACK:
-            return {**params, "version": self._store.read(lambda tx: tx.releases.of(service.name).pinned(str(version)))}
+            history = self._store.read(lambda tx: tx.releases.of(service.name))
+            if (revision := history.of_image(version)) is not None:
+                return {**params, **revisions.rollback_params(revision)}
+            return {**params, "version": history.pinned(version)}
         if kind == Kind.DEPLOY:
             return {**params, "version": resolved(version, service, lambda: self._seen(service), self._registry)}
         return dict(params)

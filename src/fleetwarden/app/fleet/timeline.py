@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from fleetwarden.controllers.state.applications import record_of
 from fleetwarden.domain.identifiers import rfc3339, show_id
+from fleetwarden.domain.images import with_image_id
 from fleetwarden.domain.lifecycles import Phase
 from fleetwarden.domain.rollout_state import JobProgress, Rollout, Stage, Task
 from fleetwarden.domain.rollouts.backup import EXECS
@@ -40,6 +41,7 @@ class TimelineEntry(NamedTuple):
 
     version: str
     definition: str
+    name: str
     how: str
     at: str
     runs: bool
@@ -67,6 +69,7 @@ def _entry(tx: Tx, release: Release) -> TimelineEntry:
     return TimelineEntry(
         version=release.revision.version,
         definition=release.revision.definition,
+        name=with_image_id(release.revision.version, release.revision.definition),
         how="is being rolled out, started" if rolling else how,
         at=rfc3339(release.at),
         runs=release.runs and not rolling,

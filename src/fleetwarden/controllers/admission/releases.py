@@ -23,7 +23,7 @@ from fleetwarden.domain.availability.judgement import has_failed, is_healthy
 from fleetwarden.domain.availability.outages import outage_among
 from fleetwarden.domain.fleet import Fleet, ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, Micros
-from fleetwarden.domain.images import same_tag, unpinned
+from fleetwarden.domain.images import same_tag, unpinned, with_image_id
 from fleetwarden.domain.lifecycles import ApprovalState, Phase
 from fleetwarden.domain.notifications.kinds import UNCOVERED, NoticeKind
 from fleetwarden.domain.rollouts.progression import Running
@@ -226,7 +226,9 @@ def _announce(
 ) -> None:
     name, earlier = history.service, history.before(release)
     old, new = watch.from_version, watch.version
-    change = "a changed image or configuration" if old == new else f"{new} in place of {old}"
+    before = with_image_id(old, earlier[0].revision.definition) if earlier and old == new else old
+    after = release.name if before != old else new
+    change = "a changed image or configuration" if before == after else f"{after} in place of {before}"
     own = earlier and earlier[0].action_seq is not None
     undoes = own and any(each.revision == release.revision and (each.ready_at or each.failure) for each in earlier)
     consequence = ". That undoes the plane's last change, so update the file that it came from" if undoes else ""

@@ -55,8 +55,7 @@ def situations(
     services = effective_configuration(tx, files, names).fleet.services
     approvals, executions = tx.approvals.open_of_each(names), tx.executions.latest_by_target(names)
     records = {record.request.target: record for record in tx.outbox.rollouts()} | dict(tx.outbox.open_of_each(names))
-    histories = tx.releases.these(names)
-    troubled = _recently_failed(tx)
+    histories, troubled = tx.releases.these(names), _recently_failed(tx)
     for name in names:
         service, observed, fault, row = services[name], seen.get(name), known.get(name), escalated.get(name)
         granted = next((each.request for each in approvals.get(name, ()) if _is_granted(each)), None)

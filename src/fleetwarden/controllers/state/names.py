@@ -28,9 +28,10 @@ def version_names(tx: Tx, services: Collection[str], *, present: bool = False) -
         name: names_of(history, updates[name].labels if name in updates else {}, requested.get(name, ()))
         for name, history in histories.items()
     }
-    for name in (names.keys() & updates.keys()) if present else ():
-        if (update := updates[name]).running not in requested.get(name, ()):
-            names[name] = with_running(names[name], histories[name], update.running, update.running_label)
+    for name, history in histories.items() if present else ():
+        update, current = updates.get(name), history.current
+        label = update.running_label if update and current and update.running == current.revision.version else ""
+        names[name] = with_running(names[name], history, requested.get(name, ()), label)
     return names
 
 

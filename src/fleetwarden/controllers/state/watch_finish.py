@@ -128,7 +128,7 @@ def _keep(tx: Tx, watch: DeployWatch, release: Release) -> None:
 
 def describe_failure(watch: DeployWatch, release: Release | None = None) -> str:
     """The beginning of a sentence about a failed watch."""
-    version = f" {watch.version}" if watch.changes_version and watch.version else ""
+    version = f" {release.name if release else watch.version}" if watch.changes_version and watch.version else ""
     if release is not None and (release.halted or release.cause is FailureCause.ABORTED):
         return f"{watch.service}{version} {_ENDINGS.get(release.cause, release.ending)}"
     return f"{watch.service}{version} failed after {_occasion(watch)}"

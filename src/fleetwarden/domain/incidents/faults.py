@@ -31,7 +31,7 @@ from fleetwarden.domain.fleet import (
     ServiceStatus,
 )
 from fleetwarden.domain.identifiers import SECOND, Micros, show_id
-from fleetwarden.domain.images import abbreviated, same_tag
+from fleetwarden.domain.images import abbreviated, same_tag, with_image_id
 from fleetwarden.domain.incidents import remedies
 from fleetwarden.domain.incidents.model import Fault, IncidentKind, NextStep, Remedy
 from fleetwarden.domain.incidents.wording import action_phrase
@@ -501,19 +501,15 @@ def _title(
         )
     elif release is not None:
         state = (
-            f"{abbreviated(release.revision.version)} {_ending(release)}"
-            if release.revision.version
-            else "has a failed release"
+            f"{abbreviated(release.name)} {_ending(release)}" if release.revision.version else "has a failed release"
         )
     elif watched is not None:
         state = f"{watched} is failing" if watched else "has a failing release"
     elif restored:
-        state = f"{abbreviated(fault.failed_version or 'had a release that')} {_ending(situation.release)}"
+        state = f"{_failed_name(fault, situation)} {_ending(situation.release)}"
         state += _aftermath(situation)
     elif fault.failed_version is not None:
-        state = (
-            f"{abbreviated(fault.failed_version or 'had a release that')} failed, and its earlier revision fails too"
-        )
+        state = f"{_failed_name(fault, situation)} failed, and its earlier revision fails too"
         state += " on data that its job may have changed" * _is_on_migrated_data(situation)
     elif fault.escalation == REPEATED_FAILURE or (fault.escalation and fault.relapsed):
         state = (is_healthy(observed) and _failing_change(fault, situation, observed)) or "keeps failing"
@@ -524,6 +520,12 @@ def _title(
     else:
         state = "is degraded" if observed.ready else "is down"
     return f"{fault.service} {state}, {fault.ready} of {fault.total} ready"
+
+
+def _failed_name(fault: Fault, situation: Situation) -> str:
+    release = situation.release
+    name = release.name if release and release.revision.version == fault.failed_version else fault.failed_version
+    return abbreviated(name or "had a release that")
 
 
 def _ending(release: Release | None) -> str:
@@ -585,7 +587,7 @@ def _plan(fault: Fault, situation: Situation, observed: ObservedService, release
     """The fields that say what blocks the repair, what the plane is doing, and what a person can do."""
     name, block, running = situation.service.name, _block(situation), situation.running
     failed = failed_replicas(observed)
-    current = observed.version if release is None else release.revision.version
+    current = observed.version if release is None else release.name
     steps: list[NextStep] = [remedies.approve(each, current) for each in _approvals(situation)[:1]]
     progress, blocked_by = "", "" if block is None else _obstacle(block)
     if running is not None:
@@ -788,7 +790,10 @@ def _runs(observed: ObservedService) -> bool:
 def _title_after_release(fault: Fault, situation: Situation, observed: ObservedService, release: Release | None) -> str:
     """Name the failed version and the running one."""
     running = [observed.version] if observed.version else versions.running(observed)
-    other, *more = [each for each in running if each != fault.failed_version] or [""]
+    name = _failed_name(fault, situation)
+    if running == [fault.failed_version] and name != abbreviated(running[0]):
+        running = sorted({with_image_id(each.version, each.definition) for each in observed.instances})
+    other, *more = [each for each in running if abbreviated(each) != name] or [""]
     if release is not None and release.runs:
         runs = "is kept" if release.phase is Phase.KEPT else "is left running"
     elif more:
@@ -799,7 +804,7 @@ def _title_after_release(fault: Fault, situation: Situation, observed: ObservedS
         runs = f"{other or _EARLIER} runs on the data that its job has left"
     else:
         runs = f"{other or _EARLIER} runs again"
-    failed = f"{fault.service} {fault.failed_version or 'had a release that'} {_ending(release)}"
+    failed = f"{fault.service} {name} {_ending(release)}"
     return abbreviated(f"{failed} and {runs}, {fault.ready} of {fault.total} ready")
 
 

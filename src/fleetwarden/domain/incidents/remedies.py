@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from fleetwarden.domain.actions import ActionApproval, Kind
 from fleetwarden.domain.blocks import Block, Cause
-from fleetwarden.domain.images import abbreviated
+from fleetwarden.domain.images import abbreviated, with_image_id
 from fleetwarden.domain.incidents.model import NextStep, Remedy
 from fleetwarden.domain.incidents.wording import action_phrase
 
@@ -78,9 +78,10 @@ def for_block(block: Block, replica: str) -> NextStep:
 
 
 def approve(approval: ActionApproval, current: str) -> NextStep:
-    """`current` is the version that runs, which a rollback keeps if only its image or configuration changed."""
+    """`current` is the version that runs, which a rollback keeps if only its configuration changed."""
     request, params = approval.request, approval.request.params
-    if request.kind == Kind.ROLLBACK and params.get("version") == current:
+    target = with_image_id(str(params.get("version", "")), str(params.get("definition", "")))
+    if request.kind == Kind.ROLLBACK and current in (target, params.get("version")):
         params = {"version": _PREVIOUS}
     return NextStep(
         action=Remedy.APPROVE,
@@ -97,7 +98,7 @@ def approve_all(count: int) -> NextStep:
 
 
 def roll_back(service: str, version: str, current: str = "") -> NextStep:
-    version = _PREVIOUS if version and version == current else version
+    version = _PREVIOUS if version and current in (version, version.partition("@")[0]) else version
     command = f"fleetwarden rollback {service} --reason …"
     return NextStep(
         action=Remedy.ROLL_BACK,

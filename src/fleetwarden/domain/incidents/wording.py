@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.identifiers import JsonValue
-from fleetwarden.domain.images import abbreviated
+from fleetwarden.domain.images import abbreviated, with_image_id
 from fleetwarden.domain.incidents.model import Incident
 from fleetwarden.domain.sentences import listed
 
@@ -17,7 +17,8 @@ def action_phrase(kind: str, params: Mapping[str, JsonValue]) -> str:
     """`rollback to 1.1`, `restart of replica 0`."""
     version, replicas, replica = params.get("version"), params.get("replicas"), params.get("replica")
     if kind == Kind.ROLLBACK:
-        return f"rollback to {abbreviated(str(version))}" if version else "rollback"
+        exact = with_image_id(str(version), str(params.get("definition", "")))
+        return f"rollback to {abbreviated(exact)}" if version else "rollback"
     if kind == Kind.DEPLOY and version:
         return f"deploy of {abbreviated(str(version))}"
     if kind == Kind.SCALE:

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind
+from fleetwarden.domain.images import with_image_id
 
 __all__ = ["approval_request", "headline", "noun"]
 
@@ -30,7 +31,8 @@ def headline(request: ActionRequest) -> str:
     if kind == Kind.SCALE and "replicas" in params:
         return f"{text} to {params['replicas']}"
     if kind in (Kind.DEPLOY, Kind.ROLLBACK) and params.get("version"):
-        text = f"{text} {'of' if kind == Kind.DEPLOY else 'to'} {params['version']}"
+        version = with_image_id(str(params["version"]), str(params.get("definition", "")))
+        text = f"{text} {'of' if kind == Kind.DEPLOY else 'to'} {version}"
         names = [each["name"] for each in request.application["members"]] if request.application else []
         return f"{text} with {', '.join(names[1:])}" if kind == Kind.DEPLOY and names[:1] == [request.target] else text
     if kind == Kind.RESTART and params.get("replica") is not None:

@@ -6,9 +6,10 @@ Records keep whole image references. A name replaces one only where a text is sh
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
 
-from fleetwarden.domain.images import Reference, abbreviated, digest_in, image_in, parse_reference
+from fleetwarden.domain.images import Reference, abbreviated, digest_in, image_in, parse_reference, with_image_id
 from fleetwarden.domain.rollouts.releases import History, Origin
 
 __all__ = ["Names", "is_image", "named", "names_among", "names_of", "short", "version_named", "with_running"]
@@ -34,6 +35,7 @@ def names_of(history: History, labels: Mapping[str, str], requested: Collection[
     versions = dict.fromkeys([*(each.revision.version for each in reversed(history.releases)), *labels, *requested])
     references = {each: found for each in versions if is_image(each) and (found := parse_reference(each))}
     proven = {references[each.version].repository for each in history.ready if each.version in references}
+    labels = {**{each.revision.version: each.label for each in history.releases if each.label}, **labels}
     names: dict[str, str] = {}
     owners: dict[str, set[str]] = {}  # by name: the digest and id of its image
     for version, reference in references.items():
@@ -46,13 +48,36 @@ def names_of(history: History, labels: Mapping[str, str], requested: Collection[
         if owners.setdefault(name, image).isdisjoint(image):
             name = abbreviated(f"{name}@{digest}") if digest else version
         names[version] = names[abbreviated(version)] = name
-    return names
+    return _names_by_image(history, names) | names
 
 
-def with_running(names: Names, history: History, tag: str, label: str) -> Names:
+def _names_by_image(history: History, names: Names) -> dict[str, str]:
+    """For each `with_image_id`. A tag that has had only one image keeps its own name."""
+    found: dict[str, str] = {}
+    owners: dict[str, str] = {}  # by name: the id of its image
+    images = {(each.revision.version, image_in(each.revision.definition)) for each in history.releases}
+    counts = Counter(version for version, image in images if image)
+    for release in reversed(history.releases):
+        version, definition = release.revision.version, release.revision.definition
+        exact, image, reference = with_image_id(version, definition), image_in(definition), parse_reference(version)
+        name, short_id = names.get(version, version), exact.rpartition("@")[2]
+        if exact == version or reference is None:
+            owners.setdefault(name, image)
+        elif exact not in found:
+            if counts[version] > 1:
+                name = _name(reference, release.label, "")
+                unique = name != _name(reference, "", "") and owners.setdefault(name, image) == image
+                name = name if unique else f"{name}@{short_id}"
+            found[exact] = name
+    return found
+
+
+def with_running(names: Names, history: History, requested: Collection[str], label: str) -> Names:
     """For a view of the present: name a tag that another tool has moved after the image that it runs now."""
-    current, reference = history.current, parse_reference(tag)
-    if not (current and reference and label and tag in names) or reference.digest or current.revision.version != tag:
+    if (current := history.current) is None or (tag := current.revision.version) in requested or tag not in names:
+        return names
+    reference, label = parse_reference(tag), label or current.label
+    if reference is None or reference.digest or not label:
         return names
     others = (each for each in history.releases if each.revision.version == tag and each is not current)
     ambiguous = current.failure is not None or any(each.runs or each.action_seq for each in others)
@@ -115,4 +140,5 @@ def version_named(name: str, names: Names, restorable: Collection[str] = ()) -> 
     """The version with this name, or else the name. A tag that may have moved counts only if it is `restorable`."""
     own = [version for version, short_name in names.items() if short_name == name]
     fixed = (each for each in own if abbreviated(each) != each or each.endswith(f":{name}"))
-    return next((each for each in own if each in restorable), None) or next(fixed, name)
+    by_image = (each for each in own if each.partition("@")[0] in restorable)
+    return next((each for each in own if each in restorable), None) or next(fixed, None) or next(by_image, name)

@@ -60,6 +60,7 @@ class Running(Record):
     healthy: bool = False
     reverted: bool = False  # by its platform
     snapshots: tuple[str, ...] | None = None  # see `ObservedService`
+    labels: Mapping[str, str] = {}  # of their images, by definition
 
     @property
     def complete(self) -> bool:
@@ -71,7 +72,14 @@ class Running(Record):
         known = seen.presence is Presence.STARTED and seen.status is not ServiceStatus.UNKNOWN and seen.total
         running = running_revisions(seen) if known and not (versions.unclear(seen) or seen.rollout_paused) else ()
         healthy = seen.status is ServiceStatus.UP and not seen.rolling_out
-        return cls(revisions=tuple(running), healthy=healthy, reverted=bool(seen.reverted), snapshots=seen.snapshots)
+        labels = {each.definition: each.version_label for each in seen.instances if each.version_label}
+        return cls(
+            revisions=tuple(running),
+            healthy=healthy,
+            reverted=bool(seen.reverted),
+            snapshots=seen.snapshots,
+            labels=labels,
+        )
 
     @classmethod
     def in_evidence(cls, facts: Mapping[str, JsonValue]) -> Running:
@@ -207,7 +215,8 @@ def observed(history: History, running: Running, at: Micros, *, external: bool) 
         ready = running.healthy if owner.origin is Origin.ROLLBACK else running.complete  # that one has proved itself
         ready_at = at if ready and (owner.ready_at or 0) <= since else owner.ready_at
         completed = revision if revision.definition else owner.revision
-        after = _with(after, replace(owner, revision=completed, runs=True, ready_at=ready_at))
+        label = "" if owner.action_seq else running.labels.get(revision.definition, owner.label)
+        after = _with(after, replace(owner, revision=completed, runs=True, ready_at=ready_at, label=label))
         owners.add(owner.number)
     after = _closed(_each(after, lambda each: each if each.number in owners else replace(each, runs=False)))
     if (stored := running.snapshots) is not None:

@@ -13,7 +13,7 @@ from itertools import takewhile
 from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.fleet import ObservedService
 from fleetwarden.domain.identifiers import Micros
-from fleetwarden.domain.images import digest_in
+from fleetwarden.domain.images import digest_in, with_image_id
 from fleetwarden.domain.lifecycles import Phase
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts import versions
@@ -90,6 +90,7 @@ class Release(Record, omit_defaults=True):
     phase: Phase
     at: Micros  # when its action ended, or else when it began or was found
     pinned: str = ""  # its tag with the digest that ran, where the tag has moved since
+    label: str = ""  # the version label of its image, if the plane has not deployed that
     action_seq: int | None = None
     undoes: int | None = None  # the number of the release that it rolls back automatically
     unrestored: str = ""  # what this rollback, or the revert of this deploy, has left to a person
@@ -122,6 +123,11 @@ class Release(Record, omit_defaults=True):
     verified: bool = False  # it has passed a whole watch with its checks
     left_alone: bool = False  # it had failed by itself when another member of its application went back
     split_accepted: bool = False  # by a person: that it and another member have gone back to different releases
+
+    @property
+    def name(self) -> str:
+        """Its version, for a text."""
+        return with_image_id(self.revision.version, self.revision.definition * (self.origin is Origin.EXTERNAL))
 
     @property
     def cause(self) -> FailureCause | None:
@@ -253,6 +259,13 @@ class History(Record, omit_defaults=True):
     def of_revision(self, revision: Revision) -> Release | None:
         matching = (each for each in self.effective if each.revision.matches(revision))
         return next((each for each in matching if each.phase is not Phase.ROLLING), None)
+
+    def of_image(self, name: str) -> Revision | None:
+        """The revision that a `with_image_id` names, a good one if there is any."""
+        known = (each.revision for each in sorted(self.candidates(), key=lambda each: each.has_failed))
+        return next(
+            (each for each in known if each.version != name == with_image_id(each.version, each.definition)), None
+        )
 
     def before(self, release: Release) -> list[Release]:
         return [each for each in self.effective if each.number < release.number]

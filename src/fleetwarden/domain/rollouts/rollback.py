@@ -12,6 +12,7 @@ from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.availability.judgement import is_healthy
 from fleetwarden.domain.fleet import ObservedService, Presence, Service
 from fleetwarden.domain.identifiers import JsonValue, show_id
+from fleetwarden.domain.images import with_image_id
 from fleetwarden.domain.lifecycles import Phase
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts import progression, revisions, versions
@@ -43,7 +44,8 @@ class Target(Record):
 
     @property
     def name(self) -> str:
-        return self.release.revision.version or "its last definition"
+        definition = str(self.params.get(revisions.DEFINITION, ""))
+        return with_image_id(self.release.revision.version, definition) or "its last definition"
 
 
 class Outlook(Enum):

@@ -10,6 +10,7 @@ from typing import Any
 from markupsafe import Markup
 
 from fleetwarden.app.responses import core
+from fleetwarden.domain.images import with_image_id
 from fleetwarden.domain.rollouts.names import Names, short
 from fleetwarden.presentation import times
 from fleetwarden.presentation.labels import (
@@ -50,6 +51,7 @@ __all__ = [
     "short",
     "state_label",
     "status_facts",
+    "target_version",
     "tone",
     "versions",
 ]
@@ -147,12 +149,18 @@ def load_in_words(signal: Item) -> str:
     return f"{signal['signal']} {number(signal['value'])}{unit and ' '}{unit}{suffix}, {target}"
 
 
+def target_version(params: Mapping[str, object]) -> str:
+    return with_image_id(str(params["version"]), str(params.get("definition", "")))
+
+
 def service_state(service: core.Service) -> str:
     """Format the observed status, adding the desired state if that is not running."""
     wanted = service["desired"]["state"]
     held = any((each["field"], each["state"]) == ("state", "held") for each in service.get("foreign", ()))
     if wanted == "stopped" and not held:
         return STOPPED if state_of(service) == "stopped" else f"{service['status']}, declared stopped"
+    if state_of(service) == "degraded" and not service["ready"]:
+        return "not ready"
     return STOPPED_OUTSIDE if state_of(service) == "stopped" else str(service["status"])
 
 

@@ -99,7 +99,8 @@ def history(entries: Sequence[Entry], actions: Sequence[Item], incidents: Sequen
     for entry in entries:
         record = entry["record"]
         if entry["id"].startswith("N-"):  # its `what` is a journal topic, which may be "approval"
-            if entry["what"] == "approval" or _repeats(record["detail"]):
+            housekeeping = entry["what"] == "image" and record["severity"] == "info"
+            if entry["what"] == "approval" or housekeeping or _repeats(record["detail"]):
                 continue
             row = Summary(record["summary"], "", "")
         elif entry["what"] == "approval":

@@ -20,6 +20,7 @@ from fleetwarden.domain.fleet import (
     ServiceStatus,
 )
 from fleetwarden.domain.identifiers import Micros
+from fleetwarden.domain.images import version_label
 from fleetwarden.domain.records import Record
 
 __all__ = ["Replica", "observe_containers", "observe_vanished", "record_stable"]
@@ -133,6 +134,7 @@ def _instance(replica: Replica) -> ObservedInstance:
         incurable=replica.status is InstanceStatus.DOWN and replica.incurable,
         disconnected=replica.status is InstanceStatus.DOWN and replica.cut_off,
         lacks_data=replica.lacks_data,
+        version_label=version_label(replica.container.labels),
         inactive=replica.inactive,
         stopping=replica.container.state == "running" and replica.cause is ExitCause.STOPPED,
         interrupted=replica.interrupted,
