@@ -559,11 +559,16 @@ class Oracle:
         """Only the engine starts it without its data, unless its folder may just as well be an emptied spool."""
         name, kinds = shape.name, self._kinds(shape.name, 0)
         own = [each for each in actions if each["target"] == name]
-        held = "drain" in kinds and not (
-            self._is_as_declared(shape) and len(self.world.runs(name)) >= self._needed(shape)
+        lost = "stray_data" in self._kinds(name)
+        held = (
+            not lost
+            and kinds & {"drain", "replace_folder", "stray_data"}
+            and not (self._is_as_declared(shape) and len(self.world.runs(name)) >= self._needed(shape))
         )
-        self._require(not held, "slow_recovery", name, "is not served for its empty spool")
-        if "stray_data" not in kinds:
+        self._require(not held, "slow_recovery", name, "is not served although its data is in place")
+        waits = any(each["state"] == "running" for each in own) and not (shape.distroless or "stray_data" in kinds)
+        self._require(not (waits and kinds & {"drain", "replace_folder"}), "unsettled", name, "is not updated")
+        if not lost:
             return
         since = min(first for each, (first, _) in self._periods.items() if each.kind == "stray_data")
         starts = {run.started_at for each in self._runs_between(name, since) for run in each}
@@ -573,7 +578,12 @@ class Oracle:
         deploys = {each["state"] for each in own if each["kind"] == "deploy_service" and _time(each["at"]) > since}
         if not (blind and "refill" in kinds):
             self._require(len(starts) <= 1 + by_engine or blind, "damaged_data", name, "was started without its data")
-            self._require(deploys <= {"running"}, "damaged_data", name, "has an update that did not wait for its data")
+            self._require(
+                "succeeded" not in deploys and deploys != {"failed"},
+                "damaged_data",
+                name,
+                "has an update that did not wait for its data",
+            )
             moved = any(each.value == "moved" for each in self.story.events)
             self._require(told or not moved, "damaged_data", name, "has lost its folder, and no message names that")
         for _, page in self._pages():

@@ -58,7 +58,7 @@ class Shape:
     auto_remove: bool = False  # the engine removes it when it ends
     selected: bool = False  # a plain container that a selector finds; it has no entry in fleet.yml
     reached_by: str = ""  # with a second network, what only its first has: its "port" or its "alias"
-    bind: bool | str = False  # its volume is a folder of the host; with "mount", the engine does not create that
+    bind: bool | str = False  # its volume is a folder of the host; "ro", or a "mount" that the engine does not create
     distroless: bool = False  # its image has no tools
     saves_s: int = 0  # it needs so long to save its data when it is stopped, and declares no stop timeout
     sidecar: bool = False  # it shares the network namespace of the service that it needs
@@ -210,6 +210,7 @@ OF_HOSTS = {
     ),
     "copy_out": _compose("a person copies a file out of it, for which the engine creates a missing folder", 0),
     "refill": _compose("a one-off container creates its missing folder, and files of the same names in it", 0),
+    "replace_folder": _compose("a person puts a folder in its place", 0, values=("published", "seeded", "copied")),
     "drain": _compose("it deletes the last file in its folder, as in a spool", 0),
     "namesake": _compose("a person runs another container under its name, without its label", 0, like="remove"),
 }
@@ -425,6 +426,7 @@ def generate_relapses(seed):
     web = Shape("web", released_by="hand", restart_policy=random.random() < 0.5)
     if seed % 6 == 5:  # the registry goes on offering what a person has pulled and rolled back
         events = (20, "outside_release", 0, random.choice(("crash", "late"))), (200, "vote", 0, "grant")
+        events = (events[0], (25, "rollback")) if seed > 24 else events  # before its verdict
         return single(COMPOSE, replace(web, released_by="follow"), *events, needs_approval=("rollback",))
     outages = ((300, "failing_starts", 90), (random.choice((620, 660)), "failing_starts", 300))
     earlier = ((3, "release", 0, "good"), (40, "rollout", 0, "abort")) if seed % 2 else ((3, "failing_starts", 90),)
@@ -498,6 +500,8 @@ def generate_folders(seed):
     sequels = [release], [(90, "hang")], [(90, "crash", 0, 1)], [(90, "load", 0, 40)]
     sequels += [release, (300, "crash", 0, 1)], [release, (300, "hang")]
     changes = [moved], [moved, (60, "copy_out")], [moved, (60, "refill")], [(50, "drain")], [moved]
+    if seed >= 60:
+        return _with_other_folder(seed - 60, moved, sequels[seed % 2])
     variant, change, sequel = seed // 30, seed // 6 % 5, seed % 6
     shape = Shape(
         "web",
@@ -509,6 +513,19 @@ def generate_folders(seed):
         autoscaled=sequel == 3,
     )
     return single(COMPOSE, shape, *changes[change], *sequels[sequel])
+
+
+def _with_other_folder(seed, moved, sequel):
+    """A new build of a site, an old file without the data, a move to another disk, a return, or a read-only mount."""
+    web, release = Shape("web", volume=True, bind=True, released_by="follow"), (90, "release", 0, "good")
+    events = (
+        [(50, "replace_folder", 0, "published"), *sequel],
+        [moved, (60, "replace_folder", 0, "seeded"), *sequel],
+        [moved, (60, "replace_folder", 0, "copied"), *sequel],
+        [(50, "stray_data", 200, "moved"), release, (300, "hang")],
+        [moved, release, *[(300, "crash", 0, 1), (400, "release", 0, "good")] * (seed % 2)],
+    )[seed // 2 % 5]
+    return single(COMPOSE, replace(web, bind="ro") if seed % 10 == 8 else web, *events)
 
 
 def generate_failed_returns(seed):

@@ -210,8 +210,8 @@ def a_restart_ends_the_wait_for_a_folder(patch):
 
 
 def a_missing_mount_source_fails_its_update(patch):
-    mounts = bind_sources._data_mounts
-    patch(bind_sources, "_data_mounts", lambda container, strict: [] if strict else mounts(container, strict=False))
+    mounts = bind_sources._binds
+    patch(bind_sources, "_binds", lambda container, strict: [] if strict else mounts(container, strict=False))
 
 
 def a_scale_up_needs_no_folder(patch):

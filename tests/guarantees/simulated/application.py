@@ -141,7 +141,7 @@ class Application:
                 process.exit(137)
         if event.kind == "failing_starts":
             self.failure = event.value or "crash"
-        if event.kind == "stray_data":
+        if event.kind in ("stray_data", "replace_folder"):
             self.stray_data = event.value
         if event.kind == "recovery":
             self.processes, self.work_s = [], event.value

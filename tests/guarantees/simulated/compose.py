@@ -185,6 +185,7 @@ class Container:
                 {"Start": timestamp(at), "ExitCode": int(not passed), "Output": ""} for at, passed in self.health.log
             ]
             state["Health"] = {"Status": self.health.status, "FailingStreak": self.health.streak, "Log": log}
+        writable = self.engine.applications[self.service].shape.bind != "ro"
         binds = [bind.split(":") for bind in self.host["Binds"]]
         binds += [(each["Source"], each["Target"]) for each in self.host.get("Mounts") or ()]
         return {
@@ -197,7 +198,7 @@ class Container:
             "Config": self.config,
             "HostConfig": self.host,
             "Mounts": [
-                {"Type": "volume", "Name": name, "Source": f"/volumes/{name}", "Destination": path, "RW": True}
+                {"Type": "volume", "Name": name, "Source": f"/volumes/{name}", "Destination": path, "RW": writable}
                 | ({"Type": "bind", "Source": name} if "/" in name else {})
                 for name, path in binds
             ],
@@ -403,6 +404,12 @@ class Compose(Engine):
     def begin_refill(self, shape):
         self.begin_copy_out(shape, "refilled")
 
+    def begin_replace_folder(self, shape):
+        self.begin_copy_out(shape, self.applications[shape.name].stray_data)
+
+    def end_stray_data(self, shape):
+        self.applications[shape.name].stray_data = ""
+
     def begin_drain(self, shape):
         self.begin_copy_out(shape, "drained")
 
@@ -459,10 +466,15 @@ class Compose(Engine):
         folder, inner, file = map(tarfile.TarInfo, ("data", "data/db", "data/db/rows"))
         folder.type = inner.type = tarfile.DIRTYPE  # another mount may create the inner one too
         folder.mtime = inner.mtime = file.mtime = application.folder_changed_at
-        folder.mode, is_empty = 0o755, application.stray_data in ("recreated", "drained")
+        file.name += ".db" * (application.stray_data != "published")
+        if application.stray_data == "seeded":
+            return Raw(folder.tobuf() + tarfile.TarInfo("data/app.ini").tobuf() + bytes(1024))
+        is_empty = application.stray_data in ("recreated", "drained", "copied")
         return Raw(folder.tobuf() + inner.tobuf() + file.tobuf() * (not is_empty) + bytes(1024))
 
-    def head_containers_archive(self, name, *_):
+    def head_containers_archive(self, name, _body, query):
+        if (self.applications[self._named(name).service].stray_data, query["path"]) == ("seeded", "/data/db"):
+            raise refusal(404, "Could not find the file")
         return timestamp(self.applications[self._named(name).service].folder_changed_at)
 
     def post_containers_exec(self, name, body, _query):
@@ -476,7 +488,7 @@ class Compose(Engine):
             return b"OCI runtime exec failed: executable file not found in $PATH"
         same = application.stray_data == "drained" or application.folder_changed_at <= process.started_at
         return (
-            b"db\n"
+            b"db\n" * (application.stray_data != "copied")
             if program == "ls"
             else b"%d 2026-01-01 00:00:00.000000000 +0000\n" % (application.folder_changed_at * same)
         )

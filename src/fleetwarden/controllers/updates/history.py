@@ -22,7 +22,6 @@ from fleetwarden.domain.rollouts.versions import (
     SNAPSHOT_FAILED,
 )
 from fleetwarden.domain.updates.candidates import Follower
-from fleetwarden.domain.updates.model import Update
 from fleetwarden.ports.stores import Tx
 
 __all__ = ["Attempt", "Stage", "attempt_of", "change_in_progress", "release_of_tag"]
@@ -75,9 +74,7 @@ def change_in_progress(tx: Tx, name: str) -> tuple[str, str]:
     return ("", "") if release is None else (release.revision.version, "it is being watched")
 
 
-def attempt_of(
-    tx: Tx, follower: Follower, digests: Collection[str], requested_at: Micros, known: Update | None = None
-) -> Attempt:
+def attempt_of(tx: Tx, follower: Follower, digests: Collection[str], requested_at: Micros) -> Attempt:
     """`digests` name the image. An approval that expired before `requested_at` may be requested again."""
     name = follower.service.name
     version, reason = change_in_progress(tx, name)
@@ -94,7 +91,7 @@ def attempt_of(
     history = tx.releases.of(name)
     if any(each in digests for each in follower.image.digests):
         return _with_others(tx, history) or _present(history, follower, digests)
-    absent = _absent(history, follower, digests, requested_at) or _failed_outside(history, digests, known)
+    absent = _absent(history, follower, digests, requested_at) or _failed_outside(history, digests)
     return absent or _answered(tx, history, digests, requested_at) or Attempt()
 
 
@@ -175,13 +172,16 @@ def _absent(history: History, follower: Follower, digests: Collection[str], requ
     return Attempt(stage=Stage.UNDONE, reason=reason)
 
 
-def _failed_outside(history: History, digests: Collection[str], known: Update | None) -> Attempt | None:
+def _failed_outside(history: History, digests: Collection[str]) -> Attempt | None:
     """Another tool's release has no quarantine, so this keeps its image from returning as an update."""
-    number, brought = known.external if known and known.external else (None, ())
-    release = history.numbered(number)
-    if release is None or not release.has_failed or set(brought).isdisjoint(digests):
+    own = (each for each in history.releases if not digest_in(each.revision.version))
+    if (release := next((each for each in own if not set(each.digests).isdisjoint(digests)), None)) is None:
         return None
-    return Attempt(stage=Stage.DECLINED, reason=f"it failed on {history.service}, where it was released by its tag")
+    successor = next((each for each in reversed(history.effective) if each.number > release.number), None)
+    taken_back = successor is not None and (successor.is_rollback or not release.ready_at)
+    ending = "failed" if release.has_failed else "was taken back"
+    reason = f"it {ending} on {history.service}, where it was released by its tag"
+    return Attempt(stage=Stage.DECLINED, reason=reason) if release.has_failed or taken_back else None
 
 
 def _cause(outcome: Outcome) -> str:

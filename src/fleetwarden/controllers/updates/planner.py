@@ -118,17 +118,15 @@ class UpdatePlanner:
             for digest in follower.image.digests:
                 self._running[digest].append(member)
             known = before.get(member.name)
-            same = known is not None and replace(known, verified=(), announced="", labels={}, external=None) == update
+            same = known is not None and replace(known, verified=(), announced="", labels={}) == update
             settled = same and not self._quarantined(follower)
             if known is not None and settled and known.verified == follower.image.digests:
                 member.update = known
             elif not (settled and follower.reference.digest):
                 self._after_update(member)
-            self._note_external(member)
         for digest, cohort in self._by_digest.items():
             for member in (*cohort, *self._running.get(digest, ())):
-                known = before.get(member.name)
-                member.attempt = attempt_of(self._tx, member.follower, {digest}, self._checked_for(member), known)
+                member.attempt = attempt_of(self._tx, member.follower, {digest}, self._checked_for(member))
         joining = self._join_running_releases()
         ready = [
             each
@@ -170,13 +168,6 @@ class UpdatePlanner:
             version, reason = change_in_progress(self._tx, member.name)
             if digest_in(version) == follower.reference.digest:
                 member.set(UpdateState.UPDATING, reason)
-
-    def _note_external(self, member: Candidate) -> None:
-        """After a rollback, nothing else shows which image the tag had named."""
-        history = self._open.get(member.name)
-        release = None if history is None else release_of_tag(history, member.follower)
-        if release is not None and release.origin is Origin.EXTERNAL:
-            member.update = replace(member.update, external=(release.number, member.follower.image.digests))
 
     def _quarantined(self, follower: Follower) -> Quarantine | None:
         return next(filter(None, map(self._quarantines.get, follower.image.digests)), None)

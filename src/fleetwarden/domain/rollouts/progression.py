@@ -61,6 +61,7 @@ class Running(Record):
     reverted: bool = False  # by its platform
     snapshots: tuple[str, ...] | None = None  # see `ObservedService`
     labels: Mapping[str, str] = {}  # of their images, by definition
+    digests: tuple[str, ...] = ()  # of a followed image, if all replicas run it
 
     @property
     def complete(self) -> bool:
@@ -79,6 +80,7 @@ class Running(Record):
             reverted=bool(seen.reverted),
             snapshots=seen.snapshots,
             labels=labels,
+            digests=seen.image.digests if seen.image and len(running) == 1 else (),
         )
 
     @classmethod
@@ -215,6 +217,8 @@ def observed(history: History, running: Running, at: Micros, *, external: bool) 
         ready = running.healthy if owner.origin is Origin.ROLLBACK else running.complete  # that one has proved itself
         ready_at = at if ready and (owner.ready_at or 0) <= since else owner.ready_at
         completed = revision if revision.definition else owner.revision
+        if owner.origin is Origin.EXTERNAL and not owner.action_seq:
+            owner = replace(owner, digests=running.digests or owner.digests)
         label = "" if owner.action_seq else running.labels.get(revision.definition, owner.label)
         after = _with(after, replace(owner, revision=completed, runs=True, ready_at=ready_at, label=label))
         owners.add(owner.number)

@@ -105,7 +105,6 @@ class Update(Record):
     `until` is when a wait ends, `approval` the one that it waits for, and `command` what a person can do.
     `verified` are the digests of the running image if that has passed the watch of a release that named only its tag.
     `announced` is the last image of which people were notified. `labels` has the version label of each recent image.
-    `external` is the number of the last release by another tool that named only a tag, with the digests of its image.
     """
 
     service: str
@@ -125,14 +124,13 @@ class Update(Record):
     approval: str = ""
     command: str = ""
     verified: tuple[str, ...] = ()
-    external: tuple[int, tuple[str, ...]] | None = None
     announced: str = ""
     urgency: str = ""  # why it should not wait, if policy has delayed it
     mislabelled: bool = False  # an invalid label keeps it from following
 
 
 def with_known_images(update: Update, before: Update | None) -> Update:
-    """Keep `external`, and add the labels of its running and its new image. A tag that has had two keeps neither.
+    """Add the labels of its running and its new image. A tag that has had two keeps neither.
 
     The label of a known image does not count: during a rollback, the tag is observed with the image that it replaces.
     """
@@ -141,5 +139,4 @@ def with_known_images(update: Update, before: Update | None) -> Update:
         if version and label and labels.setdefault(version, label) != label and label not in labels.values():
             labels[version] = ""
     recent = {*list(labels)[-LABELS_MAX:], update.running}
-    update = replace(update, external=update.external or (before.external if before else None))
     return replace(update, labels={version: label for version, label in labels.items() if version in recent})

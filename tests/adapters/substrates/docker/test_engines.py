@@ -319,7 +319,7 @@ def test_a_crash_is_left_to_a_person_once_its_data_folder_was_missing(bench, rig
         "moved file with a new folder",
         "moved file with a new file",
         "restored copy",
-        "deleted file",
+        "deleted data",
     ],
 )
 def test_a_hang_is_left_to_a_person_only_if_a_new_folder_has_replaced_its_data(bench, rig, tmp_path, content):
@@ -342,13 +342,13 @@ def test_a_hang_is_left_to_a_person_only_if_a_new_folder_has_replaced_its_data(b
         (folder / "rows").write_bytes(bytes(100_000))
     elif content == "restored copy":
         shutil.copytree(folder.rename(tmp_path / "moved"), folder).touch()
-    elif content == "deleted file":
+    elif content == "deleted data":
         shutil.rmtree(folder)
         folder.mkdir()
     rig.make_unhealthy("app")
     eventually(lambda: bench.see(service).status == "down")
     outcome = repair(bench, service, replica="app")
-    assert outcome.code == "data_missing" if "moved" in content else outcome.ok, outcome
+    assert outcome.code == "data_missing" if content.startswith(("moved", "deleted")) else outcome.ok, outcome
 
 
 @pytest.mark.deep
@@ -361,7 +361,7 @@ def test_the_repair_of_a_crash_names_a_folder_that_has_become_empty(bench, rig, 
     rig.crash("app")
     eventually(lambda: bench.see(service).status == "down")
     outcome = repair(bench, service, replica="app")
-    assert (outcome.ok, f"{folder} was emptied" in outcome.detail) == (True, True), outcome
+    assert (outcome.ok, f"{folder} was emptied" in str(outcome.evidence)) == (True, True), outcome
 
 
 @pytest.mark.deep

@@ -34,7 +34,7 @@ class Process:
 
 
 class Application:
-    faults, shape = frozenset(), SHAPE
+    faults, shape, stray_data = frozenset(), SHAPE, ""
 
     def note_start(self, _process):
         """It has no data to damage."""

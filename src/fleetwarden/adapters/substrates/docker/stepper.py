@@ -453,6 +453,8 @@ class _Steps:
             self.operation, old, version, image_id, hold_aliases=hold, had=had
         )
         self.operation.evidence[DEFINITION] = created.revision.definition
+        if self._kind == Kind.ROLLBACK:
+            self._endpoint.state.update(created.id, replaced_image=old.image_id)
         if self._must_run_alone(old):  # its start unlocks it
             self.operation.lock(created)
         if changed and self.operation.served is None:

@@ -18,6 +18,7 @@ from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.fleet import InstanceStatus
+from fleetwarden.domain.rollouts.versions import SIDE_EFFECT
 
 __all__ = ["ContainerActions"]
 
@@ -33,7 +34,8 @@ class ContainerActions:
         for replica in self._replicas[:1]:
             warning = check_sources(operation.call.request, operation.call.service, self._endpoint, replica.container)
         self._change()
-        operation.note(warning)
+        if warning:
+            operation.evidence[SIDE_EFFECT] = warning
 
     def _change(self) -> None:
         operation, kind = self._operation, self._operation.call.request.kind

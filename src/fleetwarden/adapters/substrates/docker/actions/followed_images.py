@@ -90,6 +90,7 @@ def tag_move(endpoint: Endpoint, selector: str) -> Iterator[ImageChange]:
         return
     named = local_id(endpoint.engine, unpinned(containers[0].version))
     earlier = {image_in(revision.definition) for revision in endpoint.state.revisions(selector)}
+    left = {endpoint.state.history(each.id).replaced_image for each in containers}  # which may never have served
     query = {"repo": reference.name, "tag": reference.tag}
 
     def move() -> None:
@@ -97,7 +98,7 @@ def tag_move(endpoint: Endpoint, selector: str) -> Iterator[ImageChange]:
         endpoint.state.record_tagged(selector, image_id)
         endpoint.state.save()
 
-    if named != image_id and (not named or definition(named) in earlier):
+    if named != image_id and (not named or named in left or definition(named) in earlier):
         yield ImageChange(
             f"move the tag {reference.name}:{reference.tag} from {named[:19] or 'no image'} to {image_id[:19]}", move
         )

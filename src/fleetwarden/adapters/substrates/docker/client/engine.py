@@ -135,12 +135,12 @@ class Engine:
             return reply if isinstance(reply, dict) else {}  # the removal of an image returns a list
 
     def missing_source(self, mounts: Iterable[Json]) -> str:
-        """The first source of a writable bind mount that the host lacks, or "".
+        """The first source of a bind mount that the host lacks, or "".
 
         An engine validates a new container's mounts before it looks for the image, so this request creates nothing.
         """
-        writable = (each for each in mounts if each["Type"] == "bind" and each["RW"])
-        binds = [{"Type": "bind", "Source": each["Source"], "Target": each["Destination"]} for each in writable]
+        bound = (each for each in mounts if each["Type"] == "bind")
+        binds = [{"Type": "bind", "Source": each["Source"], "Target": each["Destination"]} for each in bound]
         try:
             if binds and self.is_podman:  # its compatible API would create the sources
                 own = [{"type": "bind", "source": each["Source"], "destination": each["Target"]} for each in binds]

@@ -57,7 +57,8 @@ class History(msgspec.Struct, frozen=True, omit_defaults=True):
     auto_removed_run: Micros = -1  # the start time of a run at whose end the engine removes it
     auto_removed_as: tuple[str, str] = ("", "")  # its selector and name, for then
     missing_source: tuple[Micros, str] = (-1, "")  # the start time of a run, and a bind source that vanished in it
-    held_deploy: tuple[str, Micros, str] = ("", -1, "")  # its key, and the run and bind source for which it waits
+    held_deploy: tuple[str, Micros, str, str] = ("", -1, "", "")  # its key, the run, a bind source, and the reason
+    replaced_image: str = ""  # the id of the one that its rollback has left
 
     @property
     def stop_was_requested(self) -> bool:
