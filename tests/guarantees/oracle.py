@@ -566,7 +566,8 @@ class Oracle:
             and not (self._is_as_declared(shape) and len(self.world.runs(name)) >= self._needed(shape))
         )
         self._require(not held, "slow_recovery", name, "is not served although its data is in place")
-        waits = any(each["state"] == "running" for each in own) and not (shape.distroless or "stray_data" in kinds)
+        doubtful = (shape.distroless and not shape.mounts) or "stray_data" in kinds
+        waits = any(each["state"] == "running" for each in own) and not doubtful
         self._require(not (waits and kinds & {"drain", "replace_folder"}), "unsettled", name, "is not updated")
         if not lost:
             return

@@ -59,6 +59,7 @@ class Shape:
     selected: bool = False  # a plain container that a selector finds; it has no entry in fleet.yml
     reached_by: str = ""  # with a second network, what only its first has: its "port" or its "alias"
     bind: bool | str = False  # its volume is a folder of the host; "ro", or a "mount" that the engine does not create
+    mounts: tuple[str, ...] = ()  # further ones, as SOURCE:TARGET
     distroless: bool = False  # its image has no tools
     saves_s: int = 0  # it needs so long to save its data when it is stopped, and declares no stop timeout
     sidecar: bool = False  # it shares the network namespace of the service that it needs
@@ -210,7 +211,9 @@ OF_HOSTS = {
     ),
     "copy_out": _compose("a person copies a file out of it, for which the engine creates a missing folder", 0),
     "refill": _compose("a one-off container creates its missing folder, and files of the same names in it", 0),
-    "replace_folder": _compose("a person puts a folder in its place", 0, values=("published", "seeded", "copied")),
+    "replace_folder": _compose(
+        "a person puts a folder in its place", 0, values=("published", "seeded", "copied", "of a file")
+    ),
     "drain": _compose("it deletes the last file in its folder, as in a spool", 0),
     "namesake": _compose("a person runs another container under its name, without its label", 0, like="remove"),
 }
@@ -426,7 +429,8 @@ def generate_relapses(seed):
     web = Shape("web", released_by="hand", restart_policy=random.random() < 0.5)
     if seed % 6 == 5:  # the registry goes on offering what a person has pulled and rolled back
         events = (20, "outside_release", 0, random.choice(("crash", "late"))), (200, "vote", 0, "grant")
-        events = (events[0], (25, "rollback")) if seed > 24 else events  # before its verdict
+        if seed > 24:  # before its verdict
+            return single(COMPOSE, replace(web, released_by="follow"), events[0], (25, "rollback"))
         return single(COMPOSE, replace(web, released_by="follow"), *events, needs_approval=("rollback",))
     outages = ((300, "failing_starts", 90), (random.choice((620, 660)), "failing_starts", 300))
     earlier = ((3, "release", 0, "good"), (40, "rollout", 0, "abort")) if seed % 2 else ((3, "failing_starts", 90),)
@@ -518,6 +522,12 @@ def generate_folders(seed):
 def _with_other_folder(seed, moved, sequel):
     """A new build of a site, an old file without the data, a move to another disk, a return, or a read-only mount."""
     web, release = Shape("web", volume=True, bind=True, released_by="follow"), (90, "release", 0, "good")
+    if seed == 10:
+        return single(COMPOSE, web, moved, (60, "replace_folder", 0, "of a file"), release)
+    if seed == 11:  # a spool beside its data
+        return single(COMPOSE, replace(web, distroless=True, mounts=("rows:/rows",)), (50, "drain"), release)
+    if seed in (12, 13):  # a deleted log folder
+        return single(COMPOSE, replace(web, mounts=("/srv/gone:/var/log/web",)), (50, "drain"), *sequel)
     events = (
         [(50, "replace_folder", 0, "published"), *sequel],
         [moved, (60, "replace_folder", 0, "seeded"), *sequel],

@@ -285,7 +285,7 @@ class Compose(Engine):
                     "AutoRemove": shape.auto_remove,
                     "ReadonlyRootfs": True,
                     "NetworkMode": "shop_default",
-                    "Binds": ["/srv/" * bool(shape.bind) + f"{owner}:/data"] if shape.volume else [],
+                    "Binds": ["/srv/" * bool(shape.bind) + f"{owner}:/data", *shape.mounts] if shape.volume else [],
                     "RestartPolicy": {"Name": "unless-stopped" if shape.restart_policy else "no"},
                 },
             }
@@ -461,6 +461,8 @@ class Compose(Engine):
             if application.shape.bind == "mount":
                 raise refusal(500, "no such file or directory")
             self.begin_copy_out(application.shape)
+        if application.stray_data == "of a file":
+            raise refusal(500, "mkdirat data: file exists")
         if query["path"] != "/data":
             raise refusal(404, "Could not find the file")
         folder, inner, file = map(tarfile.TarInfo, ("data", "data/db", "data/db/rows"))
@@ -508,7 +510,8 @@ class Compose(Engine):
 
     def post_containers_create(self, _name, body, query):
         for mount in (each for each in body["HostConfig"].get("Mounts", ()) if each["Type"] == "bind"):
-            if self.applications[mount["Source"].removeprefix("/srv/")].stray_data == "moved":
+            application = self.applications.get(mount["Source"].removeprefix("/srv/"))
+            if application is None or application.stray_data == "moved":
                 raise refusal(400, f"bind source path does not exist: {mount['Source']}")
         self.image_id(body["Image"])
         self._require_free(query["name"])

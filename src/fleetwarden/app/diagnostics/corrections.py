@@ -195,7 +195,7 @@ CORRECTIONS = (
     Correction(
         code="failed_outside",
         release="0.4.0",
-        wrong="an image that another tool had released was deployed again after its failure and rollback",
+        wrong="an image that another tool had released was deployed again after its failure or rollback",
         right="that update is held",
         affects=lambda subject: bool(subject.service.follow and subject.service.capabilities.resolves_tags),
     ),

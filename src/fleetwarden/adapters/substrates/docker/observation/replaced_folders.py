@@ -100,9 +100,11 @@ def _entries(archive: bytes, container: Container, path: PurePosixPath) -> list[
 def _is_same(engine: Engine, container: Container, path: str) -> bool | None:
     """By modification time, which may advance meanwhile. None if its image has no `stat`."""
     before = micros(engine.modified_at(container.id, path))
-    own = re.match(rb"(\d+) \S+ [\d:]+\.(\d{6})", _output(engine, container, "stat", "-Lc", "%Y %y", path))
-    if own is None:
+    output = _output(engine, container, "stat", "-Lc", "%Y %y %h", path)
+    if (own := re.match(rb"(\d+) \S+ [\d:]+\.(\d{6})", output)) is None:
         return None
+    if output.endswith(b" 0\n") and not _output(engine, container, "ls", "-A", path):
+        return False  # it is deleted, and its successor may have the same time
     first, last = sorted((before, micros(engine.modified_at(container.id, path))))
     resolution = 1 if int(own[2]) else SECOND  # an old BusyBox shows no fraction
     return first - resolution <= int(own[1] + own[2]) <= last + 1
