@@ -156,7 +156,16 @@ def test_images_under_one_tag_have_names_of_their_own(monkeypatch, labelled, old
         assert world.command(*(["rollback", "web", old] if labelled else page["command"].split()[1:]))[0] == 0
         assert re.search(rf"{new}\w* failed and (web:)?{old}\w* runs again", message(world, "Resolved")["text"])
         assert re.search(rf"{old}\w* runs now.*{new}\w* released by another", user.open("/services/web"), re.DOTALL)
-        until(world, lambda: world.managed.tags["localhost:5000/web:latest"] == world.managed.of("web")[0].image)
+
+
+def test_each_rollback_of_a_pulled_image_moves_its_tag_back():
+    with SimulatedWorld(single(COMPOSE, replace(WEB, released_by="follow"))) as world:
+        good = world.start().managed.of("web")[0].image
+        for _ in range(2):
+            world.begin(Event(0, "outside_release", "web"), Build(2, "crash"))
+            [approval] = until(world, lambda: world.get("/approvals?state=pending")["items"])
+            world.command("approvals", "grant", approval["id"])
+            until(world, lambda: world.managed.tags["localhost:5000/web:latest"] == good)
 
 
 def test_a_crash_during_the_watch_of_a_good_release_is_not_blamed_on_that_one():

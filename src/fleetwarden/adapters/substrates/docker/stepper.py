@@ -454,6 +454,7 @@ class _Steps:
         )
         self.operation.evidence[DEFINITION] = created.revision.definition
         if self._kind == Kind.ROLLBACK:
+            self._endpoint.state.record_tagged(self._spec.selector, "")  # a pull may have moved it since
             self._endpoint.state.update(created.id, replaced_image=old.image_id)
         if self._must_run_alone(old):  # its start unlocks it
             self.operation.lock(created)
