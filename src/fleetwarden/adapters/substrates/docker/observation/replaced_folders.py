@@ -14,8 +14,7 @@ from enum import Enum, auto
 from pathlib import PurePosixPath
 
 from fleetwarden.adapters.substrates.docker.client.engine import Engine, EngineError, Json
-from fleetwarden.adapters.substrates.docker.data.writable_layer import DATABASE
-from fleetwarden.adapters.substrates.docker.workloads.container import Container, micros
+from fleetwarden.adapters.substrates.docker.workloads.container import DATABASE_FILE, Container, micros
 from fleetwarden.domain.identifiers import SECOND
 
 __all__ = ["Folder", "compare", "unmountable_source"]
@@ -73,9 +72,9 @@ def _lacks_data(engine: Engine, container: Container, path: str, content: list[t
     if not content:
         return True
     names = _output(engine, container, "ls", "-A", path).decode(errors="replace").splitlines()
-    databases = [name for name in names if DATABASE.search(f"/{name}")]
+    databases = [name for name in names if DATABASE_FILE.search(f"/{name}")]
     is_new = all(each.mtime >= container.started_at // SECOND for each in content)
-    if is_new and (databases or any(DATABASE.search(each.name) for each in content)):
+    if is_new and (databases or any(DATABASE_FILE.search(each.name) for each in content)):
         return True
     sample = (databases or sorted(names, key=len))[:_NAMES_MAX]  # long ones may have the hash of a build
     return bool(sample) and not any(_exists(engine, container, f"{path}/{name}") for name in sample)

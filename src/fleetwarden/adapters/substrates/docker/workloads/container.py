@@ -25,6 +25,7 @@ from fleetwarden.domain.records import Record
 from fleetwarden.domain.redaction import PROBE_OUTPUT, redact_output, withheld
 
 __all__ = [
+    "DATABASE_FILE",
     "STOP_TIMEOUT_S",
     "UNFINISHED",
     "WITHHELD",
@@ -46,6 +47,7 @@ JOB_RUN_MAX: Micros = 3600 * SECOND
 PROBE_OUTPUT_MAX = 160
 WITHHELD = withheld("allow GET /containers/ID/archive")
 CLONED = ("Id", "Name", "Config", "HostConfig", "Mounts", "NetworkSettings", "ImageManifestDescriptor")
+DATABASE_FILE = re.compile(r"(\.(sqlite3?|db|rdb|aof|mdb|duckdb)|/PG_VERSION|/ibdata1|/WiredTiger)$")
 _NO_DATA = re.compile(r"\.sock(et)?$|^/etc/(localtime|timezone)$|^/(proc|sys|dev/(bus|dri|log|net|shm|snd))(/|$)")
 _UNDECIDED = {"starting": InstanceStatus.STARTING, "unreachable": InstanceStatus.UNKNOWN}
 
