@@ -53,10 +53,10 @@ class History:
 
     def _begin(self, event):
         world, builds, build = self.world, self._builds[event.service], None
-        if event.kind in ("release", "outside_release"):
+        if event.kind in ("release", "outside_release") and event.value != "again":
             schema = max(each.schema for each in builds) + (event.value in ("migrates", "breaks"))
             builds.append(build := Build(len(builds) + 1, "crash" if event.value == "breaks" else event.value, schema))
-        elif event.kind == "revert":
+        elif event.kind in ("revert", "outside_release"):
             builds.append(build := builds[-1 if event.value == "again" else -2 :][0])
         self._registry_down |= event.kind == "registry_outage"
         if self._registry_down and build and self.story.shape(event.service).released_by != "hand":

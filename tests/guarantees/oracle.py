@@ -15,6 +15,7 @@ from itertools import combinations, pairwise
 
 from tests.guarantees.configuration import JOBS_PER_REPLICA
 from tests.guarantees.story import COMPOSE, KUBERNETES, MIGRATION_S, PROCESS, SWARM
+from tests.guarantees.world import Build
 
 PAGE_S, FROZEN_PAGE_S, ALLOWANCE_S, WATCH_S = 60, 300, 900, 300
 SNAPSHOT_S, SAVE_S = 600, 60
@@ -556,7 +557,7 @@ class Oracle:
         self._require(not moved, "damaged_data", shape.name, "has taken an image with another volume unasked")
 
     def _check_stray_data(self, shape, actions):
-        """Only the engine starts it without its data, unless its folder may just as well be an emptied spool."""
+        """A lost folder is always reported. It also holds up the plane if it is guarded or had a database."""
         name, kinds = shape.name, self._kinds(shape.name, 0)
         own = [each for each in actions if each["target"] == name]
         lost = "stray_data" in self._kinds(name)
@@ -566,27 +567,32 @@ class Oracle:
             and not (self._is_as_declared(shape) and len(self.world.runs(name)) >= self._needed(shape))
         )
         self._require(not held, "slow_recovery", name, "is not served although its data is in place")
-        doubtful = (shape.distroless and not shape.mounts) or "stray_data" in kinds
+        doubtful = (shape.guarded and shape.distroless and not shape.mounts) or "stray_data" in kinds
         waits = any(each["state"] == "running" for each in own) and not doubtful
         self._require(not (waits and kinds & {"drain", "replace_folder"}), "unsettled", name, "is not updated")
+        warned = sum("may run without its data" in each["text"] for _, each in self.world.messages)
+        had_backlog = shape.distroless and shape.content == "uploads"
+        needless = shape.bind and warned > (lost or had_backlog)
+        self._require(not needless, "needless_page", name, "is said to run without its data")
         if not lost:
             return
         since = min(first for each, (first, _) in self._periods.items() if each.kind == "stray_data")
         starts = {run.started_at for each in self._runs_between(name, since) for run in each}
-        by_engine = "crash" in kinds and shape.restart_policy
-        blind = kinds & {"copy_out", "refill"} and (shape.distroless or ("crash" in kinds and not by_engine))
+        by_other = ("crash" in kinds and shape.restart_policy) or "rollback" in kinds
+        comparable = not (shape.distroless or ("crash" in kinds and not shape.restart_policy))
         told = any(f"/srv/{name}" in each["text"] for _, each in self.world.messages)
+        moved = any(each.value == "moved" for each in self.story.events)
+        self._require(told or not moved, "damaged_data", name, "has lost its folder, and no message names that")
+        unreported = moved and len(starts) > 1 and shape.bind != "ro" and not warned
+        self._require(not unreported, "damaged_data", name, "has started without its data, and no message says so")
         deploys = {each["state"] for each in own if each["kind"] == "deploy_service" and _time(each["at"]) > since}
-        if not (blind and "refill" in kinds):
-            self._require(len(starts) <= 1 + by_engine or blind, "damaged_data", name, "was started without its data")
-            self._require(
-                "succeeded" not in deploys and deploys != {"failed"},
-                "damaged_data",
-                name,
-                "has an update that did not wait for its data",
-            )
-            moved = any(each.value == "moved" for each in self.story.events)
-            self._require(told or not moved, "damaged_data", name, "has lost its folder, and no message names that")
+        if not shape.guarded and shape.content != "database":
+            serves = self._is_as_declared(shape) and "running" not in deploys
+            self._require(serves, "slow_recovery", name, "is held up without guard_folders")
+        elif comparable or "refill" not in kinds:
+            self._require(len(starts) <= 1 + by_other, "damaged_data", name, "was started without its data")
+            waited = "succeeded" not in deploys and (deploys != {"failed"} or shape.released_by == "hand")
+            self._require(waited, "damaged_data", name, "has an update that did not wait for its data")
         for _, page in self._pages():
             starting = re.search("rollback|restart|promote", page["command"] or "")
             harms = "went missing" in (page["cause"] or "") and starting
@@ -685,9 +691,14 @@ class Oracle:
     def _check_second_try(self, shape, actions):
         """A bad build that a person has released under the followed tag is not tried again unasked."""
         releases = [(each.kind, each.value) for each in self.story.events if each.kind in RELEASES]
+        releases = [each for each in releases if each != ("outside_release", "again")]
         if releases in ([("outside_release", "crash")], [("outside_release", "late")]):
             again = any((each["target"], each["source"]) == (shape.name, "follow") for each in actions)
             self._require(not again, "wrong_target", shape.name, "was updated to a build that had failed")
+            if shape.released_by == "follow" and all(each.service == shape.name for each in self.story.events):
+                running = {run.build for run in self.world.runs(shape.name)}
+                stale = running == {Build()} and self.world.tagged(shape) not in (None, Build())
+                self._require(not stale, "wrong_target", shape.name, "would get the failed build from a plain `up`")
 
     def _check_attribution(self):
         """An abort is no failure of its version, and a stop with the platform's own tool shows no intent."""

@@ -59,6 +59,8 @@ class Shape:
     selected: bool = False  # a plain container that a selector finds; it has no entry in fleet.yml
     reached_by: str = ""  # with a second network, what only its first has: its "port" or its "alias"
     bind: bool | str = False  # its volume is a folder of the host; "ro", or a "mount" that the engine does not create
+    content: str = "database"  # of that folder; or "uploads", or "jobs" that come and go
+    guarded: bool = True  # by `guard_folders`
     mounts: tuple[str, ...] = ()  # further ones, as SOURCE:TARGET
     distroless: bool = False  # its image has no tools
     saves_s: int = 0  # it needs so long to save its data when it is stopped, and declares no stop timeout
@@ -156,7 +158,9 @@ COMMON = {
     "remove": Kind("a person deletes it", 0.5, (FOREVER,), platforms=_ENGINES),
     "load": Kind("its queue has so many jobs", 8, values=(40, 60)),
     "release": Kind("a new build is declared, deployed by command, or pushed to its tag", 8, values=_RELEASES),
-    "outside_release": Kind("the platform's tool releases a new build", 6, values=_RELEASES, platforms=_ENGINES),
+    "outside_release": Kind(
+        "the platform's tool releases a new build, or the last `again`", 6, values=_RELEASES, platforms=_ENGINES
+    ),
     "edit": Kind("the platform's tool sets a variable that crashes it", 2, (100, FOREVER), platforms=_ENGINES),
     "revert": Kind("the build before the last release is declared again; with `again`, the last one", 1),
     "rollout": Kind("a person gives this rollout command", 2, values=("pause", "pause", "promote", "abort")),
@@ -212,7 +216,7 @@ OF_HOSTS = {
     "copy_out": _compose("a person copies a file out of it, for which the engine creates a missing folder", 0),
     "refill": _compose("a one-off container creates its missing folder, and files of the same names in it", 0),
     "replace_folder": _compose(
-        "a person puts a folder in its place", 0, values=("published", "seeded", "copied", "of a file")
+        "a person puts a folder in its place", 0, values=("published", "seeded", "copied", "deleted", "of a file")
     ),
     "drain": _compose("it deletes the last file in its folder, as in a spool", 0),
     "namesake": _compose("a person runs another container under its name, without its label", 0, like="remove"),
@@ -429,7 +433,9 @@ def generate_relapses(seed):
     web = Shape("web", released_by="hand", restart_policy=random.random() < 0.5)
     if seed % 6 == 5:  # the registry goes on offering what a person has pulled and rolled back
         events = (20, "outside_release", 0, random.choice(("crash", "late"))), (200, "vote", 0, "grant")
-        if seed > 24:  # before its verdict
+        if seed > 36:  # and pulls again
+            events += (900, "outside_release", 0, "again"), (1100, "vote", 0, "grant")
+        elif seed > 24:  # before its verdict
             return single(COMPOSE, replace(web, released_by="follow"), events[0], (25, "rollback"))
         return single(COMPOSE, replace(web, released_by="follow"), *events, needs_approval=("rollback",))
     outages = ((300, "failing_starts", 90), (random.choice((620, 660)), "failing_starts", 300))
@@ -504,6 +510,8 @@ def generate_folders(seed):
     sequels = [release], [(90, "hang")], [(90, "crash", 0, 1)], [(90, "load", 0, 40)]
     sequels += [release, (300, "crash", 0, 1)], [release, (300, "hang")]
     changes = [moved], [moved, (60, "copy_out")], [moved, (60, "refill")], [(50, "drain")], [moved]
+    if seed >= 74:
+        return _with_unguarded_start(seed - 74, moved, release)
     if seed >= 60:
         return _with_other_folder(seed - 60, moved, sequels[seed % 2])
     variant, change, sequel = seed // 30, seed // 6 % 5, seed % 6
@@ -511,6 +519,7 @@ def generate_folders(seed):
         "web",
         volume=True,
         bind="mount" if change == 4 else True,
+        content="uploads" if change == 3 else "database",
         distroless=bool(variant % 2),
         released_by="follow",
         restart_policy=sequel != 2,
@@ -519,13 +528,37 @@ def generate_folders(seed):
     return single(COMPOSE, shape, *changes[change], *sequels[sequel])
 
 
+def _with_unguarded_start(seed, moved, release):
+    """By the engine, by a person, or by a plane without `guard_folders`."""
+    crash, hang, new, drain = (90, "crash", 0, 1), (90, "hang"), (60, "copy_out"), (50, "drain")
+    content, *events = (
+        ("database", moved, crash),
+        ("uploads", moved, crash),
+        ("database", (3, "release", 0, "good"), (400, *moved[1:]), (420, "rollback")),
+        ("database", moved, (80, "plane_outage", 60), crash),
+        ("uploads", moved, new, hang),
+        ("uploads", moved, new, release),
+        ("database", moved, new, release),
+        ("database", moved, (60, "replace_folder", 0, "deleted"), hang),
+        ("uploads", drain, release),
+        ("jobs", drain, release),
+        ("jobs", drain, crash),
+        ("database", crash),
+        ("database", moved, (60, "replace_folder", 0, "of a file"), release),
+    )[case := seed // 2 % 13]
+    web = Shape("web", volume=True, bind=True, released_by="hand" if case == 12 else "follow", guarded=False)
+    return single(COMPOSE, replace(web, content=content, distroless=bool(seed % 2)), *events)
+
+
 def _with_other_folder(seed, moved, sequel):
     """A new build of a site, an old file without the data, a move to another disk, a return, or a read-only mount."""
     web, release = Shape("web", volume=True, bind=True, released_by="follow"), (90, "release", 0, "good")
     if seed == 10:
         return single(COMPOSE, web, moved, (60, "replace_folder", 0, "of a file"), release)
     if seed == 11:  # a spool beside its data
-        return single(COMPOSE, replace(web, distroless=True, mounts=("rows:/rows",)), (50, "drain"), release)
+        return single(
+            COMPOSE, replace(web, content="uploads", distroless=True, mounts=("rows:/rows",)), (50, "drain"), release
+        )
     if seed in (12, 13):  # a deleted log folder
         return single(COMPOSE, replace(web, mounts=("/srv/gone:/var/log/web",)), (50, "drain"), *sequel)
     events = (

@@ -48,7 +48,7 @@ OF_APPLICATIONS = (
 OF_FIXES = (5, 16)
 OF_DECISIONS = (1, 46, 54)
 OF_HOSTS = (0, 2, 4, 8, 9, 19, 24, 27, 38, 44, 49, 146)
-OF_FOLDERS = (3, 16, 20, 61)
+OF_FOLDERS = (3, 16, 20, 61, 74)
 OF_OUTAGES = (8, 11, 34, 36, 188, 336)
 
 
@@ -175,7 +175,7 @@ def test_the_guarantees_hold_through_faults_of_the_host(seeds):
 
 @pytest.mark.parametrize(
     "seeds",
-    [pytest.param(OF_FOLDERS, marks=pytest.mark.slow), pytest.param(range(74), marks=pytest.mark.deep)],
+    [pytest.param(OF_FOLDERS, marks=pytest.mark.slow), pytest.param(range(100), marks=pytest.mark.deep)],
     ids=str,
 )
 def test_the_guarantees_hold_when_a_data_folder_changes(seeds):
@@ -203,7 +203,7 @@ def test_the_guarantees_hold_when_a_recovered_service_fails_again(seeds):
     "seed",
     [
         pytest.param(5, marks=pytest.mark.slow),
-        *(pytest.param(each, marks=pytest.mark.deep) for each in (11, 17, 23, 29, 35)),
+        *(pytest.param(each, marks=pytest.mark.deep) for each in (11, 17, 23, 29, 35, 41, 47)),
     ],
 )
 def test_a_build_that_failed_under_the_followed_tag_does_not_return(seed):

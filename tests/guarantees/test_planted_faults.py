@@ -10,7 +10,14 @@ from fleetwarden.adapters.substrates.docker import side_effects
 from fleetwarden.adapters.substrates.docker.actions import container_actions
 from fleetwarden.adapters.substrates.docker.client.engine import Engine
 from fleetwarden.adapters.substrates.docker.data import snapshots
-from fleetwarden.adapters.substrates.docker.observation import bind_sources, checks, endpoint, lost_networks
+from fleetwarden.adapters.substrates.docker.observation import (
+    bind_sources,
+    checks,
+    endpoint,
+    folder_reader,
+    lost_networks,
+    new_folders,
+)
 from fleetwarden.adapters.substrates.docker.workloads import container, replicas, state, swarm
 from fleetwarden.adapters.substrates.docker.workloads.state import EndpointState
 from fleetwarden.app.config import selection
@@ -192,7 +199,7 @@ def a_service_that_is_left_alone_counts_as_in_repair(patch):
 
 
 def the_source_of_a_bind_mount_is_not_checked(patch):
-    patch(bind_sources, "is_data_mount", lambda _: False)
+    patch(folder_reader, "is_data_mount", lambda _: False)
 
 
 def the_search_for_secrets_creates_a_missing_folder(patch):
@@ -210,8 +217,26 @@ def a_restart_ends_the_wait_for_a_folder(patch):
 
 
 def a_missing_mount_source_fails_its_update(patch):
-    mounts = bind_sources._binds
-    patch(bind_sources, "_binds", lambda container, strict: [] if strict else mounts(container, strict=False))
+    mounts = bind_sources.binds
+    patch(bind_sources, "binds", lambda container, strict: [] if strict else mounts(container, strict=False))
+
+
+def a_start_on_a_new_folder_is_not_noticed(patch):
+    patch(new_folders.FolderWatch, "applied", lambda _self, _selector, observed: observed)
+
+
+def a_deleted_folder_passes_for_its_successor(patch):
+    output = folder_reader.FolderReader._output
+    patch(folder_reader.FolderReader, "_output", lambda *given: output(*given).replace(b" 0\n", b" 2\n"))
+
+
+def a_manual_deploy_needs_no_mounted_file(patch):
+    patch("fleetwarden.adapters.substrates.docker.stepper.check_files", lambda *_: None)
+
+
+def a_tag_moves_back_only_once(patch):
+    record = EndpointState.record_tagged
+    patch(EndpointState, "record_tagged", lambda state, selector, image: image and record(state, selector, image))
 
 
 def a_scale_up_needs_no_folder(patch):
@@ -246,6 +271,10 @@ def one_page_stands_for_every_outage_of_its_incident(patch):
 GENERATORS = {
     a_restart_ends_the_wait_for_a_folder: generate_folders,
     a_missing_mount_source_fails_its_update: generate_folders,
+    a_start_on_a_new_folder_is_not_noticed: generate_folders,
+    a_deleted_folder_passes_for_its_successor: generate_folders,
+    a_manual_deploy_needs_no_mounted_file: generate_folders,
+    a_tag_moves_back_only_once: generate_relapses,
     a_scale_up_needs_no_folder: generate_folders,
     a_scale_that_keeps_failing_is_resolved: generate_folders,
     a_promotion_is_offered_without_the_folder: generate_folders,
@@ -280,6 +309,10 @@ GENERATORS = {
 PLANTED = [
     (a_restart_ends_the_wait_for_a_folder, "damaged_data", 4),
     (a_missing_mount_source_fails_its_update, "damaged_data", 24),
+    (a_start_on_a_new_folder_is_not_noticed, "damaged_data", 74),
+    (a_deleted_folder_passes_for_its_successor, "damaged_data", 88),
+    (a_manual_deploy_needs_no_mounted_file, "damaged_data", 98),
+    (a_tag_moves_back_only_once, "wrong_target", 41),
     (a_scale_up_needs_no_folder, "damaged_data", 3),
     (a_scale_that_keeps_failing_is_resolved, "restless", 3),
     (a_promotion_is_offered_without_the_folder, "bad_step", 5),

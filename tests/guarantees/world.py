@@ -63,6 +63,9 @@ class World(Protocol):
 
     def end(self, event) -> None: ...
 
+    def tagged(self, shape) -> Build | None:
+        """The build under its followed tag on the engine, where that is known."""
+
     def runs(self, service: str, *, twin: bool = False) -> list[Run]: ...
 
     def jobs(self) -> list[Build]:

@@ -568,6 +568,7 @@ class ObservedService(Record, gc=False):
     snapshots: tuple[str, ...] | None = None  # the ids of the stored copies of its data, if it declares any
     rollout_paused: bool = False  # its template has not reached all replicas, and will not until a person resumes it
     pull_error: str = ""  # the remedy and the cause, if its latest rollout fails only because an image cannot be pulled
+    lost_data_at: Micros | None = None  # it seems to have started then without its data, as `warning` explains
 
     @property
     def follows_dependency(self) -> bool:

@@ -69,7 +69,7 @@ class Application:
         self.work_s = 0  # a migration or recovery, which begins again in each run until one completes it
         self.crashes = []  # the build and the end of each start that fails
         self.stray_data = ""  # the value of that event, or what has become of its folder since
-        self.folder_changed_at = 0
+        self.folder_changed_at, self.inode = 0, 1
         self.spoilt = False  # by a start during the current restore
         self.faults = set()  # the kinds of the events that last
 

@@ -49,13 +49,14 @@ class Container:
         application = self.engine.applications[self.service]
         if application.stray_data == "moved" and self.host.get("Mounts"):
             self.error = f"failed to create task: stat /srv/{self.service}: no such file or directory: unknown"
-        elif application.stray_data in ("moved", "recreated"):
+        elif application.stray_data in ("moved", "recreated", "copied", "deleted"):
             self.engine.begin_refill(application.shape)
         if self.error:
             self.state = "created" if self.process is None else "exited"
             return
         self.restarts, self.delay_s = (self.restarts + 1, self.delay_s) if by_policy else (0, 0)
         self.state, self.process = "running", self.engine.launch(self.service, self.image, self.config["Env"])
+        self.inode = application.inode
         if not by_hand:
             application.note_start(self.process)
         if self.config.get("Healthcheck"):
@@ -220,6 +221,7 @@ class Compose(Engine):
 
     def block(self, shape):
         docker = {"compose": {"project": "shop", "service": shape.name}, "trust_clone": True}
+        docker |= {"guard_folders": True} if shape.bind and shape.guarded else {}
         health = {"http": "http://{address}/", "start_grace_s": shape.start_period_s}
         return {"docker": docker | ({"health": health} if shape.probed_by == "plane" else {})}
 
@@ -399,7 +401,10 @@ class Compose(Engine):
 
     def begin_copy_out(self, shape, state="recreated"):
         application = self.applications[shape.name]
-        application.stray_data, application.folder_changed_at = state, int(self.now())
+        application.inode += state != "drained"
+        application.stray_data = state
+        if state != "deleted":  # within one tick of the clock
+            application.folder_changed_at = int(self.now())
 
     def begin_refill(self, shape):
         self.begin_copy_out(shape, "refilled")
@@ -408,7 +413,8 @@ class Compose(Engine):
         self.begin_copy_out(shape, self.applications[shape.name].stray_data)
 
     def end_stray_data(self, shape):
-        self.applications[shape.name].stray_data = ""
+        application = self.applications[shape.name]
+        application.stray_data, application.inode, application.folder_changed_at = "", 1, 0
 
     def begin_drain(self, shape):
         self.begin_copy_out(shape, "drained")
@@ -468,32 +474,44 @@ class Compose(Engine):
         folder, inner, file = map(tarfile.TarInfo, ("data", "data/db", "data/db/rows"))
         folder.type = inner.type = tarfile.DIRTYPE  # another mount may create the inner one too
         folder.mtime = inner.mtime = file.mtime = application.folder_changed_at
-        file.name += ".db" * (application.stray_data != "published")
-        if application.stray_data == "seeded":
-            return Raw(folder.tobuf() + tarfile.TarInfo("data/app.ini").tobuf() + bytes(1024))
-        is_empty = application.stray_data in ("recreated", "drained", "copied")
-        return Raw(folder.tobuf() + inner.tobuf() + file.tobuf() * (not is_empty) + bytes(1024))
+        file.name, file.size = f"data/{self._file(application)}", 1 if application.stray_data == "refilled" else 500
+        if application.shape.content == "jobs":
+            file.mtime = int(self.now())
+        elif application.stray_data == "seeded":
+            file.mtime = 0
+        has_file = bool(self._file(application))
+        return Raw(folder.tobuf() + inner.tobuf() + file.tobuf() * has_file + bytes(1536))
+
+    def _file(self, application):
+        """The one in its folder on the host, or ""."""
+        own = {"database": "db/rows.db", "jobs": f"db/{self.now()}", "uploads": "db/photo"}[application.shape.content]
+        changed = dict.fromkeys(("recreated", "drained", "copied", "deleted"), "")
+        changed |= {"seeded": "app.ini", "published": "db/page", "refilled": own.replace("photo", "other")}
+        return changed.get(application.stray_data, own)
 
     def head_containers_archive(self, name, _body, query):
-        if (self.applications[self._named(name).service].stray_data, query["path"]) == ("seeded", "/data/db"):
+        application = self.applications[self._named(name).service]
+        if not f"/data/{self._file(application)}".startswith(query["path"]):
             raise refusal(404, "Could not find the file")
-        return timestamp(self.applications[self._named(name).service].folder_changed_at)
+        return timestamp(application.folder_changed_at)
 
     def post_containers_exec(self, name, body, _query):
         assert (self._named(name).state, "/data" in body["Cmd"]) == ("running", True)
-        return {"Id": f"{name}.{body['Cmd'][0]}"}
+        return {"Id": f"{name}.{body['Cmd'][-2][1]}"}
 
     def post_exec_start(self, run, *_):
-        name, program = run.split(".")
+        name, field = run.split(".")
         application = (process := self._named(name).process).application
         if application.shape.distroless:
             return b"OCI runtime exec failed: executable file not found in $PATH"
         same = application.stray_data == "drained" or application.folder_changed_at <= process.started_at
-        return (
-            b"db\n" * (application.stray_data != "copied")
-            if program == "ls"
-            else b"%d 2026-01-01 00:00:00.000000000 +0000\n" % (application.folder_changed_at * same)
-        )
+        links = 2 * (application.stray_data not in ("copied", "deleted"))
+        return {
+            "A": b"db\n" * bool(links),
+            "t": b"ef53\n",
+            "i": b"%d W\n" % self._named(name).inode,
+            "Y": b"%d 2026-01-01 00:00:00.000000000 +0000 %d\n" % (application.folder_changed_at * same, links),
+        }[field]
 
     def get_containers_json(self, name, _body, query):
         if name:

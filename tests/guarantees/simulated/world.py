@@ -280,6 +280,11 @@ class SimulatedWorld(ExitStack):
             self._declared[shape.name] = build
             self._configure()
 
+    def tagged(self, shape):
+        if self.story.platform != COMPOSE:
+            return None
+        return self.registry.images[self.managed.tags[reference_of(shape, Build())]][1]
+
     def runs(self, service, *, twin=False):
         return (self.twin if twin else self.managed).runs(service)
 

@@ -184,6 +184,9 @@ class RealWorld(ExitStack):
         elif shape.released_by == "hand" and not self._outages:
             self.command("deploy", shape.name, self.managed.version(shape, build), "--reason", "a story")
 
+    def tagged(self, _shape):
+        return None  # its twin shares the engine
+
     def runs(self, service, *, twin=False):
         if twin:
             self.twin.observe()

@@ -13,7 +13,7 @@ import structlog
 from msgspec.structs import replace
 
 from fleetwarden.controllers.admission.context import PolicyInputs
-from fleetwarden.controllers.incidents.presumed_jobs import warn_of_presumed_jobs
+from fleetwarden.controllers.incidents.single_warnings import warn_of_lost_data, warn_of_presumed_jobs
 from fleetwarden.controllers.incidents.situations import situations
 from fleetwarden.controllers.observation.capture import CaptureCollector
 from fleetwarden.controllers.reconciler.controller import ReconcileStatus
@@ -23,6 +23,7 @@ from fleetwarden.domain.availability.judgement import Availability, failed_repli
 from fleetwarden.domain.availability.outages import OUTAGE_MIN, Shortage, continued
 from fleetwarden.domain.blocks import Block, Cause
 from fleetwarden.domain.fleet import InvalidEntry, Mode, ObservedService, Service, ServiceStatus
+from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.incidents.faults import Delays, assess, assess_invalid, ended, is_unobserved
 from fleetwarden.domain.incidents.model import Fault, Output
 from fleetwarden.domain.sharding import covered_by
@@ -67,6 +68,7 @@ class FaultRecorder:
         self._captured: dict[str, object] = {}  # by service: the failure whose output was last read
         self._shortages: dict[str, Shortage] = {}
         self._warned: set[tuple[str, str]] = set()  # presumed jobs, by name and uid
+        self._lost_data: dict[str, Micros] = {}  # by service: the start that was reported
 
     def run(self) -> int:
         """Return the number of faults that changed. Raises StoreUnavailable, or Fenced if the lease is lost."""
@@ -76,6 +78,7 @@ class FaultRecorder:
         self._captured = {name: failure for name, failure in self._captured.items() if name in failing}
         statuses = None if self._statuses is None else self._statuses()
         lasting = self._follow_shortages(files, seen, statuses or {})
+        self._report_lost_data(seen)
         names = {*known, *escalated, *lasting, *_suspects(statuses or {}, seen, files.fleet.services)}
         if not names or files.fleet.error or (fence := self._lease()) is None:
             return 0
@@ -88,6 +91,12 @@ class FaultRecorder:
         if changed or taken:
             self._store.transact("service_faults", partial(_write, fence, changed, taken))
         return len(changed)
+
+    def _report_lost_data(self, seen: Mapping[str, ObservedService]) -> None:
+        lost = {name: each.lost_data_at for name, each in seen.items() if each.lost_data_at is not None}
+        if new := [seen[name] for name, at in lost.items() if self._lost_data.get(name) != at]:
+            self._store.transact("lost_data", lambda tx: warn_of_lost_data(tx, new))
+        self._lost_data = lost
 
     def _invalid(self, files: Configuration) -> Mapping[str, InvalidEntry]:
         """The services that the plane would repair if their entries were valid."""

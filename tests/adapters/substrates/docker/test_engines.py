@@ -333,7 +333,8 @@ def test_a_hang_is_left_to_a_person_only_if_a_new_folder_has_replaced_its_data(b
         (folder / "uploads" / "rows").write_bytes(bytes(20_000_000))
         os.utime(folder / "uploads" / "rows", (1, 1))
     health = "--health-cmd=test -e /tmp/index.html", "--health-interval=500ms"
-    service = container(bench, f"--volume={folder}:/data", *health)
+    container(bench, f"--volume={folder}:/data", *health)
+    service = bench.service(docker={"container": "app", "guard_folders": True})
     eventually(lambda: bench.see(service).status == "up")
     if "moved" in content:
         folder.rename(tmp_path / "moved")
@@ -352,16 +353,41 @@ def test_a_hang_is_left_to_a_person_only_if_a_new_folder_has_replaced_its_data(b
 
 
 @pytest.mark.deep
-@pytest.mark.skipif(CONFIGURATION.engine == "podman", reason="its folders are not compared")
-def test_the_repair_of_a_crash_names_a_folder_that_has_become_empty(bench, rig, tmp_path):
+def test_a_restart_on_a_new_folder_is_reported_until_the_old_one_is_back(bench, rig, tmp_path):
     (folder := tmp_path / "data").mkdir()
+    (folder / "photo").write_text("old")
     service = container(bench, f"--volume={folder}:/data")
+    with closing(DockerFleetObserver(bench.environment, keep_images=True)) as observer:
+
+        def known():
+            observer.observe([service], 0)
+            return observer.endpoint(service.spec).state.folders(service.spec.selector).get("/data")
+
+        def warning_after_a_restart():
+            eventually(known)
+            run = known().run
+            rig.docker("restart", "--time=0", "app")
+            eventually(lambda: known().run > run)
+            return observer.observe([service], 0)["web"].warning
+
+        assert warning_after_a_restart() == ""
+        moved = folder.rename(tmp_path / "moved")
+        folder.mkdir()
+        assert str(folder) in warning_after_a_restart()
+        moved.rename(folder)
+        assert warning_after_a_restart() == ""
+
+
+@pytest.mark.deep
+@pytest.mark.skipif(CONFIGURATION.engine == "podman", reason="its folders are not compared")
+def test_a_deploy_without_a_mounted_file_leaves_it_serving(bench, rig, tmp_path):
+    (file := tmp_path / "app.conf").write_text("port 80")
+    service = container(bench, f"--volume={file}:/etc/app.conf:ro")
     eventually(lambda: bench.see(service).status == "up")
-    os.utime(folder, (1, folder.stat().st_mtime + 600))
-    rig.crash("app")
-    eventually(lambda: bench.see(service).status == "down")
-    outcome = repair(bench, service, replica="app")
-    assert (outcome.ok, f"{folder} was emptied" in str(outcome.evidence)) == (True, True), outcome
+    file.unlink()
+    outcome = bench.act(Kind.DEPLOY, service, version=NEXT_IMAGE)
+    assert (outcome.ok, f"{file} is mounted as a file" in outcome.detail) == (False, True), outcome
+    assert rig.docker("exec", "app", "cat", "/etc/app.conf") == "port 80"
 
 
 @pytest.mark.deep

@@ -11,6 +11,7 @@ from threading import Lock
 
 from msgspec.structs import replace
 
+from fleetwarden.adapters.substrates.docker.actions.background import Background
 from fleetwarden.adapters.substrates.docker.actions.followed_images import image_of_containers, image_of_swarm
 from fleetwarden.adapters.substrates.docker.actions.images import (
     deployable,
@@ -29,6 +30,7 @@ from fleetwarden.adapters.substrates.docker.labels import COMPOSE, STACK
 from fleetwarden.adapters.substrates.docker.observation.bind_sources import with_missing_source
 from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.observation.evidence import Capture
+from fleetwarden.adapters.substrates.docker.observation.new_folders import FolderWatch
 from fleetwarden.adapters.substrates.docker.revisions.revision_files import RENEW_S, remove_expired
 from fleetwarden.adapters.substrates.docker.revisions.served_templates import ServedTemplate
 from fleetwarden.adapters.substrates.docker.side_effects import side_effects, unconfirmed
@@ -58,7 +60,8 @@ class DockerFleetObserver:
     """A `FleetObserver` and `EvidenceSource` for services with a `docker:` block.
 
     `state_dir` keeps exit causes and revisions across restarts.  With `host`, services of other hosts are skipped.
-    With `keep_images`, the images of live services' rollback targets are tagged, which is all that it changes.
+    With `keep_images`, the images of live services' rollback targets are tagged, which is all that it changes,
+    and their data folders are read.
     """
 
     name = substrate = DockerSpec.substrate
@@ -83,6 +86,8 @@ class DockerFleetObserver:
         self._lock = Lock()
         self._endpoints: dict[tuple[str, str], Endpoint] = {}
         self._restore_points: dict[Endpoint, RestorePoints] = {}
+        self._folders: dict[Endpoint, FolderWatch] = {}
+        self._background = Background()
         self._expire_at = self._clock.monotonic() + RENEW_S  # by then, the files of managed workloads are renewed
         self._failing_since: dict[str, Micros | None] = {}
         self._recorded_task: dict[str, str] = {}
@@ -101,6 +106,7 @@ class DockerFleetObserver:
                 engine.acting = self._keep_images
                 self._endpoints[key] = Endpoint(engine, self._clock, file, self._on_change, self._environment)
                 self._restore_points[self._endpoints[key]] = RestorePoints(self._endpoints[key])
+                self._folders[self._endpoints[key]] = FolderWatch(self._endpoints[key])
             return self._endpoints[key]
 
     def unchanged_s(self, address: str) -> float:
@@ -166,6 +172,7 @@ class DockerFleetObserver:
         endpoint.events.watch(names)
         endpoint.checks.declare(services)
         found = endpoint.replicas(names, probe_at=at)
+        watched = self._watch_folders(endpoint, services, found)
         images_left_s = IMAGES_S
         followers = followers_by_workload(endpoint.listed)
         suspects = {
@@ -213,7 +220,23 @@ class DockerFleetObserver:
             containers, age_s = [each.container for each in replicas], _age_s(observed, services)
             points = self._restore_points[endpoint].of_containers(spec, containers, age_s)
             observed = replace(observed, restore_points=points, snapshots=_snapshots(endpoint, service))
+            if spec.selector in watched:
+                observed = self._folders[endpoint].applied(spec.selector, observed)
             yield _with_probes(endpoint, observed, replicas) if service.name in suspects else observed
+
+    def _watch_folders(
+        self, endpoint: Endpoint, services: Sequence[Service], found: Mapping[str, Sequence[Replica]]
+    ) -> set[str]:
+        """Begin the reads that are due, and return the selectors whose folders are watched."""
+        live = (each for each in services if self._keep_images and each.mode is Mode.LIVE)
+        watched, watch = (
+            [spec_of(each).selector for each in live if not each.rollout.reversible],
+            self._folders[endpoint],
+        )
+        due = {selector: container for selector in watched if (container := watch.due(selector, found[selector]))}
+        if due and not self._background.running(key := str(id(endpoint)), "folders"):
+            self._background.begin(key, "folders", lambda: watch.read(due))
+        return set(watched)
 
     def _keep_revision(self, endpoint: Endpoint, service: Service, replicas: Sequence[Replica]) -> None:
         selector, store = spec_of(service).selector, service.mode is not Mode.OBSERVE

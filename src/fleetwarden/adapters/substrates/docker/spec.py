@@ -31,6 +31,7 @@ _HOST = r"(\w[\w.-]*|\[[0-9a-fA-F:]+\])"
 _ENDPOINT = re.compile(rf"{LOCAL}|unix:///.+|tcp://{_HOST}:\d{{1,5}}|ssh://(\w[\w.-]*@)?{_HOST}(:\d{{1,5}})?")
 _REFERENCE = re.compile(r"\w[\w.:-]*(/\w[\w.:-]*)*(@sha256:[0-9a-f]{64})?", re.ASCII)
 _WORKLOADS = ("container", "compose", "swarm")
+_FLAGS = ("hooks", "heal", "guard_folders")
 _SWARM_ONLY = ("self_healing_s", "registry_auth")
 _COMPOSE_ONLY = ("override_file", "trust_clone")
 _EXPECTED = "expected either {container: NAME} or {compose: {project: NAME, service: NAME}} or {swarm: NAME}"
@@ -54,6 +55,7 @@ class DockerSpec(Record):
     trust_clone: bool = False  # a deploy needs no approval where the Compose files cannot be resolved
     hooks: bool = False  # its labels may set a backup, which runs in its own container
     heal: bool = True  # otherwise only a person has it restarted
+    guard_folders: bool = False  # a replaced data folder holds up automatic starts, even without a database
 
     substrate: ClassVar[str] = "docker"
     versions: ClassVar[Mapping[str, VersionSpec]] = {}
@@ -116,9 +118,7 @@ def read_docker(findings: Findings, node: Node, folder: str) -> DockerSpec | Non
     """Parse the block, or record at least one problem and return None."""
     before = len(findings.problems)
     keys = (
-        findings.keys(
-            node, (*_WORKLOADS, "endpoint", "tls", "host", "health", "hooks", "heal", *_SWARM_ONLY, *_COMPOSE_ONLY)
-        )
+        findings.keys(node, (*_WORKLOADS, "endpoint", "tls", "host", "health", *_FLAGS, *_SWARM_ONLY, *_COMPOSE_ONLY))
         if node.mapping
         else {}
     )
@@ -142,14 +142,15 @@ def read_docker(findings: Findings, node: Node, folder: str) -> DockerSpec | Non
         else "",
         trust_clone="trust_clone" in keys and keys["trust_clone"].value is True,
         hooks="hooks" in keys and keys["hooks"].value is True,
+        guard_folders="guard_folders" in keys and keys["guard_folders"].value is True,
         heal="heal" not in keys or keys["heal"].value is not False,
     )
-    for flag in ("registry_auth", "trust_clone", "hooks", "heal"):
+    for flag in ("registry_auth", "trust_clone", *_FLAGS):
         if flag in keys and not isinstance(keys[flag].value, bool):
             findings.problem(keys[flag], f"invalid docker {flag}; expected true or false")
     if "override_file" in keys and compose is None:
         findings.problem(keys["override_file"], "override_file applies to Compose services only: remove it")
-    for flag in filter(keys.__contains__, ("trust_clone", "hooks") if "swarm" in keys else ()):
+    for flag in filter(keys.__contains__, ("trust_clone", "hooks", "guard_folders") if "swarm" in keys else ()):
         findings.problem(keys[flag], f"{flag} does not apply to Swarm services: remove it")
     return spec if len(findings.problems) == before else None
 

@@ -27,7 +27,7 @@ from fleetwarden.adapters.substrates.docker.data.data_paths import moved_data
 from fleetwarden.adapters.substrates.docker.data.jobs import Jobs
 from fleetwarden.adapters.substrates.docker.data.snapshots import Snapshots
 from fleetwarden.adapters.substrates.docker.data.writable_layer import database_in_layer, search_layer
-from fleetwarden.adapters.substrates.docker.observation.bind_sources import check_sources, source_risk
+from fleetwarden.adapters.substrates.docker.observation.bind_sources import check_files, check_sources, source_risk
 from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.observation.evidence import Capture
 from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver
@@ -443,6 +443,8 @@ class _Steps:
         others = self._rollout.start_first or any(
             each.container.serving and each.container is not old for each in replicas
         )
+        if self._kind == Kind.DEPLOY:
+            check_files(self._endpoint, old)
         if self._rollout.stopped:  # the new container gets the restart policy from it
             recreate.reinstate(self.operation, old)
         # Traefik reads a container's address when it starts, and would miss a change by the later reconnect.

@@ -18,7 +18,6 @@ from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.fleet import InstanceStatus
-from fleetwarden.domain.rollouts.versions import SIDE_EFFECT
 
 __all__ = ["ContainerActions"]
 
@@ -30,15 +29,9 @@ class ContainerActions:
         self._replicas = list(replicas)
 
     def run(self) -> None:
-        operation, warning = self._operation, ""
-        for replica in self._replicas[:1]:
-            warning = check_sources(operation.call.request, operation.call.service, self._endpoint, replica.container)
-        self._change()
-        if warning:
-            operation.evidence[SIDE_EFFECT] = warning
-
-    def _change(self) -> None:
         operation, kind = self._operation, self._operation.call.request.kind
+        for replica in self._replicas[:1]:
+            check_sources(operation.call.request, operation.call.service, self._endpoint, replica.container)
         if kind == Kind.RESTART:
             self._restart()
             return

@@ -3,56 +3,57 @@
 from __future__ import annotations
 
 import json
-import re
 
 from msgspec.structs import replace
 
-from fleetwarden.adapters.substrates.docker.client.engine import Json
 from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
+from fleetwarden.adapters.substrates.docker.observation.folder_reader import binds, data_folders
 from fleetwarden.adapters.substrates.docker.observation.replaced_folders import Folder, compare, unmountable_source
-from fleetwarden.adapters.substrates.docker.workloads.container import Container, is_data_mount
+from fleetwarden.adapters.substrates.docker.spec import spec_of
+from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
+from fleetwarden.adapters.substrates.docker.workloads.state import KnownFolder
 from fleetwarden.domain.actions import ActionRequest, Kind
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.fleet import InstanceStatus, Service
 from fleetwarden.ports.actuation import ActuationCall
 
-__all__ = ["check_sources", "source_risk", "with_missing_source"]
+__all__ = ["check_files", "check_sources", "source_risk", "with_missing_source"]
 
-_DISPOSABLE = re.compile(r"/\.?(logs?|cache|te?mp)$|^/var/(log|cache)/")
 _REMEDY = "unless that was meant or it is back already, set aside any new folder there and move it back"
 _MISSING = "{} went missing on the host, so the container may start without that data: " + _REMEDY
-_STARTED = "the container has restarted, perhaps without the data of {}: " + _REMEDY
 _EMPTIED = "{} was emptied or recreated on the host: if it held data, set aside the new folder and move that back"
 
 
-def check_sources(request: ActionRequest, service: Service, endpoint: Endpoint, container: Container) -> str:
-    """Refuse an automatic start without its data, unless that is disposable. Return a warning, or ""."""
+def check_sources(request: ActionRequest, service: Service, endpoint: Endpoint, container: Container) -> None:
+    """Refuse an automatic start without its data, unless that is disposable."""
     starts = request.kind in (Kind.RESTART, Kind.START, Kind.ROLLBACK) or request.direction == "up"
     if not starts or request.is_manual or service.rollout.reversible:
-        return ""
-    missing, emptied = _examine(endpoint, container)
-    if missing:
+        return
+    if missing := _examine(service, endpoint, container, can_wait=False)[0]:
         endpoint.state.update(container.id, missing_source=(container.started_at, missing))
         raise Refused(_MISSING.format(missing), code="data_missing")
-    return emptied and f"{service.name} may run without its data. {_EMPTIED.format(emptied)}, and then restart it"
+
+
+def check_files(endpoint: Endpoint, container: Container) -> None:
+    """Refuse to replace a running container if neither it nor its successor could start."""
+    if container.state == "running" and (path := unmountable_source(endpoint.engine, container)):
+        reason = f"{path} is mounted as a file, but is now a folder on the host: remove that, and put the file back"
+        raise Refused(reason, code="data_missing")
 
 
 def source_risk(call: ActuationCall, endpoint: Endpoint, container: Container, *, compares: bool) -> str:
-    """Why an automatic deploy has to wait, or "". After a restart, nothing shows whether the data is back."""
+    """Why an automatic deploy has to wait, or "". A restart does not end that, since it creates a missing source."""
     engine, (key, run, path, risk) = endpoint.engine, endpoint.state.history(container.id).held_deploy
-    if path and run != container.started_at:
-        return _STARTED.format(path)
-    if key == call.key:
+    if key == call.key or (path and run != container.started_at):
         return risk
-    if required := engine.missing_source(_binds(container, strict=True)):
+    if required := engine.missing_source(binds(container, strict=True)):
         return f"{required} went missing on the host, and a new container needs it: move it back"
-    mounts, emptied = _binds(container, strict=False), ""
-    if not (missing := engine.missing_source(mounts)) and compares:
-        missing, emptied = _examine(endpoint, container)
-        missing = missing or unmountable_source(engine, container, mounts)
-    found = missing or emptied * (not call.service.rollout.reversible)
-    risk = found and (_MISSING if missing else _EMPTIED).format(found)
+    found, reason = engine.missing_source(binds(container, strict=False)), _MISSING
+    if not found and compares:
+        found, reason = _examine(call.service, endpoint, container, can_wait=True)
+        found = found or unmountable_source(engine, container)
+    risk = found and reason.format(found)
     if found or path:
         endpoint.state.update(container.id, held_deploy=(found and call.key, container.started_at, found, risk))
     return risk
@@ -68,28 +69,27 @@ def with_missing_source(service: Service, endpoint: Endpoint, replica: Replica) 
     return replace(replica, incurable=True, lacks_data=True, detail=f"{_MISSING.format(path)}, and then restart it")
 
 
-def _examine(endpoint: Endpoint, container: Container) -> tuple[str, str]:
-    """Of its writable folders: one that is missing or replaced, and one that may be."""
-    engine, created = endpoint.engine, _binds(container, strict=False)
+def _examine(service: Service, endpoint: Endpoint, container: Container, *, can_wait: bool) -> tuple[str, str]:
+    """The writable source that holds up a start, or "", and the reason. Other changes are reported after the start."""
+    engine, spec, created = endpoint.engine, spec_of(service), binds(container, strict=False)
     if missing := _recorded(endpoint, container) or engine.missing_source(each for each in created if each["RW"]):
-        return missing, ""
-    mounts = [each for each in (*created, *_binds(container, strict=True)) if each["RW"]]
-    folders = [compare(engine, container, each) for each in mounts]
-    if Folder.REPLACED in folders:
-        return mounts[folders.index(Folder.REPLACED)]["Source"], ""
+        return missing, _MISSING
+    mounts = {each["Destination"]: each for each in data_folders(container)}
+    known = {path: endpoint.state.folders(spec.selector).get(path, KnownFolder()) for path in mounts}
+    changes = {path: compare(engine, container, mounts[path], known[path]) for path in mounts}
     has_volume = any(each["Type"] == "volume" for each in json.loads(container.inspection)["Mounts"] or ())
-    all_empty = set(folders) == {Folder.EMPTIED} and not has_volume  # beside its data, an empty one is a spool
-    return "", mounts[0]["Source"] if all_empty else ""
-
-
-def _binds(container: Container, *, strict: bool) -> list[Json]:
-    """A `--mount` is `strict`: the engine itself refuses to start a container without its source."""
-    body = json.loads(container.inspection)
-    declared = body["HostConfig"].get("Mounts") or ()
-    required = {each["Target"] for each in declared if not (each.get("BindOptions") or {}).get("CreateMountpoint")}
-    binds = (each for each in body["Mounts"] or () if each["Type"] == "bind" and is_data_mount(each))
-    needed = (each for each in binds if strict or not _DISPOSABLE.search(each["Destination"]))
-    return [each for each in needed if (each["Destination"] in required) == strict]
+    all_empty = set(changes.values()) == {Folder.EMPTIED} and not has_volume  # beside its data, an empty one is a spool
+    for path, change in changes.items():
+        if change is Folder.EMPTIED and service.rollout.reversible:
+            continue
+        guarded = spec.guard_folders and (change is Folder.REPLACED or (can_wait and all_empty))
+        if change and (guarded or known[path].has_database):
+            return mounts[path]["Source"], _MISSING if change is Folder.REPLACED else _EMPTIED
+    suspects = {
+        path: replace(each, suspect_run=container.started_at * bool(changes[path])) for path, each in known.items()
+    }
+    endpoint.state.record_folders(spec.selector, suspects)
+    return "", _MISSING
 
 
 def _recorded(endpoint: Endpoint, container: Container) -> str:

@@ -22,7 +22,7 @@ from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.availability.crash_loops import RUNS_JUDGED, SHORT_RUN, EndedRun
 from fleetwarden.domain.identifiers import SECOND, Micros
 
-__all__ = ["REVISIONS_MAX", "STEADY", "EndpointState", "SwarmNames", "Vanished"]
+__all__ = ["REVISIONS_MAX", "STEADY", "EndpointState", "KnownFolder", "SwarmNames", "Vanished"]
 
 log = structlog.get_logger(__name__)
 IMAGES_MAX = 50  # per workload
@@ -90,6 +90,20 @@ class Vanished(msgspec.Struct, frozen=True):
     by_shutdown: bool = False  # the engine stopped it, so a clean exit is not the end of a job
 
 
+class KnownFolder(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A writable bind mount, as it was read in a workload's latest run."""
+
+    source: str = ""
+    run: Micros = -1  # its start time
+    identity: tuple[int, int] = (0, 0)  # its inode and birth time, each 0 if unknown
+    files: tuple[str, ...] = ()  # a sample
+    lasting: Mapping[str, int] = {}  # the sizes of those that have outlasted a start or were sampled twice
+    has_database: bool = False
+    suspect_run: Micros = 0  # an action on that run went ahead although the host's folder lacked these files
+    is_new: bool = False  # this run started without the files of the one before
+    replaces: tuple[int, int] | None = None  # the identity of the folder that was lost first, which may return
+
+
 class _Served(msgspec.Struct, frozen=True):
     revision: Revision
     settings: Mapping[str, str]  # their digests
@@ -117,6 +131,7 @@ class _Content(msgspec.Struct):
     kept_tags: dict[str, list[str]] = {}  # by selector: the plane's tags of rollback images
     own_tag_times: dict[str, str] = {}  # by image id: its LastTagTime, if only the plane has tagged it
     swarm_names: dict[str, SwarmNames] = {}  # by selector
+    folders: dict[str, dict[str, KnownFolder]] = {}  # by selector and mount point
 
 
 _EMPTY = History()
@@ -359,6 +374,14 @@ class EndpointState:
     def record_tagged(self, selector: str, image_id: str) -> None:
         with self._lock:
             self._content.tagged[selector], self._dirty = image_id, True
+
+    def folders(self, selector: str) -> Mapping[str, KnownFolder]:
+        return self._content.folders.get(selector, {})
+
+    def record_folders(self, selector: str, folders: Mapping[str, KnownFolder]) -> None:
+        with self._lock:
+            if self.folders(selector) != folders:
+                self._content.folders[selector], self._dirty = dict(folders), True
 
     def check(self, selector: str) -> str:
         return self._content.checks.get(selector, "")

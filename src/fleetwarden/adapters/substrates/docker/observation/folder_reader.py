@@ -1,0 +1,103 @@
+"""Read a container's bind mounts through the engine.
+
+Docker's archive API mounts a source again by its path, so it shows the folder that the next start would get.
+An exec shows the one that is mounted, and so does Podman's archive API.
+"""
+
+from __future__ import annotations
+
+import io
+import json
+import re
+import tarfile
+from contextlib import suppress
+from pathlib import PurePosixPath
+
+from fleetwarden.adapters.substrates.docker.client.engine import Engine, EngineError, Json
+from fleetwarden.adapters.substrates.docker.workloads.container import Container, is_data_mount, micros
+from fleetwarden.domain.identifiers import SECOND
+
+__all__ = ["FolderReader", "binds", "data_folders", "propagates"]
+
+_EXEC_S = 5
+_SAMPLE_BYTES = 16_384
+_DISPOSABLE = re.compile(r"/\.?(logs?|cache|te?mp)$|^/var/(log|cache)/")
+_VOLATILE = re.compile(r"(/var)?/(run|dev)(/(?!media/|desktop/)|$)")
+_STABLE_INODES = {b"ef53", b"58465342", b"9123683e", b"2fc12fc1", b"f2f52010", b"6969"}  # ext XFS Btrfs ZFS F2FS NFS
+
+
+def binds(container: Container, *, strict: bool) -> list[Json]:
+    """A `--mount` is `strict`: the engine itself refuses to start a container without its source."""
+    body = json.loads(container.inspection)
+    declared = body["HostConfig"].get("Mounts") or ()
+    required = {each["Target"] for each in declared if not (each.get("BindOptions") or {}).get("CreateMountpoint")}
+    mounts = (each for each in body["Mounts"] or () if each["Type"] == "bind" and is_data_mount(each))
+    needed = (each for each in mounts if strict or not _DISPOSABLE.search(each["Destination"]))
+    return [each for each in needed if (each["Destination"] in required) == strict]
+
+
+def data_folders(container: Container) -> list[Json]:
+    """The writable ones whose content should outlast a reboot."""
+    mounts = (each for strict in (False, True) for each in binds(container, strict=strict) if each["RW"])
+    return [each for each in mounts if not (_DISPOSABLE.search(each["Destination"]) or _VOLATILE.match(each["Source"]))]
+
+
+def propagates(mount: Json) -> bool:
+    """As for FUSE, which may hang."""
+    return bool(mount.get("Propagation", "").endswith(("shared", "slave")))
+
+
+class FolderReader:
+    """One mount. Its methods raise EngineError."""
+
+    def __init__(self, engine: Engine, container: Container, mount: Json) -> None:
+        self._engine, self._container, self._path = engine, container, str(mount["Destination"])
+
+    def sample(self) -> dict[str, tarfile.TarInfo] | None:
+        """Its first files by their relative paths, without those of nested mounts. None if it is no folder."""
+        archive = self._engine.read_start(f"/containers/{self._container.id}/archive", _SAMPLE_BYTES, path=self._path)
+        path, found = PurePosixPath(self._path), list[tarfile.TarInfo]()
+        with suppress(tarfile.TarError), tarfile.open(fileobj=io.BytesIO(archive), mode="r:") as members:
+            found.extend(members)
+        if not (found and found[0].isdir()):
+            return None
+        targets = (PurePosixPath(each["Destination"]) for each in json.loads(self._container.inspection)["Mounts"])
+        nested = [each for each in targets if path in each.parents]
+        own = [each for each in found[1:] if not any(map((path.parent / each.name).is_relative_to, nested))]
+        files = [each for each in own if not each.isdir()]
+        if len(archive) == _SAMPLE_BYTES and not files:  # they may lie beyond the sample
+            files = own or found[1:]
+        return {each.name.partition("/")[2].encode(errors="replace").decode(): each for each in files}
+
+    def has(self, name: str) -> bool:
+        try:
+            return bool(self._engine.modified_at(self._container.id, f"{self._path}/{name}"))
+        except EngineError as error:
+            return error.status != 404
+
+    def mounted_names(self) -> list[str]:
+        return self._output("ls", "-A").decode(errors="replace").splitlines()
+
+    def mounted_identity(self) -> tuple[int, int]:
+        """Its inode and birth time, each 0 if unknown. Other file systems may number inodes anew at each mount."""
+        if self._output("stat", "-fc", "%t").strip() not in _STABLE_INODES:
+            return 0, 0
+        found = re.match(rb"(\d+) (\d*)", self._output("stat", "-Lc", "%i %W"))
+        return (int(found[1]), int(found[2] or 0)) if found else (0, 0)
+
+    def is_mounted(self) -> bool | None:
+        """Whether the host's folder is the mounted one, by a time that may advance meanwhile. None without `stat`."""
+        before = micros(self._engine.modified_at(self._container.id, self._path))
+        output = self._output("stat", "-Lc", "%Y %y %h")
+        if (own := re.match(rb"(\d+) \S+ [\d:]+\.(\d{6})", output)) is None:
+            return None
+        if output.endswith(b" 0\n") and not self.mounted_names():
+            return False  # it is deleted, and its successor may have the same time
+        first, last = sorted((before, micros(self._engine.modified_at(self._container.id, self._path))))
+        resolution = 1 if int(own[2]) else SECOND  # an old BusyBox shows no fraction
+        return first - resolution <= int(own[1] + own[2]) <= last + 1
+
+    def _output(self, *command: str) -> bytes:
+        body = {"Cmd": (*command, self._path), "AttachStdout": True}
+        run = self._engine.write("POST", f"/containers/{self._container.id}/exec", body, {}, _EXEC_S)["Id"]
+        return self._engine.attach(f"/exec/{run}/start", _EXEC_S)

@@ -1,0 +1,48 @@
+"""Warn once of a condition that opens no incident, since the service does not look failed."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+from fleetwarden.domain.availability.judgement import Availability
+from fleetwarden.domain.fleet import ObservedService
+from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.ports.stores import Tx
+
+__all__ = ["warn_of_lost_data", "warn_of_presumed_jobs"]
+
+KEPT_MAX = 2000
+
+
+def warn_of_presumed_jobs(tx: Tx, workloads: Iterable[tuple[str, str]]) -> None:
+    """`workloads` has the name and uid of each. One that is created again is reported again."""
+    for name in _unreported(tx, "presumed_jobs", workloads):
+        summary = (
+            f"{name} {Availability.PRESUMED_JOB.exemption}, so it is not restarted. Label it "
+            "fleetwarden.job=true if it is meant to end, and else give it a restart policy"
+        )
+        _warn(tx, name, "warning", summary, "restart")
+
+
+def warn_of_lost_data(tx: Tx, services: Iterable[ObservedService]) -> None:
+    by_name = {each.name: each for each in services}
+    for name in _unreported(tx, "lost_data", ((name, str(each.lost_data_at)) for name, each in by_name.items())):
+        _warn(tx, name, "error", f"{name}: {by_name[name].warning}", "explain")
+
+
+def _unreported(tx: Tx, fact: str, occurrences: Iterable[tuple[str, str]]) -> Iterator[str]:
+    """The fact keeps the last reported occurrence of each service."""
+    tx.lock_admission(exclusive=True)
+    reported = dict(tx.facts.get(fact) or {})
+    for name, occurrence in occurrences:
+        if reported.pop(name, None) != occurrence:
+            yield name
+        reported[name] = occurrence
+    tx.facts.put(fact, dict(list(reported.items())[-KEPT_MAX:]))
+
+
+def _warn(tx: Tx, name: str, severity: str, summary: str, command: str) -> None:
+    detail = {**NoticeKind.INCIDENT.detail(), "command": f"fleetwarden {command} {name}"}
+    tx.journal.write(
+        topic="notice", actor="reconciler", subject=name, severity=severity, summary=summary, detail=detail
+    )
