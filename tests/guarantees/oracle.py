@@ -760,7 +760,9 @@ class Oracle:
             follows = page["incident"] and page["cause"] and not later["incident"] and last - first < 2 * PAGE_S
             news = re.search(r"data|snapshot|had run", later["text"].replace(page["cause"] or "", ""))
             repeated = follows and " failed" in page["summary"] and page["cause"] in later["text"] and not news
-            self._require(not repeated, "repeated_message", later["service"], later["summary"])
+            aborted = follows and " was aborted" in page["summary"] and "the rollout is aborted" in later["text"]
+            retried = last - first > PAGE_S and "cannot be scaled" in page["summary"] and " failed: " in later["text"]
+            self._require(not (repeated or aborted or retried), "repeated_message", later["service"], later["summary"])
 
     def _is_worth_a_page(self, shape, at):
         kinds = {kind for name in self.story.application(shape.name) for kind in self._kinds(name, 0, at)}

@@ -525,7 +525,7 @@ def generate_folders(seed):
         restart_policy=sequel != 2,
         autoscaled=sequel == 3,
     )
-    return single(COMPOSE, shape, *changes[change], *sequels[sequel])
+    return single(COMPOSE, shape, *changes[change], *sequels[sequel], repeats=not variant)
 
 
 def _with_unguarded_start(seed, moved, release):

@@ -153,6 +153,7 @@ def test_images_under_one_tag_have_names_of_their_own(monkeypatch, labelled, old
         world.managed.registry.available = False  # so only the containers have labels
         page = message(world, "Approve the rollback")
         assert re.match(rf"web {new}\w* failed.* rollback to (web:)?{old}", page["text"]), page
+        assert world.command("rollout", "status", "web")[1].startswith(f"web {new}")
         assert world.command(*(["rollback", "web", old] if labelled else page["command"].split()[1:]))[0] == 0
         assert re.search(rf"{new}\w* failed and (web:)?{old}\w* runs again", message(world, "Resolved")["text"])
         assert re.search(rf"{old}\w* runs now.*{new}\w* released by another", user.open("/services/web"), re.DOTALL)

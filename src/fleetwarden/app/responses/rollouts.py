@@ -102,6 +102,7 @@ class Rollout(TypedDict):
     done: bool
     message: str
     version: str | None
+    exact_version: str | None  # with the id of its image, if another tool has released a tag
     action_id: str | None
     watch_id: str | None
     updated: int | None

@@ -19,8 +19,8 @@ from fleetwarden.controllers.state.watch_start import step_of
 from fleetwarden.domain.actions import Kind, Needed, OutboxRecord
 from fleetwarden.domain.errors import Conflict, Misconfigured, NotFound, Refused
 from fleetwarden.domain.fleet import Fleet, Service
-from fleetwarden.domain.identifiers import JsonValue
-from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.identifiers import JsonValue, show_id
+from fleetwarden.domain.notifications.kinds import REPORTS, NoticeKind
 from fleetwarden.domain.policy.approvers import progress, vote_problem
 from fleetwarden.domain.policy.commands import (
     Command,
@@ -77,6 +77,7 @@ class RolloutControl:
         inputs = None if self._configuration is None else PolicyInputs(self._configuration)
 
         def run(tx: Tx) -> str:
+            aborted = _action_ids(tx, name) if command == "abort" else []
             if command == "accept" and (stuck := _stuck_in_restore(tx, name)) and stuck.rollout:
                 tx.outbox.roll(replace(stuck, rollout=restore_accepted(stuck.rollout, why)))
                 tx.after_commit(self._wakes.waker(EXECUTOR))
@@ -100,7 +101,7 @@ class RolloutControl:
                 actor=caller.person,
                 subject=name,
                 summary=f"{name}: the rollout {message} ({why})",
-                detail={**NoticeKind.ROLLOUT.detail(), "command": command},
+                detail={**NoticeKind.ROLLOUT.detail(), "command": command, REPORTS: aborted},
             )
             return f"The rollout of {name} {message}"
 
@@ -160,6 +161,14 @@ def _to_abort(tx: Tx, record: OutboxRecord) -> OutboxRecord:
         return record
     running = filter(None, map(tx.outbox.rollout_of, application.names))
     return next((each for each in running if each.rollout and each.rollout.replica), record)
+
+
+def _action_ids(tx: Tx, name: str) -> list[str]:
+    """That of the running or watched rollout, if it is the plane's own."""
+    record, watch = tx.outbox.rollout_of(name), tx.watches.running(name)
+    if record is not None:
+        return [record.id] * (record.request.kind == Kind.DEPLOY)
+    return [show_id("X", watch.action_seq)] if watch and watch.action_seq else []
 
 
 def _stuck_in_restore(tx: Tx, name: str) -> OutboxRecord | None:

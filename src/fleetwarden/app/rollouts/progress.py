@@ -71,14 +71,15 @@ class RolloutProgress:
             raise NotFound(f"no service {name!r} in the registry")
         observed = self._observations.seen(service) if fresh else self._observations.last_of(name)
 
-        def read(tx: Tx) -> _Found:
+        def read(tx: Tx) -> tuple[History, _Found]:
             history = tx.releases.of(name)
-            return self._upcoming(tx, history, service, observed) or _last_rollout(tx, history, observed)
+            return history, self._upcoming(tx, history, service, observed) or _last_rollout(tx, history, observed)
 
-        found = self._store.read(read)
+        history, found = self._store.read(read)
         found = _unless_quarantined(found, revisions.as_rebuilt(service, observed))
         record, watch = found.record, found.watch
         version = watch.version if watch is not None else "" if record is None else record.request.params.get("version")
+        watched = (each.name for each in history.releases if watch is not None and each.watch_seq == watch.seq)
         rollout = None if record is None or record.state is not OutboxState.RUNNING else record.rollout
         return {
             "service": name,
@@ -86,6 +87,7 @@ class RolloutProgress:
             "done": found.state.is_final and not found.proposing,
             "message": found.message,
             "version": version or None,
+            "exact_version": next(watched, version) or None,
             "action_id": None if record is None else record.id,
             "watch_id": None if watch is None else watch.id,
             "updated": None if rollout is None else rollout.updated,

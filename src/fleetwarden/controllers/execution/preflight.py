@@ -30,6 +30,7 @@ from fleetwarden.controllers.observation.capture import keep
 from fleetwarden.controllers.state import releases
 from fleetwarden.controllers.state.applications import call_others_back, needed_snapshots
 from fleetwarden.controllers.state.capacity import competes
+from fleetwarden.controllers.state.failure_streaks import is_retried_scale
 from fleetwarden.controllers.state.intent_chain import report_inconsistency
 from fleetwarden.controllers.state.intents import end_blocked
 from fleetwarden.controllers.state.overrides import may_pin, pin_override
@@ -48,7 +49,7 @@ from fleetwarden.domain.blocks import Block, Cause, Disposition
 from fleetwarden.domain.fleet import Fleet, ObservedService, Service
 from fleetwarden.domain.identifiers import JsonValue, Micros, show_id
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
-from fleetwarden.domain.notifications.kinds import REPORTS, NoticeKind
+from fleetwarden.domain.notifications.kinds import REPORTS, RETRY, NoticeKind
 from fleetwarden.domain.notifications.wording import headline, noun
 from fleetwarden.domain.reconciliation.planner import with_evidence
 from fleetwarden.domain.records import Record
@@ -250,6 +251,7 @@ def _notify(tx: Tx, record: OutboxRecord) -> None:
     """Write the `auto_notify` notice with the fence, so that only started actions are announced."""
     request = record.request
     verb = "would go ahead" if request.dry_run else "goes ahead"
+    reported = RETRY if is_retried_scale(tx, request) else record.id
     tx.journal.write(
         topic="notice",
         actor=request.asked_by,
@@ -259,7 +261,7 @@ def _notify(tx: Tx, record: OutboxRecord) -> None:
             **NoticeKind.ACTION.detail(),
             "decision": show_id("D", record.decision_seq),
             "action": record.id,
-            REPORTS: [] if DATA_STAYS in request.reason.lower() else [record.id],
+            REPORTS: [] if DATA_STAYS in request.reason.lower() else [reported],
         },
     )
 

@@ -15,7 +15,7 @@ from fleetwarden.controllers.admission.drift import record_baseline
 from fleetwarden.controllers.observation.capture import CAPTURED
 from fleetwarden.controllers.state import releases
 from fleetwarden.controllers.state.capacity import note_allocation
-from fleetwarden.controllers.state.failure_streaks import escalate
+from fleetwarden.controllers.state.failure_streaks import escalate, is_retried_scale
 from fleetwarden.controllers.state.intents import DEADLINE_S, record_ended
 from fleetwarden.controllers.state.versions import note_version
 from fleetwarden.controllers.state.watch_start import begin_watch, fail_rollout, is_watched, on_trial, retry_follow_up
@@ -24,7 +24,7 @@ from fleetwarden.domain.errors import NotCalled
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
-from fleetwarden.domain.notifications.kinds import REPORTS, UNCOVERED, NoticeKind
+from fleetwarden.domain.notifications.kinds import REPORTS, RETRY, UNCOVERED, NoticeKind
 from fleetwarden.domain.notifications.wording import headline
 from fleetwarden.domain.rollout_state import Rollout
 from fleetwarden.domain.rollouts.progression import is_behind_job
@@ -220,6 +220,8 @@ def _notify(tx: Tx, record: OutboxRecord, to: OutboxState, outcome: Outcome, set
         severity, kind = "critical", {**kind, UNCOVERED: True}
     elif request.kind == Kind.DEPLOY and not has_caveat(record.rollout, outcome):
         kind = {**kind, REPORTS: [record.id]}
+    elif to is OutboxState.FAILED and is_retried_scale(tx, request):
+        kind = {**kind, REPORTS: [RETRY]}
     if unknown:
         summary += ". It is not retried. Unless an observation settles it, check the service and record the outcome"
         command = f"fleetwarden recover settle {record.id} --as succeeded|failed --reason TEXT"

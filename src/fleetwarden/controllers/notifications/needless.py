@@ -9,7 +9,7 @@ from fleetwarden.domain.identifiers import parse_id
 from fleetwarden.domain.incidents.faults import is_repair
 from fleetwarden.domain.lifecycles import ApprovalState
 from fleetwarden.domain.notifications.grouping import WINDOW, Delivery, DeliveryState, Fields, Line
-from fleetwarden.domain.notifications.kinds import INTERRUPTED, NoticeKind
+from fleetwarden.domain.notifications.kinds import INTERRUPTED, RETRY, NoticeKind
 from fleetwarden.ports.stores import Tx
 
 __all__ = ["why_needless", "without_answered", "without_repeats"]
@@ -59,13 +59,13 @@ def without_repeats(tx: Tx, delivery: Delivery) -> tuple[Delivery, str]:
 
 def _why_repeated(tx: Tx, delivery: Delivery, line: Line) -> str:
     """An incident has reported all that it does, or its drift has ended."""
+    if line.reports in ((INTERRUPTED,), (RETRY,)):
+        return _why_covered(tx, delivery.target, delivery.subject)
     if not line.reports or line.count > 1:  # only the first of equal notices has left its ids
         return ""
     named = {*line.reports, line.awaits} - {""}
     if delivery.fields.kind == NoticeKind.DRIFT:
         return f"{min(named)} has ended" if named.isdisjoint(each.id for each in tx.foreign.standing()) else ""
-    if named == {INTERRUPTED}:
-        return _why_covered(tx, delivery.target, delivery.subject)
     recent = tx.deliveries.recent(delivery.target, delivery.at - WINDOW)
     told = (each for each in recent if each.fields.incident and each.state is DeliveryState.DELIVERED)
     same = (each for each in told if named <= {*each.lines[0].reports, each.fields.approval})

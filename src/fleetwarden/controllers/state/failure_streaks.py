@@ -7,7 +7,7 @@ any plane. Backoff is computed separately from the same ledger.
 from __future__ import annotations
 
 from fleetwarden.controllers.state.escalations import escalate_service
-from fleetwarden.domain.actions import OutboxRecord, Outcome, Source
+from fleetwarden.domain.actions import ActionRequest, Kind, OutboxRecord, Outcome, Source
 from fleetwarden.domain.identifiers import rfc3339
 from fleetwarden.domain.incidents.faults import REPEATED_FAILURE
 from fleetwarden.domain.reconciliation.backoff import ESCALATE_AT, SPAN, escalation, streak_of
@@ -23,9 +23,17 @@ from fleetwarden.domain.rollouts.versions import (
 )
 from fleetwarden.ports.stores import Tx
 
-__all__ = ["escalate"]
+__all__ = ["escalate", "is_retried_scale"]
 
 _HOLD_UPDATES = (IMAGE_MISSING, BACKUP_FAILED, JOB_UNAVAILABLE, SNAPSHOT_FAILED, INCOMPLETE, MEMBER_FAILED)
+
+
+def is_retried_scale(tx: Tx, request: ActionRequest) -> bool:
+    """Whether its failures have been escalated. The autoscaler may retry it at every evaluation."""
+    if request.kind != Kind.SCALE or request.is_manual:
+        return False
+    row = streak_of(request, tx.executions.failing([request.target], tx.now() - SPAN))
+    return row is not None and row.count >= ESCALATE_AT
 
 
 def escalate(tx: Tx, record: OutboxRecord, outcome: Outcome) -> bool:

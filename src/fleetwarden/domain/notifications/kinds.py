@@ -11,12 +11,23 @@ from typing import Final
 
 from fleetwarden.domain.identifiers import JsonValue
 
-__all__ = ["ABOUT_HEALTH", "AWAITS", "INTERRUPTED", "REPORTS", "UNCOVERED", "NoticeKind", "kind_of", "pending_approval"]
+__all__ = [
+    "ABOUT_HEALTH",
+    "AWAITS",
+    "INTERRUPTED",
+    "REPORTS",
+    "RETRY",
+    "UNCOVERED",
+    "NoticeKind",
+    "kind_of",
+    "pending_approval",
+]
 
 
 AWAITS = "awaits"  # in a notice's detail: the approval that it reports as pending
 REPORTS = "reports"  # in a notice's detail: the action, quarantine, drift or open breakers that it reports
 INTERRUPTED = "interrupted"  # among those: a watch that an outage has left without a verdict
+RETRY = "retry"  # among those: another attempt at an action whose repeated failure has been escalated
 UNCOVERED = "uncovered"  # in a notice's detail: no incident pages for it, since its service is gone or looks healthy
 
 

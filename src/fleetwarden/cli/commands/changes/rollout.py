@@ -70,9 +70,11 @@ def _line(body: Mapping[str, Any]) -> str:
 def _show(call: Call, body: Mapping[str, Any]) -> None:
     from fleetwarden.domain.rollouts.names import short
 
-    pinned = "@" in (body["version"] or "")  # a tag may have moved since it got its name
+    version = body.get("exact_version") or body["version"] or ""  # an older plane lacks the former
+    pinned = "@" in version  # a tag may have moved since it got its name
     names = call.versions(body["service"]).get("version_names", {}) if pinned else {}
-    call.screen.line(call.words(short(_line(body), names)), indent=2, tone="bad" if body["state"] == "failed" else "")
+    line = _line({**body, "version": version})
+    call.screen.line(call.words(short(line, names)), indent=2, tone="bad" if body["state"] == "failed" else "")
     rows = [
         (each["version"] or "-", (each["definition"] or "-")[-8:], f"{each['ready']}/{each['replicas']}")
         for each in body["revisions"]
