@@ -571,19 +571,21 @@ class Oracle:
         waits = any(each["state"] == "running" for each in own) and not doubtful
         self._require(not (waits and kinds & {"drain", "replace_folder"}), "unsettled", name, "is not updated")
         warned = sum("may run without its data" in each["text"] for _, each in self.world.messages)
-        had_backlog = shape.distroless and shape.content == "uploads"
-        needless = shape.bind and warned > (lost or had_backlog)
+        had_backlog = shape.distroless and shape.content == "uploads" and not shape.mounts
+        losses = sum(each.value == "moved" for each in self.story.events) * lost
+        needless = shape.bind and warned > (losses or had_backlog)
         self._require(not needless, "needless_page", name, "is said to run without its data")
         if not lost:
             return
         since = min(first for each, (first, _) in self._periods.items() if each.kind == "stray_data")
         starts = {run.started_at for each in self._runs_between(name, since) for run in each}
-        by_other = ("crash" in kinds and shape.restart_policy) or "rollback" in kinds
+        others = ("rollback", "stop", *["crash"] * shape.restart_policy)
+        by_other = sum(each.kind in others for each in self.story.events)
         comparable = not (shape.distroless or ("crash" in kinds and not shape.restart_policy))
         told = any(f"/srv/{name}" in each["text"] for _, each in self.world.messages)
         moved = any(each.value == "moved" for each in self.story.events)
         self._require(told or not moved, "damaged_data", name, "has lost its folder, and no message names that")
-        unreported = moved and len(starts) > 1 and shape.bind != "ro" and not warned
+        unreported = moved and len(starts) > 1 and shape.bind != "ro" and warned < losses
         self._require(not unreported, "damaged_data", name, "has started without its data, and no message says so")
         deploys = {each["state"] for each in own if each["kind"] == "deploy_service" and _time(each["at"]) > since}
         if not shape.guarded and shape.content != "database":

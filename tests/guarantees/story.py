@@ -59,7 +59,7 @@ class Shape:
     selected: bool = False  # a plain container that a selector finds; it has no entry in fleet.yml
     reached_by: str = ""  # with a second network, what only its first has: its "port" or its "alias"
     bind: bool | str = False  # its volume is a folder of the host; "ro", or a "mount" that the engine does not create
-    content: str = "database"  # of that folder; or "uploads", or "jobs" that come and go
+    content: str = "database"  # of that folder; or "uploads", "state", a "site", or "jobs" that come and go
     guarded: bool = True  # by `guard_folders`
     mounts: tuple[str, ...] = ()  # further ones, as SOURCE:TARGET
     distroless: bool = False  # its image has no tools
@@ -216,7 +216,9 @@ OF_HOSTS = {
     "copy_out": _compose("a person copies a file out of it, for which the engine creates a missing folder", 0),
     "refill": _compose("a one-off container creates its missing folder, and files of the same names in it", 0),
     "replace_folder": _compose(
-        "a person puts a folder in its place", 0, values=("published", "seeded", "copied", "deleted", "of a file")
+        "a person puts a folder in its place",
+        0,
+        values=("published", "seeded", "copied", "deleted", "migrated", "as before", "of a file"),
     ),
     "drain": _compose("it deletes the last file in its folder, as in a spool", 0),
     "namesake": _compose("a person runs another container under its name, without its label", 0, like="remove"),
@@ -531,6 +533,7 @@ def generate_folders(seed):
 def _with_unguarded_start(seed, moved, release):
     """By the engine, by a person, or by a plane without `guard_folders`."""
     crash, hang, new, drain = (90, "crash", 0, 1), (90, "hang"), (60, "copy_out"), (50, "drain")
+    bare = (410, "replace_folder", 0, "as before"), (500, "crash", 0, 1)  # its disk is missing again
     content, *events = (
         ("database", moved, crash),
         ("uploads", moved, crash),
@@ -545,9 +548,17 @@ def _with_unguarded_start(seed, moved, release):
         ("jobs", drain, crash),
         ("database", crash),
         ("database", moved, (60, "replace_folder", 0, "of a file"), release),
-    )[case := seed // 2 % 13]
+        ("site", (50, "stop", 40), (90, "replace_folder", 0, "published")),
+        ("state", moved, crash),
+        ("uploads", drain, release),  # beside a volume
+        ("database", (50, "stop", 40), (60, *moved[1:]), (70, "replace_folder", 0, "migrated")),
+        ("database", (50, "stray_data", 150, "moved"), crash, (300, *crash[1:]), (400, *moved[1:]), *bare),
+    )[case := seed // 2 % 18]
     web = Shape("web", volume=True, bind=True, released_by="hand" if case == 12 else "follow", guarded=False)
-    return single(COMPOSE, replace(web, content=content, distroless=bool(seed % 2)), *events)
+    distroless = bool(seed % 2) and case < 16  # only an inode tells the last ones apart
+    return single(
+        COMPOSE, replace(web, content=content, distroless=distroless, mounts=("rows:/rows",) * (case == 15)), *events
+    )
 
 
 def _with_other_folder(seed, moved, sequel):
@@ -568,6 +579,7 @@ def _with_other_folder(seed, moved, sequel):
         [(50, "stray_data", 200, "moved"), release, (300, "hang")],
         [moved, release, *[(300, "crash", 0, 1), (400, "release", 0, "good")] * (seed % 2)],
     )[seed // 2 % 5]
+    web = replace(web, content="site") if seed < 2 else web
     return single(COMPOSE, replace(web, bind="ro") if seed % 10 == 8 else web, *events)
 
 

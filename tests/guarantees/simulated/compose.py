@@ -403,7 +403,7 @@ class Compose(Engine):
         application = self.applications[shape.name]
         application.inode += state != "drained"
         application.stray_data = state
-        if state != "deleted":  # within one tick of the clock
+        if state not in ("deleted", "as before"):  # the former within one tick of the clock
             application.folder_changed_at = int(self.now())
 
     def begin_refill(self, shape):
@@ -484,7 +484,9 @@ class Compose(Engine):
 
     def _file(self, application):
         """The one in its folder on the host, or ""."""
-        own = {"database": "db/rows.db", "jobs": f"db/{self.now()}", "uploads": "db/photo"}[application.shape.content]
+        own = {"database": "db/rows.db", "jobs": f"db/{self.now()}", "uploads": "db/photo"}.get(
+            application.shape.content, "db/page"
+        )
         changed = dict.fromkeys(("recreated", "drained", "copied", "deleted"), "")
         changed |= {"seeded": "app.ini", "published": "db/page", "refilled": own.replace("photo", "other")}
         return changed.get(application.stray_data, own)

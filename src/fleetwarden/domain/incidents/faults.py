@@ -554,7 +554,7 @@ def _left_alone(situation: Situation, observed: ObservedService) -> tuple[str, N
         why = "Nothing shows why it exited, so it may have been stopped on purpose"
         return why, remedies.restart(name, _to_restart(observed, [replica]), "If it should run, restart it")
     for replica in (each for each in observed.instances if each.protected):
-        state = "is" if replica.recovering else "has not been seen ready, and may be migrating or"
+        state = "is" if replica.recovering else "has not been seen ready since its last start, and may be migrating or"
         release = None if running or situation.superseded else situation.release
         subject = _EARLIER.capitalize() if release is not None and not release.runs else "It"
         why = f"{subject} {state} recovering data, so it is left running"

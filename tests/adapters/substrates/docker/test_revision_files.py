@@ -34,7 +34,7 @@ class Process:
 
 
 class Application:
-    faults, shape, stray_data = frozenset(), SHAPE, ""
+    faults, shape, stray_data, inode = frozenset(), SHAPE, "", 1
 
     def note_start(self, _process):
         """It has no data to damage."""

@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import json
-
 from msgspec.structs import replace
 
 from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
-from fleetwarden.adapters.substrates.docker.observation.folder_reader import binds, data_folders
+from fleetwarden.adapters.substrates.docker.observation.folder_reader import binds, data_folders, mounts_volume
 from fleetwarden.adapters.substrates.docker.observation.replaced_folders import Folder, compare, unmountable_source
 from fleetwarden.adapters.substrates.docker.spec import spec_of
 from fleetwarden.adapters.substrates.docker.workloads.container import Container
@@ -77,8 +75,7 @@ def _examine(service: Service, endpoint: Endpoint, container: Container, *, can_
     mounts = {each["Destination"]: each for each in data_folders(container)}
     known = {path: endpoint.state.folders(spec.selector).get(path, KnownFolder()) for path in mounts}
     changes = {path: compare(engine, container, mounts[path], known[path]) for path in mounts}
-    has_volume = any(each["Type"] == "volume" for each in json.loads(container.inspection)["Mounts"] or ())
-    all_empty = set(changes.values()) == {Folder.EMPTIED} and not has_volume  # beside its data, an empty one is a spool
+    all_empty = set(changes.values()) == {Folder.EMPTIED} and not mounts_volume(container)  # else it is a spool
     for path, change in changes.items():
         if change is Folder.EMPTIED and service.rollout.reversible:
             continue
@@ -86,7 +83,8 @@ def _examine(service: Service, endpoint: Endpoint, container: Container, *, can_
         if change and (guarded or known[path].has_database):
             return mounts[path]["Source"], _MISSING if change is Folder.REPLACED else _EMPTIED
     suspects = {
-        path: replace(each, suspect_run=container.started_at * bool(changes[path])) for path, each in known.items()
+        path: replace(each, suspect_run=container.started_at * (all_empty or changes[path] is Folder.REPLACED))
+        for path, each in known.items()
     }
     endpoint.state.record_folders(spec.selector, suspects)
     return "", _MISSING

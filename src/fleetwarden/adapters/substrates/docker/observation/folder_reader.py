@@ -15,14 +15,14 @@ from pathlib import PurePosixPath
 
 from fleetwarden.adapters.substrates.docker.client.engine import Engine, EngineError, Json
 from fleetwarden.adapters.substrates.docker.workloads.container import Container, is_data_mount, micros
-from fleetwarden.domain.identifiers import SECOND
+from fleetwarden.domain.identifiers import SECOND, Micros
 
-__all__ = ["FolderReader", "binds", "data_folders", "propagates"]
+__all__ = ["FolderReader", "binds", "data_folders", "mounts_volume", "propagates"]
 
 _EXEC_S = 5
 _SAMPLE_BYTES = 16_384
 _DISPOSABLE = re.compile(r"/\.?(logs?|cache|te?mp)$|^/var/(log|cache)/")
-_VOLATILE = re.compile(r"(/var)?/(run|dev)(/(?!media/|desktop/)|$)")
+_VOLATILE = re.compile(r"(/var)?/(run|dev)(/(?!media/|desktop/)|$)|/tmp(/[^/]+)?$")
 _STABLE_INODES = {b"ef53", b"58465342", b"9123683e", b"2fc12fc1", b"f2f52010", b"6969"}  # ext XFS Btrfs ZFS F2FS NFS
 
 
@@ -39,7 +39,12 @@ def binds(container: Container, *, strict: bool) -> list[Json]:
 def data_folders(container: Container) -> list[Json]:
     """The writable ones whose content should outlast a reboot."""
     mounts = (each for strict in (False, True) for each in binds(container, strict=strict) if each["RW"])
-    return [each for each in mounts if not (_DISPOSABLE.search(each["Destination"]) or _VOLATILE.match(each["Source"]))]
+    kept = (each for each in mounts if not _DISPOSABLE.search(each["Destination"]))
+    return [each for each in kept if not (_VOLATILE.match(each["Source"]) or _VOLATILE.match(each["Destination"]))]
+
+
+def mounts_volume(container: Container) -> bool:
+    return any(each["Type"] == "volume" for each in json.loads(container.inspection)["Mounts"] or ())
 
 
 def propagates(mount: Json) -> bool:
@@ -69,6 +74,9 @@ class FolderReader:
             files = own or found[1:]
         return {each.name.partition("/")[2].encode(errors="replace").decode(): each for each in files}
 
+    def modified_at(self) -> Micros:
+        return micros(self._engine.modified_at(self._container.id, self._path))
+
     def has(self, name: str) -> bool:
         try:
             return bool(self._engine.modified_at(self._container.id, f"{self._path}/{name}"))
@@ -87,13 +95,13 @@ class FolderReader:
 
     def is_mounted(self) -> bool | None:
         """Whether the host's folder is the mounted one, by a time that may advance meanwhile. None without `stat`."""
-        before = micros(self._engine.modified_at(self._container.id, self._path))
+        before = self.modified_at()
         output = self._output("stat", "-Lc", "%Y %y %h")
         if (own := re.match(rb"(\d+) \S+ [\d:]+\.(\d{6})", output)) is None:
             return None
         if output.endswith(b" 0\n") and not self.mounted_names():
             return False  # it is deleted, and its successor may have the same time
-        first, last = sorted((before, micros(self._engine.modified_at(self._container.id, self._path))))
+        first, last = sorted((before, self.modified_at()))
         resolution = 1 if int(own[2]) else SECOND  # an old BusyBox shows no fraction
         return first - resolution <= int(own[1] + own[2]) <= last + 1
 

@@ -1,16 +1,22 @@
-"""After a start, by whomever: notice a data folder that is not the last run's, and has nothing older than the start."""
+"""After a start, by whomever: notice a data folder that is neither the last run's nor a copy of it."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from tarfile import TarInfo
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
 from fleetwarden.adapters.substrates.docker.client.engine import EngineError, Json
 from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
-from fleetwarden.adapters.substrates.docker.observation.folder_reader import FolderReader, data_folders, propagates
+from fleetwarden.adapters.substrates.docker.observation.folder_reader import (
+    FolderReader,
+    data_folders,
+    mounts_volume,
+    propagates,
+)
 from fleetwarden.adapters.substrates.docker.workloads.container import DATABASE_FILE, Container
 from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
 from fleetwarden.adapters.substrates.docker.workloads.state import KnownFolder
@@ -24,18 +30,35 @@ _START_LAG: Micros = SECOND // 2  # the engine may note a start after the progra
 _FILES_MAX = 10
 
 
+class _Start(NamedTuple):
+    folder: FolderReader
+    container: Container
+    content: Mapping[str, TarInfo]
+    ended_at: Micros  # the run before it, at the latest
+
+    def shrunk(self, before: KnownFolder) -> set[str]:
+        """The files with less than half of their size."""
+        found = (name for name, each in self.content.items() if each.size * 2 < before.lasting.get(name, 0))
+        return {name for name in found if not name.endswith((".log", ".pid", ".lock"))}
+
+
 class FolderWatch:
     """Reads the folders of one engine's workloads in each run, until it could recognise them in the next."""
 
     def __init__(self, endpoint: Endpoint) -> None:
         self._endpoint = endpoint
         self._schedule: dict[str, tuple[Micros, Micros, Micros | None]] = {}  # its run, first read and next read
+        self._ended_at: dict[str, Micros] = {}  # when the run that was last read was first seen to be over
 
     def due(self, selector: str, replicas: Sequence[Replica]) -> Container | None:
-        running = (each.container for each in replicas if each.container.state == "running")
-        if (latest := max(running, key=lambda each: each.started_at, default=None)) is None or not latest.has_volume:
-            return None
+        running = {each.container.started_at: each.container for each in replicas if each.container.state == "running"}
         run, _, due_at = self._schedule.get(selector, (-1, 0, 0))
+        if run in running:
+            self._ended_at.pop(selector, None)
+        else:
+            self._ended_at.setdefault(selector, self._endpoint.clock.now())
+        if not running or not (latest := running[max(running)]).has_volume:
+            return None
         is_due = run != latest.started_at or (due_at is not None and due_at <= self._endpoint.clock.now())
         return latest if is_due else None
 
@@ -44,11 +67,12 @@ class FolderWatch:
         for selector, container in due.items():
             now, mounts = self._endpoint.clock.now(), [each for each in data_folders(container) if not propagates(each)]
             run, first_at, _ = self._schedule.get(selector, (-1, 0, 0))
+            ended_at = self._ended_at.get(selector, now)
             first_at = first_at if run == container.started_at else now
             self._schedule[selector] = container.started_at, first_at, now + max(_FIRST_INTERVAL, now - first_at)
             with suppress(EngineError):
                 known = self._endpoint.state.folders(selector)
-                found = {each["Destination"]: self._read(container, each, known) for each in mounts}
+                found = {each["Destination"]: self._read(container, each, known, ended_at) for each in mounts}
                 folders = {path: each for path, each in found.items() if each is not None}
                 if folders and not self._still_runs(container):
                     continue
@@ -71,22 +95,18 @@ class FolderWatch:
         now = Container.from_inspection(self._endpoint.engine.get(f"/containers/{container.id}/json"))
         return (now.state, now.started_at) == ("running", container.started_at)
 
-    def _read(self, container: Container, mount: Json, known: Mapping[str, KnownFolder]) -> KnownFolder | None:
+    def _read(
+        self, container: Container, mount: Json, known: Mapping[str, KnownFolder], ended_at: Micros
+    ) -> KnownFolder | None:
         engine, before = self._endpoint.engine, known.get(mount["Destination"], KnownFolder())
         folder, run = FolderReader(engine, container, mount), container.started_at
         identity = folder.mounted_identity()  # first: a proxy that denies it would also hide a missing source
         engine.require_sources(container.id)
         if (content := folder.sample()) is None:
             return None
-        starts = (each for each in self._endpoint.state.history(container.id).starts if each > before.run)
-        since_s = (min((run, *starts)) - _START_LAG) // SECOND
-        older = {name for name, each in content.items() if each.mtime < since_s and (each.size or not each.isfile())}
         if run > before.run:
-            same = _is_same(identity, before.identity) or _is_same(identity, before.replaces or before.identity)
-            had_others = same is False and bool(before.files) and not older
-            suspect = 0 < before.suspect_run < run
-            is_new = not same and (had_others or suspect or _has_lost_files(folder, content, before, older))
-            before = KnownFolder(is_new=is_new, replaces=before.replaces or (before.identity if is_new else None))
+            before = _after_start(before, identity, _Start(folder, container, content, ended_at))
+        older = _older(content, _started_s(container))
         sizes = {name: max(each.size, before.lasting.get(name, 0)) for name, each in list(content.items())[:_FILES_MAX]}
         lasting = {name: size for name, size in sizes.items() if name in older or name in before.files}
         names = (*content, *(folder.mounted_names() if identity[0] else ()))
@@ -105,8 +125,39 @@ def _is_same(one: tuple[int, int], other: tuple[int, int]) -> bool | None:
     return all(a == b for a, b in zip(one, other, strict=True) if a and b) if one[0] and other[0] else None
 
 
-def _has_lost_files(folder: FolderReader, content: Mapping[str, TarInfo], before: KnownFolder, older: set[str]) -> bool:
-    """Each lasting file is gone, or is a database with less than half of its size. No other is `older` than the run."""
-    databases = filter(DATABASE_FILE.search, content)
-    shrunk = {name for name in databases if content[name].size * 2 < before.lasting.get(name, 0)}
-    return bool(before.lasting) and older <= shrunk and not any(map(folder.has, before.lasting.keys() - shrunk))
+def _started_s(container: Container) -> int:
+    return (container.started_at - _START_LAG) // SECOND
+
+
+def _older(content: Mapping[str, TarInfo], than_s: float) -> set[str]:
+    """An empty file, such as `.gitkeep`, is no data."""
+    return {name for name, each in content.items() if each.mtime < than_s and (each.size or not each.isfile())}
+
+
+def _after_start(before: KnownFolder, identity: tuple[int, int], start: _Start) -> KnownFolder:
+    same, (lost, substitute) = _is_same(identity, before.identity), before.swap
+    if same or _is_same(identity, lost):
+        return KnownFolder(swap=before.swap)
+    expected = _is_same(identity, substitute) or 0 < before.suspect_run < start.container.started_at
+    if expected or (_has_lost_all(before, start) if same is None else _is_no_copy(before, start)):
+        return KnownFolder(is_new=True, swap=(lost if before.is_new else before.identity, identity))
+    return KnownFolder(swap=before.swap)
+
+
+def _is_no_copy(before: KnownFolder, start: _Start) -> bool:
+    """Of another folder. A new database has the names of the old one, and a job may create it before the start."""
+    shrunk, started_s = start.shrunk(before), _started_s(start.container)
+    if before.has_database and not before.is_new:
+        ends = (each / SECOND for each in (start.ended_at, start.container.finished_at) if each > before.run)
+        return any(map(DATABASE_FILE.search, shrunk)) or not _older(start.content, min((started_s, *ends)))
+    return not _older(start.content, started_s) and bool(shrunk or not all(map(start.folder.has, before.files)))
+
+
+def _has_lost_all(before: KnownFolder, start: _Start) -> bool:
+    """Without its inode. Beside other data, a folder that was empty before the start is taken for a spool."""
+    container, shrunk, started_s = start.container, start.shrunk(before), _started_s(start.container)
+    older = _older(start.content, started_s) - {name for name in shrunk if DATABASE_FILE.search(name)}
+    if older or not before.lasting or any(map(start.folder.has, before.lasting.keys() - shrunk)):
+        return False
+    has_other = mounts_volume(container) or len(data_folders(container)) > 1
+    return before.has_database or not has_other or start.folder.modified_at() // SECOND >= started_s

@@ -101,7 +101,7 @@ class KnownFolder(msgspec.Struct, frozen=True, omit_defaults=True):
     has_database: bool = False
     suspect_run: Micros = 0  # an action on that run went ahead although the host's folder lacked these files
     is_new: bool = False  # this run started without the files of the one before
-    replaces: tuple[int, int] | None = None  # the identity of the folder that was lost first, which may return
+    swap: tuple[tuple[int, int], tuple[int, int]] = ((0, 0), (0, 0))  # the last lost identity, and its substitute
 
 
 class _Served(msgspec.Struct, frozen=True):
