@@ -567,11 +567,12 @@ class Oracle:
             and not (self._is_as_declared(shape) and len(self.world.runs(name)) >= self._needed(shape))
         )
         self._require(not held, "slow_recovery", name, "is not served although its data is in place")
-        doubtful = (shape.guarded and shape.distroless and not shape.mounts) or "stray_data" in kinds
+        ambiguous = shape.distroless and not (shape.mounts or shape.visible)
+        doubtful = (shape.guarded and ambiguous) or "stray_data" in kinds
         waits = any(each["state"] == "running" for each in own) and not doubtful
         self._require(not (waits and kinds & {"drain", "replace_folder"}), "unsettled", name, "is not updated")
         warned = sum("may run without its data" in each["text"] for _, each in self.world.messages)
-        had_backlog = shape.distroless and shape.content == "uploads" and not shape.mounts
+        had_backlog = ambiguous and shape.content == "uploads"
         losses = sum(each.value == "moved" for each in self.story.events) * lost
         needless = shape.bind and warned > (losses or had_backlog)
         self._require(not needless, "needless_page", name, "is said to run without its data")

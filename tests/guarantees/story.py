@@ -60,6 +60,7 @@ class Shape:
     reached_by: str = ""  # with a second network, what only its first has: its "port" or its "alias"
     bind: bool | str = False  # its volume is a folder of the host; "ro", or a "mount" that the engine does not create
     content: str = "database"  # of that folder; or "uploads", "state", a "site", or "jobs" that come and go
+    visible: bool = False  # the plane has that folder at the same path
     guarded: bool = True  # by `guard_folders`
     mounts: tuple[str, ...] = ()  # further ones, as SOURCE:TARGET
     distroless: bool = False  # its image has no tools
@@ -553,12 +554,11 @@ def _with_unguarded_start(seed, moved, release):
         ("uploads", drain, release),  # beside a volume
         ("database", (50, "stop", 40), (60, *moved[1:]), (70, "replace_folder", 0, "migrated")),
         ("database", (50, "stray_data", 150, "moved"), crash, (300, *crash[1:]), (400, *moved[1:]), *bare),
-    )[case := seed // 2 % 18]
-    web = Shape("web", volume=True, bind=True, released_by="hand" if case == 12 else "follow", guarded=False)
-    distroless = bool(seed % 2) and case < 16  # only an inode tells the last ones apart
-    return single(
-        COMPOSE, replace(web, content=content, distroless=distroless, mounts=("rows:/rows",) * (case == 15)), *events
-    )
+        ("uploads", drain, release),
+    )[case := seed // 2 % 19]
+    web = Shape("web", volume=True, bind=True, released_by="hand" if case == 12 else "follow", guarded=case == 18)
+    web = replace(web, distroless=bool(seed % 2), visible=case >= 16)  # only an inode tells the last ones apart
+    return single(COMPOSE, replace(web, content=content, mounts=("rows:/rows",) * (case == 15)), *events)
 
 
 def _with_other_folder(seed, moved, sequel):

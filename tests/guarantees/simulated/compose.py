@@ -497,6 +497,11 @@ class Compose(Engine):
             raise refusal(404, "Could not find the file")
         return timestamp(application.folder_changed_at)
 
+    def stat_on_host(self, path, _option, fields):
+        application = self.applications[path.removeprefix("/srv/")]
+        answers = {"%t": b"ef53", "%i %W": b"%d 1" % application.inode, "%.6Y": b"%.6f" % application.folder_changed_at}
+        return answers[fields] * application.shape.visible
+
     def post_containers_exec(self, name, body, _query):
         assert (self._named(name).state, "/data" in body["Cmd"]) == ("running", True)
         return {"Id": f"{name}.{body['Cmd'][-2][1]}"}

@@ -353,10 +353,13 @@ def test_a_hang_is_left_to_a_person_only_if_a_new_folder_has_replaced_its_data(b
 
 
 @pytest.mark.deep
-def test_a_restart_on_a_new_folder_is_reported_until_the_old_one_is_back(bench, rig, tmp_path):
+@pytest.mark.parametrize("has_stat", [True, False])
+def test_a_restart_on_a_new_folder_is_reported_until_the_old_one_is_back(bench, rig, tmp_path, has_stat):
     (folder := tmp_path / "data").mkdir()
     (folder / "photo").write_text("old")
     service = container(bench, f"--volume={folder}:/data")
+    if not has_stat:
+        rig.docker("exec", "app", "sh", "-c", "rm $(which stat)")
     with closing(DockerFleetObserver(bench.environment, keep_images=True)) as observer:
 
         def known():
@@ -370,7 +373,7 @@ def test_a_restart_on_a_new_folder_is_reported_until_the_old_one_is_back(bench, 
             eventually(lambda: known().run > run)
             return observer.observe([service], 0)["web"].warning
 
-        assert warning_after_a_restart() == ""
+        assert (warning_after_a_restart(), known().identity[0]) == ("", folder.stat().st_ino)
         moved = folder.rename(tmp_path / "moved")
         folder.mkdir()
         assert str(folder) in warning_after_a_restart()

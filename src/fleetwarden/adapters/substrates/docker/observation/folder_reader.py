@@ -9,8 +9,11 @@ from __future__ import annotations
 import io
 import json
 import re
+import subprocess
 import tarfile
+from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from pathlib import PurePosixPath
 
 from fleetwarden.adapters.substrates.docker.client.engine import Engine, EngineError, Json
@@ -23,7 +26,8 @@ _EXEC_S = 5
 _SAMPLE_BYTES = 16_384
 _DISPOSABLE = re.compile(r"/\.?(logs?|cache|te?mp)$|^/var/(log|cache)/")
 _VOLATILE = re.compile(r"(/var)?/(run|dev)(/(?!media/|desktop/)|$)|/tmp(/[^/]+)?$")
-_STABLE_INODES = {b"ef53", b"58465342", b"9123683e", b"2fc12fc1", b"f2f52010", b"6969"}  # ext XFS Btrfs ZFS F2FS NFS
+# ext4, XFS, Btrfs, ZFS, F2FS, NFS and tmpfs
+_STABLE_INODES = {b"ef53", b"58465342", b"9123683e", b"2fc12fc1", b"f2f52010", b"6969", b"1021994"}
 
 
 def binds(container: Container, *, strict: bool) -> list[Json]:
@@ -57,6 +61,7 @@ class FolderReader:
 
     def __init__(self, engine: Engine, container: Container, mount: Json) -> None:
         self._engine, self._container, self._path = engine, container, str(mount["Destination"])
+        self._source = str(mount["Source"])
 
     def sample(self) -> dict[str, tarfile.TarInfo] | None:
         """Its first files by their relative paths, without those of nested mounts. None if it is no folder."""
@@ -87,11 +92,13 @@ class FolderReader:
         return self._output("ls", "-A").decode(errors="replace").splitlines()
 
     def mounted_identity(self) -> tuple[int, int]:
-        """Its inode and birth time, each 0 if unknown. Other file systems may number inodes anew at each mount."""
-        if self._output("stat", "-fc", "%t").strip() not in _STABLE_INODES:
-            return 0, 0
-        found = re.match(rb"(\d+) (\d*)", self._output("stat", "-Lc", "%i %W"))
-        return (int(found[1]), int(found[2] or 0)) if found else (0, 0)
+        return _identity(partial(self._output, "stat"))
+
+    def host_identity(self) -> tuple[int, int]:
+        """If the plane has the source at the same path. An equal modification time shows that it is that folder."""
+        time = _stat_here(self._source, "-Lc", "%.6Y").strip().replace(b".", b"")
+        is_source = time.isdigit() and abs(int(time) - self.modified_at()) <= 1
+        return _identity(partial(_stat_here, self._source)) if is_source else (0, 0)
 
     def is_mounted(self) -> bool | None:
         """Whether the host's folder is the mounted one, by a time that may advance meanwhile. None without `stat`."""
@@ -109,3 +116,18 @@ class FolderReader:
         body = {"Cmd": (*command, self._path), "AttachStdout": True}
         run = self._engine.write("POST", f"/containers/{self._container.id}/exec", body, {}, _EXEC_S)["Id"]
         return self._engine.attach(f"/exec/{run}/start", _EXEC_S)
+
+
+def _identity(stat: Callable[[str, str], bytes]) -> tuple[int, int]:
+    """An inode and birth time, each 0 if unknown. Some file systems number inodes anew at each mount."""
+    found = re.match(rb"(\d+) (\d*)", stat("-Lc", "%i %W")) if stat("-fc", "%t").strip() in _STABLE_INODES else None
+    return (int(found[1]), int(found[2] or 0)) if found else (0, 0)
+
+
+def _stat_here(path: str, *options: str) -> bytes:
+    """Python shows neither a birth time nor the type of a file system."""
+    try:
+        command = ("stat", *options, "--", path)
+        return subprocess.run(command, capture_output=True, timeout=_EXEC_S, env={}, check=False).stdout  # noqa: S603
+    except (OSError, subprocess.TimeoutExpired):
+        return b""

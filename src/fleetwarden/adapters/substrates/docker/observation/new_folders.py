@@ -104,12 +104,14 @@ class FolderWatch:
         engine.require_sources(container.id)
         if (content := folder.sample()) is None:
             return None
+        names = (*content, *(folder.mounted_names() if identity[0] else ()))
+        if not identity[0]:  # later in a run, the host may have another folder
+            identity = before.identity if run == before.run and before.identity[0] else folder.host_identity()
         if run > before.run:
             before = _after_start(before, identity, _Start(folder, container, content, ended_at))
         older = _older(content, _started_s(container))
         sizes = {name: max(each.size, before.lasting.get(name, 0)) for name, each in list(content.items())[:_FILES_MAX]}
         lasting = {name: size for name, size in sizes.items() if name in older or name in before.files}
-        names = (*content, *(folder.mounted_names() if identity[0] else ()))
         return replace(
             before,
             source=mount["Source"],

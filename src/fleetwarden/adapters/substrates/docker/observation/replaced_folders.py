@@ -33,6 +33,8 @@ def compare(engine: Engine, container: Container, mount: Json, known: KnownFolde
         content = folder.sample()
         if content is not None and container.state == "running" and (same := folder.is_mounted()) is not None:
             return None if same or _is_successor(folder, content, container) else Folder.REPLACED
+        if all(known.identity) and folder.host_identity() == known.identity:
+            return None
     return Folder.EMPTIED if content == {} and known.lasting else None
 
 
