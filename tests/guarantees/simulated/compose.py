@@ -477,6 +477,8 @@ class Compose(Engine):
         file.name, file.size = f"data/{self._file(application)}", 1 if application.stray_data == "refilled" else 500
         if application.shape.content == "jobs":
             file.mtime = int(self.now())
+        elif application.shape.content == "state" and self.now() < self._named(name).created_at + 50:
+            file.size = 1  # it grows with use
         elif application.stray_data == "seeded":
             file.mtime = 0
         has_file = bool(self._file(application))

@@ -43,7 +43,7 @@ class _Start(NamedTuple):
 
 
 class FolderWatch:
-    """Reads the folders of one engine's workloads in each run, until it could recognise them in the next."""
+    """Reads the folders of one engine's workloads at each start, and then ever more rarely."""
 
     def __init__(self, endpoint: Endpoint) -> None:
         self._endpoint = endpoint
@@ -77,7 +77,7 @@ class FolderWatch:
                 if folders and not self._still_runs(container):
                     continue
                 self._endpoint.state.record_folders(selector, folders)
-                if all(each.identity[0] and each.lasting for each in folders.values()):
+                if not folders:
                     self._schedule[selector] = container.started_at, first_at, None
         return ""
 
@@ -152,7 +152,10 @@ def _is_no_copy(before: KnownFolder, start: _Start) -> bool:
     if before.has_database and not before.is_new:
         ends = (each / SECOND for each in (start.ended_at, start.container.finished_at) if each > before.run)
         return any(map(DATABASE_FILE.search, shrunk)) or not _older(start.content, min((started_s, *ends)))
-    return not _older(start.content, started_s) and bool(shrunk or not all(map(start.folder.has, before.files)))
+    empty = before.files and not any(each.size for each in start.content.values())
+    return not _older(start.content, started_s) and bool(
+        shrunk or empty or not all(map(start.folder.has, before.files))
+    )
 
 
 def _has_lost_all(before: KnownFolder, start: _Start) -> bool:
