@@ -59,7 +59,7 @@ class Shape:
     selected: bool = False  # a plain container that a selector finds; it has no entry in fleet.yml
     reached_by: str = ""  # with a second network, what only its first has: its "port" or its "alias"
     bind: bool | str = False  # its volume is a folder of the host; "ro", or a "mount" that the engine does not create
-    content: str = "database"  # of that folder; or "uploads", "state", a "site", or "jobs" that come and go
+    content: str = "database"  # of that folder; or "uploads", "state", "settings", a "site", or "jobs" that come and go
     visible: bool = False  # the plane has that folder at the same path
     guarded: bool = True  # by `guard_folders`
     mounts: tuple[str, ...] = ()  # further ones, as SOURCE:TARGET
@@ -549,13 +549,14 @@ def _with_unguarded_start(seed, moved, release):
         ("jobs", drain, crash),
         ("database", crash),
         ("database", moved, (60, "replace_folder", 0, "of a file"), release),
-        ("site", (50, "stop", 40), (90, "replace_folder", 0, "published")),
+        ("site", (50, "stop", 40), (89.7, "replace_folder", 0, "published")),
         ("state", moved, crash),
         ("uploads", drain, release),  # beside a volume
         ("database", (50, "stop", 40), (60, *moved[1:]), (70, "replace_folder", 0, "migrated")),
         ("database", (50, "stray_data", 150, "moved"), crash, (300, *crash[1:]), (400, *moved[1:]), *bare),
         ("uploads", drain, release),
-    )[case := seed // 2 % 19]
+        ("settings", moved, crash),
+    )[case := seed // 2 % 20]
     web = Shape("web", volume=True, bind=True, released_by="hand" if case == 12 else "follow", guarded=case == 18)
     web = replace(web, distroless=bool(seed % 2), visible=case >= 16)  # only an inode tells the last ones apart
     return single(COMPOSE, replace(web, content=content, mounts=("rows:/rows",) * (case == 15)), *events)

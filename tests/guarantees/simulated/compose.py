@@ -404,7 +404,7 @@ class Compose(Engine):
         application.inode += state != "drained"
         application.stray_data = state
         if state not in ("deleted", "as before"):  # the former within one tick of the clock
-            application.folder_changed_at = int(self.now())
+            application.folder_changed_at = round(self.now(), 3)
 
     def begin_refill(self, shape):
         self.begin_copy_out(shape, "refilled")
@@ -473,12 +473,14 @@ class Compose(Engine):
             raise refusal(404, "Could not find the file")
         folder, inner, file = map(tarfile.TarInfo, ("data", "data/db", "data/db/rows"))
         folder.type = inner.type = tarfile.DIRTYPE  # another mount may create the inner one too
-        folder.mtime = inner.mtime = file.mtime = application.folder_changed_at
+        folder.mtime = inner.mtime = file.mtime = int(application.folder_changed_at)
         file.name, file.size = f"data/{self._file(application)}", 1 if application.stray_data == "refilled" else 500
         if application.shape.content == "jobs":
             file.mtime = int(self.now())
         elif application.shape.content == "state" and self.now() < self._named(name).created_at + 50:
             file.size = 1  # it grows with use
+        elif application.shape.content == "settings":
+            file.size = 500
         elif application.stray_data == "seeded":
             file.mtime = 0
         has_file = bool(self._file(application))
@@ -490,7 +492,7 @@ class Compose(Engine):
             application.shape.content, "db/page"
         )
         changed = dict.fromkeys(("recreated", "drained", "copied", "deleted"), "")
-        changed |= {"seeded": "app.ini", "published": "db/page", "refilled": own.replace("photo", "other")}
+        changed |= {"seeded": "app.ini", "published": "db/2-page", "refilled": own.replace("photo", "other")}
         return changed.get(application.stray_data, own)
 
     def head_containers_archive(self, name, _body, query):
@@ -519,7 +521,7 @@ class Compose(Engine):
             "A": b"db\n" * bool(links),
             "t": b"ef53\n",
             "i": b"%d W\n" % self._named(name).inode,
-            "Y": b"%d 2026-01-01 00:00:00.000000000 +0000 %d\n" % (application.folder_changed_at * same, links),
+            "Y": b"%d 2026-01-01 00:00:0%.9f +0000 %d\n" % (*divmod(application.folder_changed_at * same, 1), links),
         }[field]
 
     def get_containers_json(self, name, _body, query):

@@ -79,8 +79,8 @@ class FolderReader:
             files = own or found[1:]
         return {each.name.partition("/")[2].encode(errors="replace").decode(): each for each in files}
 
-    def modified_at(self) -> Micros:
-        return micros(self._engine.modified_at(self._container.id, self._path))
+    def modified_at(self, name: str = "") -> Micros:
+        return micros(self._engine.modified_at(self._container.id, str(PurePosixPath(self._path, name))))
 
     def has(self, name: str) -> bool:
         try:

@@ -26,7 +26,7 @@ from fleetwarden.domain.identifiers import SECOND, Micros
 __all__ = ["FolderWatch"]
 
 _FIRST_INTERVAL: Micros = 30 * SECOND  # it doubles, so that a disk can sleep
-_START_LAG: Micros = SECOND // 2  # the engine may note a start after the program has begun to write
+_START_LAG: Micros = SECOND // 10  # an older engine may note a start after the program has begun to write
 _FILES_MAX = 10
 
 
@@ -35,6 +35,16 @@ class _Start(NamedTuple):
     container: Container
     content: Mapping[str, TarInfo]
     ended_at: Micros  # the run before it, at the latest
+
+    @property
+    def at(self) -> Micros:
+        return max(self.container.started_at - _START_LAG, min(self.container.finished_at, self.container.started_at))
+
+    def older(self, than: Micros) -> set[str]:
+        """An empty file, such as `.gitkeep`, is no data. An archive has only whole seconds."""
+        files = {name: each.mtime * SECOND for name, each in self.content.items() if each.size or not each.isfile()}
+        files |= {name: self.folder.modified_at(name) for name, at in files.items() if abs(at - than) < SECOND}
+        return {name for name, at in files.items() if at < than}
 
     def shrunk(self, before: KnownFolder) -> set[str]:
         """The files with less than half of their size."""
@@ -107,9 +117,10 @@ class FolderWatch:
         names = (*content, *(folder.mounted_names() if identity[0] else ()))
         if not identity[0]:  # later in a run, the host may have another folder
             identity = before.identity if run == before.run and before.identity[0] else folder.host_identity()
+        start = _Start(folder, container, content, ended_at)
         if run > before.run:
-            before = _after_start(before, identity, _Start(folder, container, content, ended_at))
-        older = _older(content, _started_s(container))
+            before = _after_start(before, identity, start)
+        older = start.older(start.at)
         sizes = {name: max(each.size, before.lasting.get(name, 0)) for name, each in list(content.items())[:_FILES_MAX]}
         lasting = {name: size for name, size in sizes.items() if name in older or name in before.files}
         return replace(
@@ -127,15 +138,6 @@ def _is_same(one: tuple[int, int], other: tuple[int, int]) -> bool | None:
     return all(a == b for a, b in zip(one, other, strict=True) if a and b) if one[0] and other[0] else None
 
 
-def _started_s(container: Container) -> int:
-    return (container.started_at - _START_LAG) // SECOND
-
-
-def _older(content: Mapping[str, TarInfo], than_s: float) -> set[str]:
-    """An empty file, such as `.gitkeep`, is no data."""
-    return {name for name, each in content.items() if each.mtime < than_s and (each.size or not each.isfile())}
-
-
 def _after_start(before: KnownFolder, identity: tuple[int, int], start: _Start) -> KnownFolder:
     same, (lost, substitute) = _is_same(identity, before.identity), before.swap
     if same or _is_same(identity, lost):
@@ -148,21 +150,17 @@ def _after_start(before: KnownFolder, identity: tuple[int, int], start: _Start) 
 
 def _is_no_copy(before: KnownFolder, start: _Start) -> bool:
     """Of another folder. A new database has the names of the old one, and a job may create it before the start."""
-    shrunk, started_s = start.shrunk(before), _started_s(start.container)
     if before.has_database and not before.is_new:
-        ends = (each / SECOND for each in (start.ended_at, start.container.finished_at) if each > before.run)
-        return any(map(DATABASE_FILE.search, shrunk)) or not _older(start.content, min((started_s, *ends)))
-    empty = before.files and not any(each.size for each in start.content.values())
-    return not _older(start.content, started_s) and bool(
-        shrunk or empty or not all(map(start.folder.has, before.files))
-    )
+        ends = (each for each in (start.ended_at, start.container.finished_at) if each > before.run)
+        return any(map(DATABASE_FILE.search, start.shrunk(before))) or not start.older(min((start.at, *ends)))
+    return bool(before.files) and not start.older(start.at)
 
 
 def _has_lost_all(before: KnownFolder, start: _Start) -> bool:
     """Without its inode. Beside other data, a folder that was empty before the start is taken for a spool."""
-    container, shrunk, started_s = start.container, start.shrunk(before), _started_s(start.container)
-    older = _older(start.content, started_s) - {name for name in shrunk if DATABASE_FILE.search(name)}
+    container, shrunk = start.container, start.shrunk(before)
+    older = start.older(start.at) - {name for name in shrunk if DATABASE_FILE.search(name)}
     if older or not before.lasting or any(map(start.folder.has, before.lasting.keys() - shrunk)):
         return False
     has_other = mounts_volume(container) or len(data_folders(container)) > 1
-    return before.has_database or not has_other or start.folder.modified_at() // SECOND >= started_s
+    return before.has_database or not has_other or start.folder.modified_at() >= start.at
