@@ -196,9 +196,10 @@ def _verified_at(tx: Tx, name: str) -> Micros:
 
 
 def _failed(history: History, service: Service, observed: ObservedService) -> Release | None:
-    """The failed release that runs, or else the last one. The failure of a rollback is no release's."""
+    """The failed release that runs, or else the last to fail. The failure of a rollback is no release's."""
     releases = as_observed(history, service, observed).releases
     failed = [each for each in releases if each.failure is not None and each.origin is not Origin.ROLLBACK]
+    failed.sort(key=lambda each: -each.failure.at if each.failure else 0)
     if (release := max(failed, key=lambda each: each.runs and each.phase is Phase.FAILED, default=None)) is None:
         return None
     running = running_revisions(observed)
