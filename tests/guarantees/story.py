@@ -219,7 +219,7 @@ OF_HOSTS = {
     "replace_folder": _compose(
         "a person puts a folder in its place",
         0,
-        values=("published", "seeded", "copied", "deleted", "migrated", "as before", "of a file"),
+        values=("published", "seeded", "copied", "deleted", "migrated", "as before", "in a stop", "of a file"),
     ),
     "drain": _compose("it deletes the last file in its folder, as in a spool", 0),
     "namesake": _compose("a person runs another container under its name, without its label", 0, like="remove"),
@@ -556,9 +556,10 @@ def _with_unguarded_start(seed, moved, release):
         ("database", (50, "stray_data", 150, "moved"), crash, (300, *crash[1:]), (400, *moved[1:]), *bare),
         ("uploads", drain, release),
         ("settings", moved, crash),
-    )[case := seed // 2 % 20]
+        ("database", (50, "replace_folder", 0, "in a stop"), (85, "stop", 10)),
+    )[case := seed // 2 % 21]
     web = Shape("web", volume=True, bind=True, released_by="hand" if case == 12 else "follow", guarded=case == 18)
-    web = replace(web, distroless=bool(seed % 2), visible=case >= 16)  # only an inode tells the last ones apart
+    web = replace(web, distroless=bool(seed % 2), visible=16 <= case < 20)  # only an inode tells the last ones apart
     return single(COMPOSE, replace(web, content=content, mounts=("rows:/rows",) * (case == 15)), *events)
 
 

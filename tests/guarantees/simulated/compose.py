@@ -27,7 +27,7 @@ class Container:
         self.service = self.config["Labels"][f"{LABEL}service"]
         self.state, self.process, self.health = "created", None, None
         self.error, self.stopped = "", False  # of its last start; by a request, which suspends its restart policy
-        self.missing_networks, self.connected = {}, True
+        self.missing_networks, self.connected, self.ending = {}, True, None
         self.endpoints = dict(body.get("NetworkingConfig", {}).get("EndpointsConfig", {}))
         self.lacked_dependency = False  # in its last run that ended, whose output is still in its log
         self.created_at, self.finished_at, self.restarts, self.delay_s = engine.now(), 0, 0, 0
@@ -410,7 +410,12 @@ class Compose(Engine):
         self.begin_copy_out(shape, "refilled")
 
     def begin_replace_folder(self, shape):
-        self.begin_copy_out(shape, self.applications[shape.name].stray_data)
+        if (state := self.applications[shape.name].stray_data) != "in a stop":
+            self.begin_copy_out(shape, state)
+            return
+        for container in self.of(shape.name):  # its shutdown takes a while, and then the folder is briefly away
+            container.emit("kill", signal="15")
+            container.ending = container.process
 
     def end_stray_data(self, shape):
         application = self.applications[shape.name]
@@ -467,6 +472,8 @@ class Compose(Engine):
             if application.shape.bind == "mount":
                 raise refusal(500, "no such file or directory")
             self.begin_copy_out(application.shape)
+        if (container := self._named(name)).state == "running" and container.ending is container.process:
+            self.begin_copy_out(application.shape)  # the request has queued behind the stop
         if application.stray_data == "of a file":
             raise refusal(500, "mkdirat data: file exists")
         if query["path"] != "/data":

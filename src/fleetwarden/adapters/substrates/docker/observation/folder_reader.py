@@ -57,14 +57,17 @@ def propagates(mount: Json) -> bool:
 
 
 class FolderReader:
-    """One mount. Its methods raise EngineError."""
+    """One mount. Its methods raise EngineError, as may the `guard` that precedes each archive request."""
 
-    def __init__(self, engine: Engine, container: Container, mount: Json) -> None:
+    def __init__(
+        self, engine: Engine, container: Container, mount: Json, guard: Callable[[], None] = lambda: None
+    ) -> None:
         self._engine, self._container, self._path = engine, container, str(mount["Destination"])
-        self._source = str(mount["Source"])
+        self._source, self._guard = str(mount["Source"]), guard
 
     def sample(self) -> dict[str, tarfile.TarInfo] | None:
         """Its first files by their relative paths, without those of nested mounts. None if it is no folder."""
+        self._guard()
         archive = self._engine.read_start(f"/containers/{self._container.id}/archive", _SAMPLE_BYTES, path=self._path)
         path, found = PurePosixPath(self._path), list[tarfile.TarInfo]()
         with suppress(tarfile.TarError), tarfile.open(fileobj=io.BytesIO(archive), mode="r:") as members:
@@ -80,9 +83,11 @@ class FolderReader:
         return {each.name.partition("/")[2].encode(errors="replace").decode(): each for each in files}
 
     def modified_at(self, name: str = "") -> Micros:
+        self._guard()
         return micros(self._engine.modified_at(self._container.id, str(PurePosixPath(self._path, name))))
 
     def has(self, name: str) -> bool:
+        self._guard()
         try:
             return bool(self._engine.modified_at(self._container.id, f"{self._path}/{name}"))
         except EngineError as error:

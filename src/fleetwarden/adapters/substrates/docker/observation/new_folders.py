@@ -53,7 +53,7 @@ class _Start(NamedTuple):
 
 
 class FolderWatch:
-    """Reads the folders of one engine's workloads at each start, and then ever more rarely."""
+    """Reads the folders of one engine's workloads at each start, and again until their inodes and files are known."""
 
     def __init__(self, endpoint: Endpoint) -> None:
         self._endpoint = endpoint
@@ -84,10 +84,10 @@ class FolderWatch:
                 known = self._endpoint.state.folders(selector)
                 found = {each["Destination"]: self._read(container, each, known, ended_at) for each in mounts}
                 folders = {path: each for path, each in found.items() if each is not None}
-                if folders and not self._still_runs(container):
-                    continue
+                if folders:
+                    self._require_run(container)
                 self._endpoint.state.record_folders(selector, folders)
-                if not folders:
+                if all(each.identity[0] and each.lasting for each in folders.values()):
                     self._schedule[selector] = container.started_at, first_at, None
         return ""
 
@@ -101,17 +101,24 @@ class FolderWatch:
         )
         return replace(observed, warning=warning, lost_data_at=new[0].run)
 
-    def _still_runs(self, container: Container) -> bool:
+    def _require_run(self, container: Container) -> None:
+        """People move a folder just after a stop, and an archive request would then create an empty one."""
         now = Container.from_inspection(self._endpoint.engine.get(f"/containers/{container.id}/json"))
-        return (now.state, now.started_at) == ("running", container.started_at)
+        stops = self._endpoint.state.history(container.id).signalled_at >= container.started_at
+        if stops or (now.state, now.started_at) != ("running", container.started_at):
+            raise EngineError(f"{container.name} is being stopped")
 
     def _read(
         self, container: Container, mount: Json, known: Mapping[str, KnownFolder], ended_at: Micros
     ) -> KnownFolder | None:
         engine, before = self._endpoint.engine, known.get(mount["Destination"], KnownFolder())
-        folder, run = FolderReader(engine, container, mount), container.started_at
+
+        def guard() -> None:
+            engine.require_sources(container.id)
+            self._require_run(container)
+
+        folder, run = FolderReader(engine, container, mount, guard), container.started_at
         identity = folder.mounted_identity()  # first: a proxy that denies it would also hide a missing source
-        engine.require_sources(container.id)
         if (content := folder.sample()) is None:
             return None
         names = (*content, *(folder.mounted_names() if identity[0] else ()))
