@@ -556,7 +556,7 @@ def _with_unguarded_start(seed, moved, release):
         ("database", (50, "stray_data", 150, "moved"), crash, (300, *crash[1:]), (400, *moved[1:]), *bare),
         ("uploads", drain, release),
         ("settings", moved, crash),
-        ("database", (50, "replace_folder", 0, "in a stop"), (85, "stop", 10)),
+        ("database", (50, "replace_folder", 0, "in a stop"), (250, "stop", 10)),
     )[case := seed // 2 % 21]
     web = Shape("web", volume=True, bind=True, released_by="hand" if case == 12 else "follow", guarded=case == 18)
     web = replace(web, distroless=bool(seed % 2), visible=16 <= case < 20)  # only an inode tells the last ones apart
