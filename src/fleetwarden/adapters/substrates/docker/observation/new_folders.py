@@ -97,7 +97,7 @@ class FolderWatch:
         sources = " and ".join(each.source for each in new)
         warning = (
             f"it may run without its data, since it started on a new or empty {sources}."
-            " Unless that was meant, stop it, set the new folder aside, move or mount the old one back, and start it"
+            " Unless that was meant, stop it, set the new folder aside, mount or mv -T the old one back, and start it"
         )
         return replace(observed, warning=warning, lost_data_at=new[0].run)
 
