@@ -70,7 +70,8 @@ def test_idle_plane(figures, rig, size, tmp_path):
             "FLEET_AUTO": "heal,update",
             "FLEET_NOTIFY": f"ntfy://{ntfy.url.split('/')[2]}/fleet",
             "FLEET_HTTP_TLS_SELF_SIGNED": "true",
-            "MALLOC_ARENA_MAX": "1",  # as in the image
+            "MALLOC_ARENA_MAX": "1",  # both as in the image
+            "PYTHONNODEBUGRANGES": "1",
         }
         plane = world.up("--from", "docker", until="Heals", **settings).process
         time.sleep(SETTLE_S)

@@ -10,7 +10,8 @@ import os
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from functools import partial
+from functools import cached_property, partial
+from typing import TYPE_CHECKING
 
 import structlog
 
@@ -40,7 +41,6 @@ from fleetwarden.app.context import ComponentContext
 from fleetwarden.app.diagnostics.callers import examine_callers
 from fleetwarden.app.diagnostics.checks import Diagnosis, Finding
 from fleetwarden.app.diagnostics.corrections import examine_corrections
-from fleetwarden.app.diagnostics.metrics import Metrics
 from fleetwarden.app.diagnostics.outgoing import examine_deliveries, examine_updates
 from fleetwarden.app.diagnostics.overrides import examine_overrides
 from fleetwarden.app.diagnostics.sso import examine_running
@@ -108,6 +108,9 @@ from fleetwarden.ports.signals import ScalingSignalProvider, SignalProvider
 from fleetwarden.ports.stores import Store
 from fleetwarden.ports.system import Clock, IdSource, Notifier
 from fleetwarden.store.factory import require_capabilities
+
+if TYPE_CHECKING:
+    from fleetwarden.app.diagnostics.metrics import Metrics
 
 __all__ = ["Offline", "Plane", "configuration_of"]
 
@@ -607,19 +610,6 @@ class Plane:
             shards=self.shards,
             stale=self.remedies.monitoring.stale,
         )
-        self.metrics = Metrics(
-            self.clock,
-            self.store,
-            self.configuration,
-            self.sightings,
-            self.supervision,
-            self.loop.states,
-            self.autoscaling,
-            self.messages,
-            self.events.admission,
-            self.executor,
-            self.shards,
-        )
         self.diagnosis = Diagnosis(
             self.store,
             self.clock,
@@ -638,6 +628,25 @@ class Plane:
                 *(() if self.settings.generated else self._corrections()),  # no earlier release has generated one
             ],
             store_failure=self.remedies.monitoring.store_failure,
+        )
+
+    @cached_property
+    def metrics(self) -> Metrics:
+        """Built at the first scrape, so that an idle plane does not load the Prometheus client."""
+        from fleetwarden.app.diagnostics.metrics import Metrics
+
+        return Metrics(
+            self.clock,
+            self.store,
+            self.configuration,
+            self.sightings,
+            self.supervision,
+            self.loop.states,
+            self.autoscaling,
+            self.messages,
+            self.events.admission,
+            self.executor,
+            self.shards,
         )
 
     def _build_operations(self) -> None:

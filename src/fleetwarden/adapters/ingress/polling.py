@@ -14,7 +14,6 @@ from typing import Any, Final
 
 import httpx2
 import msgspec
-from prometheus_client.parser import text_string_to_metric_families
 
 from fleetwarden.adapters.ingress import alertmanager, uptime_kuma
 from fleetwarden.adapters.ingress.limits import require_within, shape_of
@@ -144,6 +143,8 @@ def _alerts(body: bytes, receiver: str) -> Standing:
 
 def _monitors(body: bytes) -> Standing:
     """Parse Uptime Kuma metrics. Changing a monitor's tags leaves stale series, so one that reports up wins."""
+    from prometheus_client.parser import text_string_to_metric_families
+
     _require_at_most(ALERTS_MAX, body.count(b"\nmonitor_status{"), "monitors")
     _require_at_most(ALERTS_MAX * LINES_PER_MONITOR, body.count(b"\n"), "lines")
     events: dict[str, FleetEvent] = {}

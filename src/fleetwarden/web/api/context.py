@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 from urllib.parse import urlsplit
 
 from starlette.requests import Request
@@ -24,7 +24,6 @@ from fleetwarden.app.autoscaling.intents import Lineages
 from fleetwarden.app.autoscaling.shadow import ShadowReports
 from fleetwarden.app.autoscaling.signals import Signals
 from fleetwarden.app.diagnostics.checks import Diagnosis
-from fleetwarden.app.diagnostics.metrics import Metrics
 from fleetwarden.app.events.operations import EventOperations
 from fleetwarden.app.fleet.explain import Explainer
 from fleetwarden.app.fleet.handover import HandoverOperations
@@ -42,6 +41,9 @@ from fleetwarden.app.listing import Lists
 from fleetwarden.app.notifications.operations import NotificationOperations
 from fleetwarden.app.storage.operations import EpochOperations
 from fleetwarden.ports.system import Clock
+
+if TYPE_CHECKING:
+    from fleetwarden.app.diagnostics.metrics import Metrics
 
 __all__ = ["BODY_LIMIT_BYTES", "PREFIX", "ServedPlane", "Serving", "plane_of", "root_of", "serving"]
 
@@ -79,10 +81,12 @@ class ServedPlane(Protocol):
     signals: Signals
     shadows: ShadowReports
     events: EventOperations
-    metrics: Metrics
     diagnosis: Diagnosis
     remedies: Components
     messages: NotificationOperations
+
+    @property
+    def metrics(self) -> Metrics: ...
 
     def authenticate(self, secret: str) -> Caller:
         """Authenticate by a token's secret.  Raises Unauthenticated, StoreUnavailable."""
