@@ -42,7 +42,11 @@ def _unreported(tx: Tx, fact: str, occurrences: Iterable[tuple[str, str]]) -> It
 
 
 def _warn(tx: Tx, name: str, severity: str, summary: str, command: str) -> None:
-    detail = {**NoticeKind.INCIDENT.detail(), "command": f"fleetwarden {command} {name}"}
     tx.journal.write(
-        topic="notice", actor="reconciler", subject=name, severity=severity, summary=summary, detail=detail
+        topic="notice",
+        actor="reconciler",
+        subject=name,
+        severity=severity,
+        summary=summary,
+        detail={**NoticeKind.INCIDENT.detail(), "command": f"fleetwarden {command} {name}"},
     )
