@@ -124,7 +124,7 @@ class FolderReader:
 
 
 def _identity(stat: Callable[[str, str], bytes]) -> tuple[int, int]:
-    """An inode and birth time, each 0 if unknown. Some file systems number inodes anew at each mount."""
+    """An inode and birth time, each 0 if unknown. Some file systems renumber inodes at each mount."""
     found = re.match(rb"(\d+) (\d*)", stat("-Lc", "%i %W")) if stat("-fc", "%t").strip() in _STABLE_INODES else None
     return (int(found[1]), int(found[2] or 0)) if found else (0, 0)
 
