@@ -572,7 +572,7 @@ class Oracle:
         waits = any(each["state"] == "running" for each in own) and not doubtful
         self._require(not (waits and kinds & {"drain", "replace_folder"}), "unsettled", name, "is not updated")
         warned = sum("may run without its data" in each["text"] for _, each in self.world.messages)
-        had_backlog = ambiguous and shape.content == "uploads"
+        had_backlog = shape.guarded and ambiguous and shape.content == "uploads"
         losses = sum(each.value == "moved" for each in self.story.events) * lost
         needless = shape.bind and warned > (losses or had_backlog)
         self._require(not needless, "needless_page", name, "is said to run without its data")
@@ -589,9 +589,9 @@ class Oracle:
         unreported = moved and len(starts) > 1 and shape.bind != "ro" and warned < losses
         self._require(not unreported, "damaged_data", name, "has started without its data, and no message says so")
         deploys = {each["state"] for each in own if each["kind"] == "deploy_service" and _time(each["at"]) > since}
-        if not shape.guarded and shape.content != "database":
+        if shape.content != "database" and (not shape.guarded or (ambiguous and "release" not in kinds)):
             serves = self._is_as_declared(shape) and "running" not in deploys
-            self._require(serves, "slow_recovery", name, "is held up without guard_folders")
+            self._require(serves, "slow_recovery", name, "is held up by a folder without a database")
         elif comparable or "refill" not in kinds:
             self._require(len(starts) <= 1 + by_other, "damaged_data", name, "was started without its data")
             waited = "succeeded" not in deploys and (deploys != {"failed"} or shape.released_by == "hand")

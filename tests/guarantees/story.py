@@ -532,7 +532,7 @@ def generate_folders(seed):
 
 
 def _with_unguarded_start(seed, moved, release):
-    """By the engine, by a person, or by a plane without `guard_folders`."""
+    """By the engine, a person or the plane. It has `guard_folders` only if a harmless change could look the same."""
     crash, hang, new, drain = (90, "crash", 0, 1), (90, "hang"), (60, "copy_out"), (50, "drain")
     bare = (410, "replace_folder", 0, "as before"), (500, "crash", 0, 1)  # its disk is missing again
     content, *events = (
@@ -557,9 +557,13 @@ def _with_unguarded_start(seed, moved, release):
         ("uploads", drain, release),
         ("settings", moved, crash),
         ("database", (50, "replace_folder", 0, "in a stop"), (250, "stop", 10)),
-    )[case := seed // 2 % 21]
-    web = Shape("web", volume=True, bind=True, released_by="hand" if case == 12 else "follow", guarded=case == 18)
-    web = replace(web, distroless=bool(seed % 2), visible=16 <= case < 20)  # only an inode tells the last ones apart
+        ("database", (50, "stop", 40), (70, "replace_folder", 0, "copied without times")),
+        ("sockets", (50, "stop", 40), (60, "replace_folder", 0, "recreated")),
+        ("database", moved, (60, "replace_folder", 0, "of a file on Docker 20"), release),
+    )[case := seed // 2 % 24]
+    doubtful = case in (16, 18, 22) or (case in (1, 4, 5, 14) and bool(seed % 2))
+    web = Shape("web", volume=True, bind=True, released_by="hand" if case in (12, 23) else "follow", guarded=doubtful)
+    web = replace(web, distroless=bool(seed % 2), visible=16 <= case < 20)  # only an inode tells those apart
     return single(COMPOSE, replace(web, content=content, mounts=("rows:/rows",) * (case == 15)), *events)
 
 

@@ -225,6 +225,10 @@ def a_start_on_a_new_folder_is_not_noticed(patch):
     patch(new_folders.FolderWatch, "applied", lambda _self, _selector, observed: observed)
 
 
+def a_socket_folder_counts_as_data(patch):
+    patch(folder_reader, "_VOLATILE", re.compile("/nowhere"))
+
+
 def a_deleted_folder_passes_for_its_successor(patch):
     output = folder_reader.FolderReader._output
     patch(folder_reader.FolderReader, "_output", lambda *given: output(*given).replace(b" 0\n", b" 2\n"))
@@ -272,6 +276,7 @@ GENERATORS = {
     a_restart_ends_the_wait_for_a_folder: generate_folders,
     a_missing_mount_source_fails_its_update: generate_folders,
     a_start_on_a_new_folder_is_not_noticed: generate_folders,
+    a_socket_folder_counts_as_data: generate_folders,
     a_deleted_folder_passes_for_its_successor: generate_folders,
     a_manual_deploy_needs_no_mounted_file: generate_folders,
     a_tag_moves_back_only_once: generate_relapses,
@@ -310,6 +315,7 @@ PLANTED = [
     (a_restart_ends_the_wait_for_a_folder, "damaged_data", 4),
     (a_missing_mount_source_fails_its_update, "damaged_data", 24),
     (a_start_on_a_new_folder_is_not_noticed, "damaged_data", 74),
+    (a_socket_folder_counts_as_data, "needless_page", 118),
     (a_deleted_folder_passes_for_its_successor, "damaged_data", 88),
     (a_manual_deploy_needs_no_mounted_file, "damaged_data", 98),
     (a_tag_moves_back_only_once, "wrong_target", 41),

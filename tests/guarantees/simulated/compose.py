@@ -287,7 +287,7 @@ class Compose(Engine):
                     "AutoRemove": shape.auto_remove,
                     "ReadonlyRootfs": True,
                     "NetworkMode": "shop_default",
-                    "Binds": ["/srv/" * bool(shape.bind) + f"{owner}:/data", *shape.mounts] if shape.volume else [],
+                    "Binds": [_parent_folder(shape) + f"{owner}:/data", *shape.mounts] if shape.volume else [],
                     "RestartPolicy": {"Name": "unless-stopped" if shape.restart_policy else "no"},
                 },
             }
@@ -476,6 +476,8 @@ class Compose(Engine):
             self.begin_copy_out(application.shape)  # the request has queued behind the stop
         if application.stray_data == "of a file":
             raise refusal(500, "mkdirat data: file exists")
+        if application.stray_data == "of a file on Docker 20":
+            raise refusal(500, "mount /srv/web:/var/lib/docker/overlay2/7/merged/data, flags: 0x5001: not a directory")
         if query["path"] != "/data":
             raise refusal(404, "Could not find the file")
         folder, inner, file = map(tarfile.TarInfo, ("data", "data/db", "data/db/rows"))
@@ -509,7 +511,7 @@ class Compose(Engine):
         return timestamp(application.folder_changed_at)
 
     def stat_on_host(self, path, _option, fields):
-        application = self.applications[path.removeprefix("/srv/")]
+        application = self.applications[path.rpartition("/")[2]]
         answers = {"%t": b"ef53", "%i %W": b"%d 1" % application.inode, "%.6Y": b"%.6f" % application.folder_changed_at}
         return answers[fields] * application.shape.visible
 
@@ -546,7 +548,7 @@ class Compose(Engine):
 
     def post_containers_create(self, _name, body, query):
         for mount in (each for each in body["HostConfig"].get("Mounts", ()) if each["Type"] == "bind"):
-            application = self.applications.get(mount["Source"].removeprefix("/srv/"))
+            application = self.applications.get(mount["Source"].rpartition("/")[2])
             if application is None or application.stray_data == "moved":
                 raise refusal(400, f"bind source path does not exist: {mount['Source']}")
         self.image_id(body["Image"])
@@ -588,3 +590,7 @@ class Compose(Engine):
         container.stop(by_plane=True)
         container.emit("destroy")
         self.containers.remove(container)
+
+
+def _parent_folder(shape):
+    return ("/run/" if shape.content == "sockets" else "/srv/") * bool(shape.bind)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from tarfile import TarInfo
 from typing import NamedTuple
@@ -35,6 +35,7 @@ class _Start(NamedTuple):
     container: Container
     content: Mapping[str, TarInfo]
     ended_at: Micros  # the run before it, at the latest
+    guarded: bool  # report it even if a harmless change would look the same
 
     @property
     def at(self) -> Micros:
@@ -72,7 +73,7 @@ class FolderWatch:
         is_due = run != latest.started_at or (due_at is not None and due_at <= self._endpoint.clock.now())
         return latest if is_due else None
 
-    def read(self, due: Mapping[str, Container]) -> str:
+    def read(self, due: Mapping[str, Container], guarded: Collection[str]) -> str:
         """By selector. It may be slow. A read that fails is repeated later, so it returns no failure."""
         for selector, container in due.items():
             now, mounts = self._endpoint.clock.now(), [each for each in data_folders(container) if not propagates(each)]
@@ -82,7 +83,10 @@ class FolderWatch:
             self._schedule[selector] = container.started_at, first_at, now + max(_FIRST_INTERVAL, now - first_at)
             with suppress(EngineError):
                 known = self._endpoint.state.folders(selector)
-                found = {each["Destination"]: self._read(container, each, known, ended_at) for each in mounts}
+                found = {
+                    each["Destination"]: self._read(container, each, known, ended_at, guarded=selector in guarded)
+                    for each in mounts
+                }
                 folders = {path: each for path, each in found.items() if each is not None}
                 if folders:
                     self._require_run(container)
@@ -109,7 +113,7 @@ class FolderWatch:
             raise EngineError(f"{container.name} is being stopped")
 
     def _read(
-        self, container: Container, mount: Json, known: Mapping[str, KnownFolder], ended_at: Micros
+        self, container: Container, mount: Json, known: Mapping[str, KnownFolder], ended_at: Micros, *, guarded: bool
     ) -> KnownFolder | None:
         engine, before = self._endpoint.engine, known.get(mount["Destination"], KnownFolder())
 
@@ -124,7 +128,7 @@ class FolderWatch:
         names = (*content, *(folder.mounted_names() if identity[0] else ()))
         if not identity[0]:  # later in a run, the host may have another folder
             identity = before.identity if run == before.run and before.identity[0] else folder.host_identity()
-        start = _Start(folder, container, content, ended_at)
+        start = _Start(folder, container, content, ended_at, guarded)
         if run > before.run:
             before = _after_start(before, identity, start)
         older = start.older(start.at)
@@ -147,7 +151,8 @@ def _is_same(one: tuple[int, int], other: tuple[int, int]) -> bool | None:
 
 def _after_start(before: KnownFolder, identity: tuple[int, int], start: _Start) -> KnownFolder:
     same, (lost, substitute) = _is_same(identity, before.identity), before.swap
-    if same or _is_same(identity, lost):
+    may_be_spool = same is None and not (before.has_database or start.guarded)
+    if same or may_be_spool or _is_same(identity, lost):
         return KnownFolder(swap=before.swap)
     expected = _is_same(identity, substitute) or 0 < before.suspect_run < start.container.started_at
     if expected or (_has_lost_all(before, start) if same is None else _is_no_copy(before, start)):
@@ -158,7 +163,7 @@ def _after_start(before: KnownFolder, identity: tuple[int, int], start: _Start) 
 def _is_no_copy(before: KnownFolder, start: _Start) -> bool:
     """Of another folder. A new database has the names of the old one, and a job may create it before the start."""
     if before.has_database and not before.is_new:
-        ends = (each for each in (start.ended_at, start.container.finished_at) if each > before.run)
+        ends = (each for each in (start.ended_at, start.container.finished_at) if start.guarded and each > before.run)
         return any(map(DATABASE_FILE.search, start.shrunk(before))) or not start.older(min((start.at, *ends)))
     return bool(before.files) and not start.older(start.at)
 

@@ -45,10 +45,9 @@ def unmountable_source(engine: Engine, container: Container) -> str:
         if mounts and not (engine.is_podman or any(map(propagates, mounts))):
             engine.read_start(f"/containers/{container.id}/archive", 1, path="/etc/hostname")
     except EngineError as error:
-        wrong_type = error.status == 500 and re.search("file exists|not a directory", str(error))
-        return next(
-            (each["Source"] for each in mounts if wrong_type and f"{each['Destination'][1:]}:" in str(error)), ""
-        )
+        if error.status == 500 and re.search("file exists|not a directory", message := str(error)):
+            named = (each for each in mounts if re.search(re.escape(each["Destination"][1:]) + "[:,]", message))
+            return next((each["Source"] for each in named), "")
     return ""
 
 
