@@ -686,6 +686,9 @@ class Oracle:
 
     def _check_titles(self, shape):
         """A message names the version that runs again, unless only a setting had changed."""
+        for _, each in self.world.messages:
+            moved = re.search(r"(\S+) has another IP address.* container of \1 was kept", each["text"])
+            self._require(not moved, "false_status", shape.name, "is said to have another address, and never stopped")
         if "edit" not in self._kinds(shape.name, 0):
             for _, each in self.world.messages:
                 unnamed = re.search(rf"{shape.name} \S+ failed and its earlier revision runs again", each["summary"])

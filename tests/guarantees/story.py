@@ -590,7 +590,10 @@ def _with_other_folder(seed, moved, sequel):
 
 
 def generate_failed_returns(seed):
-    """A release fails, and so does the start of the revision before it."""
+    """A release fails, and so does the start of the revision before it, unless that has kept running."""
+    if seed >= 4:
+        web = Shape("web", released_by="hand", rollout=(("order", "start-first"),))
+        return Story(COMPOSE, (web, Shape("proxy", needs="web")), (Event(3, "release", "web", 0, "crash"),))
     web = Shape("web", released_by="hand", volume=bool(seed % 2), restart_policy=seed % 4 < 2)
     if seed % 2:
         return single(COMPOSE, web, (3, "release", 0, "crash"), (20, "recovery", 0, 600))

@@ -184,7 +184,7 @@ def test_the_guarantees_hold_when_a_data_folder_changes(seeds):
 
 
 @pytest.mark.deep
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", range(5))
 def test_the_guarantees_hold_when_the_earlier_revision_fails_too(seed):
     check(generate_failed_returns(seed), f"--returns {seed}")
 

@@ -522,7 +522,7 @@ class _Steps:
             recreate.rename(self.operation, old, labels.OLD)
             recreate.rename(self.operation, new, "")
         try:
-            recreate.start(self.operation, new.id)
+            recreate.start(self.operation, new.id, beside=self._rollout.start_first)
         except Refused as error:
             after = self._endpoint.inventory.inspect(new.id)
             cannot_execute = (after is not None and after.exit_code in (126, 127)) or podman.cannot_execute(str(error))
@@ -547,6 +547,8 @@ class _Steps:
                 self.operation.note(_WAS_KILLED)
                 self.operation.evidence[UNSAVED] = True
             recreate.complete(self.operation, new, old)
+            if self._rollout.start_first:
+                recreate.note_takeover(self.operation, new)
         named = images.local_id(self._endpoint.engine, new.version) if self._kind == Kind.ROLLBACK else ""
         retagged = (follow := self._call.service.follow) is not None and follow.track is Track.DIGEST
         if named not in ("", new.image_id) and self._rollout.halt is None and not retagged:

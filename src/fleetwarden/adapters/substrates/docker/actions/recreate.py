@@ -7,7 +7,7 @@ Each function skips the writes whose effect it finds.
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext, suppress
 from functools import partial
 
@@ -27,6 +27,7 @@ from fleetwarden.adapters.substrates.docker.compose.copied_files import read_fil
 from fleetwarden.adapters.substrates.docker.workloads import start_lock
 from fleetwarden.adapters.substrates.docker.workloads.container import Container, ExitCause, platform_in
 from fleetwarden.adapters.substrates.docker.workloads.image_defaults import config_of
+from fleetwarden.adapters.substrates.docker.workloads.inventory import Listed
 from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import Refused
@@ -39,6 +40,7 @@ __all__ = [
     "admit",
     "complete",
     "create_replacement",
+    "note_takeover",
     "reinstate",
     "rename",
     "resolve",
@@ -48,8 +50,8 @@ __all__ = [
 ]
 
 
-def start(operation: Operation, container_id: str, had: Mapping[str, str] = {}) -> None:
-    """`had` are the addresses of its last run."""
+def start(operation: Operation, container_id: str, had: Mapping[str, str] = {}, *, beside: bool = False) -> None:
+    """`had` are the addresses of its last run. A start `beside` the old container is noted at its takeover."""
     body = _inspect(operation, container_id)
     operation.unlock(Container.from_inspection(body))
     if body["State"]["Status"] == "created":
@@ -61,27 +63,37 @@ def start(operation: Operation, container_id: str, had: Mapping[str, str] = {}) 
     if body["State"]["Paused"]:
         operation.write(f"/containers/{container_id}/unpause")
     elif not body["State"]["Running"]:
-        with _keeping(operation, body, addresses.inherited(body) if body["State"]["Status"] == "created" else had):
+        wanted = addresses.inherited(body) if body["State"]["Status"] == "created" else had
+        with _keeping(operation, body, wanted, notes=not beside):
             operation.write(f"/containers/{container_id}/start")
 
 
 @contextmanager
-def _keeping(operation: Operation, body: Json, wanted: Mapping[str, str]) -> Iterator[None]:
+def _keeping(operation: Operation, body: Json, wanted: Mapping[str, str], *, notes: bool = True) -> Iterator[None]:
     """The container gets the wanted addresses within this block, or else the outcome names its dependants."""
     operation.check_deadline()
     listed, container = operation.endpoint.listed, Container.from_inspection(body)
     alone = operation.endpoint.addressing if wanted else nullcontext()
     with alone, addresses.reserved(operation.endpoint, wanted, container, operation.left_s / 2):
         yield
-    if wanted and (dependants := addresses.dependants(container, listed)):
-        after = body
+    if notes:
+        _note_address(operation, container, wanted, listed)
+
+
+def note_takeover(operation: Operation, new: Container) -> None:
+    """For a container that was started `beside` the old one, and now replaces it."""
+    _note_address(operation, new, addresses.inherited(json.loads(new.inspection)), operation.endpoint.listed)
+
+
+def _note_address(operation: Operation, container: Container, had: Mapping[str, str], listed: Sequence[Listed]) -> None:
+    if had and (dependants := addresses.dependants(container, listed)):
         with suppress(EngineError):  # the start has succeeded
-            after = _inspect(operation, container.id)
-        if any(wanted.get(name, address) != address for name, address in addresses.assigned(after).items()):
-            name = labels.replica_name(container.name)
-            operation.note(moved := f"{name} has another IP address: {addresses.cached_by(dependants)}")
-            if not operation.engine.is_podman:  # where every replacement has one
-                operation.evidence[SIDE_EFFECT] = moved
+            assigned = addresses.assigned(_inspect(operation, container.id))
+            if any(had.get(name, address) != address for name, address in assigned.items()):
+                name = labels.replica_name(container.name)
+                operation.note(moved := f"{name} has another IP address: {addresses.cached_by(dependants)}")
+                if not operation.engine.is_podman:  # where every replacement has one
+                    operation.evidence[SIDE_EFFECT] = moved
 
 
 def _files_for(operation: Operation, clone: Json) -> bytes:
