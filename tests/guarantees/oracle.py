@@ -557,7 +557,7 @@ class Oracle:
         self._require(not moved, "damaged_data", shape.name, "has taken an image with another volume unasked")
 
     def _check_stray_data(self, shape, actions):
-        """A lost folder is always reported. It also holds up the plane if it is guarded or had a database."""
+        """A lost folder is reported, and holds up the plane unless it might be a drained spool."""
         name, kinds = shape.name, self._kinds(shape.name, 0)
         own = [each for each in actions if each["target"] == name]
         lost = "stray_data" in self._kinds(name)
@@ -567,7 +567,7 @@ class Oracle:
             and not (self._is_as_declared(shape) and len(self.world.runs(name)) >= self._needed(shape))
         )
         self._require(not held, "slow_recovery", name, "is not served although its data is in place")
-        ambiguous = shape.distroless and not (shape.mounts or shape.visible)
+        ambiguous = shape.distroless and not (shape.mounts or shape.stable_inodes)
         doubtful = (shape.guarded and ambiguous) or "stray_data" in kinds
         waits = any(each["state"] == "running" for each in own) and not doubtful
         self._require(not (waits and kinds & {"drain", "replace_folder"}), "unsettled", name, "is not updated")
@@ -589,7 +589,7 @@ class Oracle:
         unreported = moved and len(starts) > 1 and shape.bind != "ro" and warned < losses
         self._require(not unreported, "damaged_data", name, "has started without its data, and no message says so")
         deploys = {each["state"] for each in own if each["kind"] == "deploy_service" and _time(each["at"]) > since}
-        if shape.content != "database" and (not shape.guarded or (ambiguous and "release" not in kinds)):
+        if shape.content != "database" and ambiguous and "release" not in kinds:
             serves = self._is_as_declared(shape) and "running" not in deploys
             self._require(serves, "slow_recovery", name, "is held up by a folder without a database")
         elif comparable or "refill" not in kinds:

@@ -60,7 +60,8 @@ class Shape:
     reached_by: str = ""  # with a second network, what only its first has: its "port" or its "alias"
     bind: bool | str = False  # its volume is a folder of the host; "ro", or a "mount" that the engine does not create
     content: str = "database"  # of that folder; or "uploads", "state", "settings", a "site", or "jobs" that come and go
-    visible: bool = False  # the plane has that folder at the same path
+    visible: bool = True  # the plane has that folder at the same path
+    stable_inodes: bool = True  # unlike on FUSE
     guarded: bool = True  # by `guard_folders`
     mounts: tuple[str, ...] = ()  # further ones, as SOURCE:TARGET
     distroless: bool = False  # its image has no tools
@@ -514,7 +515,7 @@ def generate_folders(seed):
     sequels += [release, (300, "crash", 0, 1)], [release, (300, "hang")]
     changes = [moved], [moved, (60, "copy_out")], [moved, (60, "refill")], [(50, "drain")], [moved]
     if seed >= 74:
-        return _with_unguarded_start(seed - 74, moved, release)
+        return _with_any_start(seed - 74, moved, release)
     if seed >= 60:
         return _with_other_folder(seed - 60, moved, sequels[seed % 2])
     variant, change, sequel = seed // 30, seed // 6 % 5, seed % 6
@@ -524,6 +525,7 @@ def generate_folders(seed):
         bind="mount" if change == 4 else True,
         content="uploads" if change == 3 else "database",
         distroless=bool(variant % 2),
+        stable_inodes=not variant % 2,
         released_by="follow",
         restart_policy=sequel != 2,
         autoscaled=sequel == 3,
@@ -531,8 +533,8 @@ def generate_folders(seed):
     return single(COMPOSE, shape, *changes[change], *sequels[sequel], repeats=not variant)
 
 
-def _with_unguarded_start(seed, moved, release):
-    """By the engine, a person or the plane. It has `guard_folders` only if a harmless change could look the same."""
+def _with_any_start(seed, moved, release):
+    """By the engine, a person or the plane."""
     crash, hang, new, drain = (90, "crash", 0, 1), (90, "hang"), (60, "copy_out"), (50, "drain")
     bare = (410, "replace_folder", 0, "as before"), (500, "crash", 0, 1)  # its disk is missing again
     content, *events = (
@@ -560,10 +562,15 @@ def _with_unguarded_start(seed, moved, release):
         ("database", (50, "stop", 40), (70, "replace_folder", 0, "copied without times")),
         ("sockets", (50, "stop", 40), (60, "replace_folder", 0, "recreated")),
         ("database", moved, (60, "replace_folder", 0, "of a file on Docker 20"), release),
-    )[case := seed // 2 % 24]
-    doubtful = case in (16, 18, 22) or (case in (1, 4, 5, 14) and bool(seed % 2))
-    web = Shape("web", volume=True, bind=True, released_by="hand" if case in (12, 23) else "follow", guarded=doubtful)
-    web = replace(web, distroless=bool(seed % 2), visible=16 <= case < 20)  # only an inode tells those apart
+        ("database", (50, "stop", 40), (70, "replace_folder", 0, "rewritten")),
+        ("uploads", moved, new, hang),  # from here on, the plane lacks the folder
+        ("database", moved, new, release),
+        ("database", release),
+    )[case := seed // 2 % 28]
+    guarded = case not in (8, 21, 24)  # those harmless changes may look like a loss
+    web = Shape("web", volume=True, bind=True, released_by="hand" if case in (12, 23) else "follow", guarded=guarded)
+    stable_inodes = not seed % 2 or 16 <= case < 20  # only an inode tells those apart
+    web = replace(web, distroless=bool(seed % 2), stable_inodes=stable_inodes, visible=case < 25)
     return single(COMPOSE, replace(web, content=content, mounts=("rows:/rows",) * (case == 15)), *events)
 
 
@@ -573,9 +580,8 @@ def _with_other_folder(seed, moved, sequel):
     if seed == 10:
         return single(COMPOSE, web, moved, (60, "replace_folder", 0, "of a file"), release)
     if seed == 11:  # a spool beside its data
-        return single(
-            COMPOSE, replace(web, content="uploads", distroless=True, mounts=("rows:/rows",)), (50, "drain"), release
-        )
+        web = replace(web, content="uploads", distroless=True, stable_inodes=False, mounts=("rows:/rows",))
+        return single(COMPOSE, web, (50, "drain"), release)
     if seed in (12, 13):  # a deleted log folder
         return single(COMPOSE, replace(web, mounts=("/srv/gone:/var/log/web",)), (50, "drain"), *sequel)
     events = (

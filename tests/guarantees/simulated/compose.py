@@ -56,7 +56,7 @@ class Container:
             return
         self.restarts, self.delay_s = (self.restarts + 1, self.delay_s) if by_policy else (0, 0)
         self.state, self.process = "running", self.engine.launch(self.service, self.image, self.config["Env"])
-        self.inode = application.inode
+        self.inode, self.listing = application.inode, self.engine.listing(self)
         if not by_hand:
             application.note_start(self.process)
         if self.config.get("Healthcheck"):
@@ -413,8 +413,7 @@ class Compose(Engine):
         if (state := self.applications[shape.name].stray_data) != "in a stop":
             self.begin_copy_out(shape, state)
             return
-        for container in self.of(shape.name):  # its shutdown takes a while, and then the folder is briefly away
-            container.emit("kill", signal="15")
+        for container in self.of(shape.name):  # a stop just precedes any read, and then the folder is briefly away
             container.ending = container.process
 
     def end_stray_data(self, shape):
@@ -480,20 +479,25 @@ class Compose(Engine):
             raise refusal(500, "mount /srv/web:/var/lib/docker/overlay2/7/merged/data, flags: 0x5001: not a directory")
         if query["path"] != "/data":
             raise refusal(404, "Could not find the file")
-        folder, inner, file = map(tarfile.TarInfo, ("data", "data/db", "data/db/rows"))
+        folder, inner = map(tarfile.TarInfo, ("data", "data/db"))
         folder.type = inner.type = tarfile.DIRTYPE  # another mount may create the inner one too
-        folder.mtime = inner.mtime = file.mtime = int(application.folder_changed_at)
+        file = self._entry(container)
+        file.mtime = int(file.mtime)
+        return Raw(folder.tobuf() + inner.tobuf() + file.tobuf() * bool(self._file(application)) + bytes(1536))
+
+    def _entry(self, container):
+        application, file = self.applications[container.service], tarfile.TarInfo()
+        file.mtime = application.folder_changed_at
         file.name, file.size = f"data/{self._file(application)}", 1 if application.stray_data == "refilled" else 500
-        if application.shape.content == "jobs":
-            file.mtime = int(self.now())
-        elif application.shape.content == "state" and self.now() < self._named(name).created_at + 50:
+        if application.shape.content == "jobs" or application.stray_data == "rewritten":
+            file.mtime = self.now()
+        elif application.shape.content == "state" and self.now() < container.created_at + 50:
             file.size = 1  # it grows with use
         elif application.shape.content == "settings":
             file.size = 500
         elif application.stray_data == "seeded":
             file.mtime = 0
-        has_file = bool(self._file(application))
-        return Raw(folder.tobuf() + inner.tobuf() + file.tobuf() * has_file + bytes(1536))
+        return file
 
     def _file(self, application):
         """The one in its folder on the host, or ""."""
@@ -510,28 +514,39 @@ class Compose(Engine):
             raise refusal(404, "Could not find the file")
         return timestamp(application.folder_changed_at)
 
-    def stat_on_host(self, path, _option, fields):
-        application = self.applications[path.rpartition("/")[2]]
-        answers = {"%t": b"ef53", "%i %W": b"%d 1" % application.inode, "%.6Y": b"%.6f" % application.folder_changed_at}
-        return answers[fields] * application.shape.visible
+    def list_on_host(self, command):
+        application = self.applications[command[3].rpartition("/")[2]]
+        is_there = application.shape.visible and application.stray_data != "moved"
+        return self.listing(self.of(application.shape.name)[-1]) if is_there else b""
+
+    def listing(self, container):
+        """Of its folder on the host."""
+        application, file = self.applications[container.service], self._entry(container)
+        entries = [(file.size, file.mtime, f"./{name}") for name in [self._file(application)] if name]
+        lines = (
+            f"{application.inode} 1 {size} {int(at)} 2026-01-01 00:00:0{at % 1:.9f} +0000 {name}"
+            for size, at, name in (*entries, (4096, application.folder_changed_at, "."))
+        )
+        return "\n".join(("ef53" if application.shape.stable_inodes else "65735546", *lines)).encode()
 
     def post_containers_exec(self, name, body, _query):
         assert (self._named(name).state, "/data" in body["Cmd"]) == ("running", True)
-        return {"Id": f"{name}.{body['Cmd'][-2][1]}"}
+        return {"Id": f"{name}.{body['Cmd'][0]}"}
 
     def post_exec_start(self, run, *_):
-        name, field = run.split(".")
+        name, program = run.split(".")
         application = (process := self._named(name).process).application
         if application.shape.distroless:
             return b"OCI runtime exec failed: executable file not found in $PATH"
         same = application.stray_data == "drained" or application.folder_changed_at <= process.started_at
         links = 2 * (application.stray_data not in ("copied", "deleted"))
+        if (container := self._named(name)).inode == application.inode:
+            container.listing = self.listing(container)
         return {
-            "A": b"db\n" * bool(links),
-            "t": b"ef53\n",
-            "i": b"%d W\n" % self._named(name).inode,
-            "Y": b"%d 2026-01-01 00:00:0%.9f +0000 %d\n" % (*divmod(application.folder_changed_at * same, 1), links),
-        }[field]
+            "ls": b"db\n" * bool(links),
+            "sh": container.listing,
+            "stat": b"%d 2026-01-01 00:00:0%.9f +0000 %d\n" % (*divmod(application.folder_changed_at * same, 1), links),
+        }[program]
 
     def get_containers_json(self, name, _body, query):
         if name:

@@ -11,7 +11,7 @@ from fleetwarden.adapters.substrates.docker import observer
 from fleetwarden.adapters.substrates.docker.actions import background
 from fleetwarden.adapters.substrates.docker.client.engine import Engine
 from fleetwarden.adapters.substrates.docker.compose import compose_files
-from fleetwarden.adapters.substrates.docker.observation import endpoint, folder_reader
+from fleetwarden.adapters.substrates.docker.observation import endpoint, folder_listing
 from fleetwarden.adapters.substrates.docker.observation.events import EventWatcher
 from fleetwarden.adapters.substrates.health import probes
 from fleetwarden.adapters.substrates.health.history import ProbeResult
@@ -99,7 +99,7 @@ class Transport:
             patch.object(observer, "Engine", lambda *_: Client(self)),
             patch.object(endpoint, "EventWatcher", self._connect),
             patch.object(background, "Thread", InlineThread),
-            patch.object(folder_reader, "_stat_here", getattr(self.engine, "stat_on_host", None)),
+            patch.object(folder_listing, "_run", getattr(self.engine, "list_on_host", None)),
             patch.object(compose_files, "Thread", InlineThread),
             patch.object(probes.ProbePool, "submit", _submit),
             patch.object(probes, "http_probe", self._probe),

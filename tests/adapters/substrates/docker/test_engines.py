@@ -353,13 +353,14 @@ def test_a_hang_is_left_to_a_person_only_if_a_new_folder_has_replaced_its_data(b
 
 
 @pytest.mark.deep
-@pytest.mark.parametrize("has_stat", [True, False])
-def test_a_restart_on_a_new_folder_is_reported_until_the_old_one_is_back(bench, rig, tmp_path, has_stat):
+@pytest.mark.parametrize("has_shell", [True, False])
+def test_a_restart_on_a_new_folder_is_reported_until_the_old_one_is_back(bench, rig, tmp_path, has_shell):
     (folder := tmp_path / "data").mkdir()
     (folder / "photo").write_text("old")
-    service = container(bench, f"--volume={folder}:/data")
-    if not has_stat:
-        rig.docker("exec", "app", "sh", "-c", "rm $(which stat)")
+    rig.docker("run", "--detach", "--name=app", "--network=none", f"--volume={folder}:/data", IMAGE, "sleep", "600")
+    service = bench.service(docker={"container": "app", "guard_folders": True})
+    if not has_shell:
+        rig.docker("exec", "app", "sh", "-c", "rm $(which sh)")
     with closing(DockerFleetObserver(bench.environment, keep_images=True)) as observer:
 
         def known():
@@ -379,6 +380,11 @@ def test_a_restart_on_a_new_folder_is_reported_until_the_old_one_is_back(bench, 
         assert str(folder) in warning_after_a_restart()
         moved.rename(folder)
         assert warning_after_a_restart() == ""
+    folder.rename(tmp_path / "away")
+    with closing(DockerFleetObserver(bench.environment, keep_images=True)) as observer:
+        eventually(lambda: known() and known().is_unreadable != has_shell)
+        warning = observer.observe([service], 0)["web"].warning
+    assert (f"let the plane read {folder}" in warning, folder.exists()) == (not has_shell, False)
 
 
 @pytest.mark.deep

@@ -230,10 +230,10 @@ class DockerFleetObserver:
         """Begin the reads that are due, and return the selectors whose folders are watched."""
         live = (each for each in services if self._keep_images and each.mode is Mode.LIVE)
         specs, watch = [spec_of(each) for each in live if not each.rollout.reversible], self._folders[endpoint]
-        watched, guarded = [each.selector for each in specs], {each.selector for each in specs if each.guard_folders}
+        watched = [each.selector for each in specs if each.guard_folders]
         due = {selector: container for selector in watched if (container := watch.due(selector, found[selector]))}
         if due and not self._background.running(key := str(id(endpoint)), "folders"):
-            self._background.begin(key, "folders", lambda: watch.read(due, guarded))
+            self._background.begin(key, "folders", lambda: watch.read(due))
         return set(watched)
 
     def _keep_revision(self, endpoint: Endpoint, service: Service, replicas: Sequence[Replica]) -> None:

@@ -55,7 +55,7 @@ class DockerSpec(Record):
     trust_clone: bool = False  # a deploy needs no approval where the Compose files cannot be resolved
     hooks: bool = False  # its labels may set a backup, which runs in its own container
     heal: bool = True  # otherwise only a person has it restarted
-    guard_folders: bool = False  # a replaced data folder holds up automatic starts, even without a database
+    guard_folders: bool = False  # a replaced data folder holds up automatic starts, and is reported after others
 
     substrate: ClassVar[str] = "docker"
     versions: ClassVar[Mapping[str, VersionSpec]] = {}

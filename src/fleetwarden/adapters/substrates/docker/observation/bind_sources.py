@@ -72,20 +72,16 @@ def _examine(service: Service, endpoint: Endpoint, container: Container, *, can_
     engine, spec, created = endpoint.engine, spec_of(service), binds(container, strict=False)
     if missing := _recorded(endpoint, container) or engine.missing_source(each for each in created if each["RW"]):
         return missing, _MISSING
-    mounts = {each["Destination"]: each for each in data_folders(container)}
+    mounts = {each["Destination"]: each for each in data_folders(container) if spec.guard_folders}
     known = {path: endpoint.state.folders(spec.selector).get(path, KnownFolder()) for path in mounts}
     changes = {path: compare(engine, container, mounts[path], known[path]) for path in mounts}
     all_empty = set(changes.values()) == {Folder.EMPTIED} and not mounts_volume(container)  # else it is a spool
     for path, change in changes.items():
         if change is Folder.EMPTIED and service.rollout.reversible:
             continue
-        guarded = spec.guard_folders and (change is Folder.REPLACED or (can_wait and all_empty))
-        if change and (guarded or known[path].has_database):
+        if change and (change is Folder.REPLACED or (can_wait and all_empty) or known[path].has_database):
             return mounts[path]["Source"], _MISSING if change is Folder.REPLACED else _EMPTIED
-    suspects = {
-        path: replace(each, suspect_run=container.started_at * (all_empty or changes[path] is Folder.REPLACED))
-        for path, each in known.items()
-    }
+    suspects = {path: replace(each, suspect_run=container.started_at * all_empty) for path, each in known.items()}
     endpoint.state.record_folders(spec.selector, suspects)
     return "", _MISSING
 

@@ -1,6 +1,7 @@
 """Read a container's bind mounts through the engine.
 
 Docker's archive API mounts a source again by its path, so it shows the folder that the next start would get.
+It creates a missing source as that start would, so use it only just before one.
 An exec shows the one that is mounted, and so does Podman's archive API.
 """
 
@@ -9,14 +10,18 @@ from __future__ import annotations
 import io
 import json
 import re
-import subprocess
 import tarfile
-from collections.abc import Callable
+from collections.abc import Iterable
 from contextlib import suppress
-from functools import partial
 from pathlib import PurePosixPath
 
 from fleetwarden.adapters.substrates.docker.client.engine import Engine, EngineError, Json
+from fleetwarden.adapters.substrates.docker.observation.folder_listing import (
+    Listing,
+    list_command,
+    list_here,
+    parse_listing,
+)
 from fleetwarden.adapters.substrates.docker.workloads.container import Container, is_data_mount, micros
 from fleetwarden.domain.identifiers import SECOND, Micros
 
@@ -26,8 +31,6 @@ _EXEC_S = 5
 _SAMPLE_BYTES = 16_384
 _DISPOSABLE = re.compile(r"/\.?(logs?|cache|te?mp)$|^/var/(log|cache)/")
 _VOLATILE = re.compile(r"(/var)?/(run|dev)(/(?!media/|desktop/)|$)|/tmp(/[^/]+)?$")
-# ext4, XFS, Btrfs, ZFS, F2FS, NFS and tmpfs
-_STABLE_INODES = {b"ef53", b"58465342", b"9123683e", b"2fc12fc1", b"f2f52010", b"6969", b"1021994"}
 
 
 def binds(container: Container, *, strict: bool) -> list[Json]:
@@ -57,58 +60,62 @@ def propagates(mount: Json) -> bool:
 
 
 class FolderReader:
-    """One mount. Its methods raise EngineError, as may the `guard` that precedes each archive request."""
+    """One mount. Its methods raise EngineError."""
 
-    def __init__(
-        self, engine: Engine, container: Container, mount: Json, guard: Callable[[], None] = lambda: None
-    ) -> None:
+    def __init__(self, engine: Engine, container: Container, mount: Json) -> None:
         self._engine, self._container, self._path = engine, container, str(mount["Destination"])
-        self._source, self._guard = str(mount["Source"]), guard
+        targets = (PurePosixPath(each["Destination"]) for each in json.loads(container.inspection)["Mounts"])
+        self._source, path = str(mount["Source"]), PurePosixPath(self._path)
+        self._nested = [str(each.relative_to(path)) for each in targets if path in each.parents]
+
+    def mounted_listing(self, wanted: Iterable[str]) -> Listing | None:
+        """None if the image lacks the tools, or the exec is refused."""
+        try:
+            return parse_listing(self._output(*list_command(self._path, wanted, self._nested)))
+        except EngineError as error:
+            if error.status is None:
+                raise
+            return None
+
+    def host_listing(self, wanted: Iterable[str] = ()) -> Listing | None:
+        return list_here(self._source, wanted, self._nested)
 
     def sample(self) -> dict[str, tarfile.TarInfo] | None:
         """Its first files by their relative paths, without those of nested mounts. None if it is no folder."""
-        self._guard()
         archive = self._engine.read_start(f"/containers/{self._container.id}/archive", _SAMPLE_BYTES, path=self._path)
         path, found = PurePosixPath(self._path), list[tarfile.TarInfo]()
         with suppress(tarfile.TarError), tarfile.open(fileobj=io.BytesIO(archive), mode="r:") as members:
             found.extend(members)
         if not (found and found[0].isdir()):
             return None
-        targets = (PurePosixPath(each["Destination"]) for each in json.loads(self._container.inspection)["Mounts"])
-        nested = [each for each in targets if path in each.parents]
+        nested = [path / each for each in self._nested]
         own = [each for each in found[1:] if not any(map((path.parent / each.name).is_relative_to, nested))]
         files = [each for each in own if not each.isdir()]
         if len(archive) == _SAMPLE_BYTES and not files:  # they may lie beyond the sample
             files = own or found[1:]
         return {each.name.partition("/")[2].encode(errors="replace").decode(): each for each in files}
 
-    def modified_at(self, name: str = "") -> Micros:
-        self._guard()
-        return micros(self._engine.modified_at(self._container.id, str(PurePosixPath(self._path, name))))
+    def modified_at(self) -> Micros:
+        return micros(self._engine.modified_at(self._container.id, self._path))
 
     def has(self, name: str) -> bool:
-        self._guard()
         try:
             return bool(self._engine.modified_at(self._container.id, f"{self._path}/{name}"))
         except EngineError as error:
             return error.status != 404
 
     def mounted_names(self) -> list[str]:
-        return self._output("ls", "-A").decode(errors="replace").splitlines()
-
-    def mounted_identity(self) -> tuple[int, int]:
-        return _identity(partial(self._output, "stat"))
+        return self._output("ls", "-A", self._path).decode(errors="replace").splitlines()
 
     def host_identity(self) -> tuple[int, int]:
         """If the plane has the source at the same path. An equal modification time shows that it is that folder."""
-        time = _stat_here(self._source, "-Lc", "%.6Y").strip().replace(b".", b"")
-        is_source = time.isdigit() and abs(int(time) - self.modified_at()) <= 1
-        return _identity(partial(_stat_here, self._source)) if is_source else (0, 0)
+        found = self.host_listing()
+        return found.identity if found and abs(found.modified_at - self.modified_at()) <= 1 else (0, 0)
 
     def is_mounted(self) -> bool | None:
         """Whether the host's folder is the mounted one, by a time that may advance meanwhile. None without `stat`."""
         before = self.modified_at()
-        output = self._output("stat", "-Lc", "%Y %y %h")
+        output = self._output("stat", "-Lc", "%Y %y %h", self._path)
         if (own := re.match(rb"(\d+) \S+ [\d:]+\.(\d{6})", output)) is None:
             return None
         if output.endswith(b" 0\n") and not self.mounted_names():
@@ -118,21 +125,6 @@ class FolderReader:
         return first - resolution <= int(own[1] + own[2]) <= last + 1
 
     def _output(self, *command: str) -> bytes:
-        body = {"Cmd": (*command, self._path), "AttachStdout": True}
+        body = {"Cmd": command, "AttachStdout": True}
         run = self._engine.write("POST", f"/containers/{self._container.id}/exec", body, {}, _EXEC_S)["Id"]
         return self._engine.attach(f"/exec/{run}/start", _EXEC_S)
-
-
-def _identity(stat: Callable[[str, str], bytes]) -> tuple[int, int]:
-    """An inode and birth time, each 0 if unknown. Some file systems renumber inodes at each mount."""
-    found = re.match(rb"(\d+) (\d*)", stat("-Lc", "%i %W")) if stat("-fc", "%t").strip() in _STABLE_INODES else None
-    return (int(found[1]), int(found[2] or 0)) if found else (0, 0)
-
-
-def _stat_here(path: str, *options: str) -> bytes:
-    """Python shows neither a birth time nor the type of a file system."""
-    try:
-        command = ("stat", *options, "--", path)
-        return subprocess.run(command, capture_output=True, timeout=_EXEC_S, env={}, check=False).stdout  # noqa: S603
-    except (OSError, subprocess.TimeoutExpired):
-        return b""

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from tarfile import TarInfo
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
 from fleetwarden.adapters.substrates.docker.client.engine import EngineError, Json
 from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
+from fleetwarden.adapters.substrates.docker.observation.folder_listing import Listing
 from fleetwarden.adapters.substrates.docker.observation.folder_reader import (
     FolderReader,
     data_folders,
@@ -31,25 +31,21 @@ _FILES_MAX = 10
 
 
 class _Start(NamedTuple):
-    folder: FolderReader
+    folder: Listing
     container: Container
-    content: Mapping[str, TarInfo]
     ended_at: Micros  # the run before it, at the latest
-    guarded: bool  # report it even if a harmless change would look the same
 
     @property
     def at(self) -> Micros:
         return max(self.container.started_at - _START_LAG, min(self.container.finished_at, self.container.started_at))
 
     def older(self, than: Micros) -> set[str]:
-        """An empty file, such as `.gitkeep`, is no data. An archive has only whole seconds."""
-        files = {name: each.mtime * SECOND for name, each in self.content.items() if each.size or not each.isfile()}
-        files |= {name: self.folder.modified_at(name) for name, at in files.items() if abs(at - than) < SECOND}
-        return {name for name, at in files.items() if at < than}
+        """An empty file, such as `.gitkeep`, is no data."""
+        return {name for name, each in self.folder.files.items() if each.size and each.modified_at < than}
 
     def shrunk(self, before: KnownFolder) -> set[str]:
         """The files with less than half of their size."""
-        found = (name for name, each in self.content.items() if each.size * 2 < before.lasting.get(name, 0))
+        found = (name for name, each in self.folder.files.items() if each.size * 2 < before.lasting.get(name, 0))
         return {name for name in found if not name.endswith((".log", ".pid", ".lock"))}
 
 
@@ -73,7 +69,7 @@ class FolderWatch:
         is_due = run != latest.started_at or (due_at is not None and due_at <= self._endpoint.clock.now())
         return latest if is_due else None
 
-    def read(self, due: Mapping[str, Container], guarded: Collection[str]) -> str:
+    def read(self, due: Mapping[str, Container]) -> str:
         """By selector. It may be slow. A read that fails is repeated later, so it returns no failure."""
         for selector, container in due.items():
             now, mounts = self._endpoint.clock.now(), [each for each in data_folders(container) if not propagates(each)]
@@ -83,10 +79,7 @@ class FolderWatch:
             self._schedule[selector] = container.started_at, first_at, now + max(_FIRST_INTERVAL, now - first_at)
             with suppress(EngineError):
                 known = self._endpoint.state.folders(selector)
-                found = {
-                    each["Destination"]: self._read(container, each, known, ended_at, guarded=selector in guarded)
-                    for each in mounts
-                }
+                found = {each["Destination"]: self._read(container, each, known, ended_at) for each in mounts}
                 folders = {path: each for path, each in found.items() if each is not None}
                 if folders:
                     self._require_run(container)
@@ -96,8 +89,11 @@ class FolderWatch:
         return ""
 
     def applied(self, selector: str, observed: ObservedService) -> ObservedService:
-        if not (new := [each for each in self._endpoint.state.folders(selector).values() if each.is_new]):
-            return observed
+        folders = self._endpoint.state.folders(selector).values()
+        if not (new := [each for each in folders if each.is_new]):
+            unread = " and ".join(each.source for each in folders if each.is_unreadable)
+            advice = f"a start without its data may go unnoticed: let the plane read {unread} at the same path"
+            return replace(observed, warning=advice) if unread and not observed.warning else observed
         sources = " and ".join(each.source for each in new)
         warning = (
             f"it may run without its data, since it started on a new or empty {sources}."
@@ -106,42 +102,38 @@ class FolderWatch:
         return replace(observed, warning=warning, lost_data_at=new[0].run)
 
     def _require_run(self, container: Container) -> None:
-        """People move a folder just after a stop, and an archive request would then create an empty one."""
+        """A listing must not be attributed to a run that has ended meanwhile."""
         now = Container.from_inspection(self._endpoint.engine.get(f"/containers/{container.id}/json"))
-        stops = self._endpoint.state.history(container.id).signalled_at >= container.started_at
-        if stops or (now.state, now.started_at) != ("running", container.started_at):
-            raise EngineError(f"{container.name} is being stopped")
+        if (now.state, now.started_at) != ("running", container.started_at):
+            raise EngineError(f"{container.name} has stopped")
 
     def _read(
-        self, container: Container, mount: Json, known: Mapping[str, KnownFolder], ended_at: Micros, *, guarded: bool
+        self, container: Container, mount: Json, known: Mapping[str, KnownFolder], ended_at: Micros
     ) -> KnownFolder | None:
-        engine, before = self._endpoint.engine, known.get(mount["Destination"], KnownFolder())
-
-        def guard() -> None:
-            engine.require_sources(container.id)
-            self._require_run(container)
-
-        folder, run = FolderReader(engine, container, mount, guard), container.started_at
-        identity = folder.mounted_identity()  # first: a proxy that denies it would also hide a missing source
-        if (content := folder.sample()) is None:
+        before, run = known.get(mount["Destination"], KnownFolder()), container.started_at
+        reader, wanted = FolderReader(self._endpoint.engine, container, mount), {*before.files, *before.lasting}
+        if (folder := reader.mounted_listing(sorted(wanted)) or reader.host_listing(sorted(wanted))) is None:
+            return replace(_without_listing(before, run), source=mount["Source"], is_unreadable=True)
+        if not folder.file_system:
             return None
-        names = (*content, *(folder.mounted_names() if identity[0] else ()))
-        if not identity[0]:  # later in a run, the host may have another folder
-            identity = before.identity if run == before.run and before.identity[0] else folder.host_identity()
-        start = _Start(folder, container, content, ended_at, guarded)
+        start = _Start(folder, container, ended_at)
         if run > before.run:
-            before = _after_start(before, identity, start)
-        older = start.older(start.at)
-        sizes = {name: max(each.size, before.lasting.get(name, 0)) for name, each in list(content.items())[:_FILES_MAX]}
+            before = _after_start(before, start)
+        elif _is_same(folder.identity, before.identity) is False:  # the host has another folder by now
+            return before
+        older, databases = start.older(start.at), [name for name in folder.files if DATABASE_FILE.search(f"/{name}")]
+        names = list(dict.fromkeys((*databases, *folder.files)))[:_FILES_MAX]
+        sizes = {name: max(folder.files[name].size, before.lasting.get(name, 0)) for name in names}
         lasting = {name: size for name, size in sizes.items() if name in older or name in before.files}
         return replace(
             before,
             source=mount["Source"],
             run=max(run, before.run),
-            identity=identity,
+            identity=folder.identity,
             files=tuple(sizes) or before.files,
             lasting=lasting or before.lasting,
-            has_database=before.has_database or any(DATABASE_FILE.search(f"/{name}") for name in names),
+            has_database=before.has_database or bool(databases),
+            is_unreadable=False,
         )
 
 
@@ -149,10 +141,16 @@ def _is_same(one: tuple[int, int], other: tuple[int, int]) -> bool | None:
     return all(a == b for a, b in zip(one, other, strict=True) if a and b) if one[0] and other[0] else None
 
 
-def _after_start(before: KnownFolder, identity: tuple[int, int], start: _Start) -> KnownFolder:
-    same, (lost, substitute) = _is_same(identity, before.identity), before.swap
-    may_be_spool = same is None and not (before.has_database or start.guarded)
-    if same or may_be_spool or _is_same(identity, lost):
+def _without_listing(before: KnownFolder, run: Micros) -> KnownFolder:
+    """Known files are kept for a later comparison. Without any, only the check before the start is evidence."""
+    if run <= before.run:
+        return before
+    return replace(before, is_new=False) if before.files else KnownFolder(run=run, is_new=0 < before.suspect_run < run)
+
+
+def _after_start(before: KnownFolder, start: _Start) -> KnownFolder:
+    identity, (lost, substitute) = start.folder.identity, before.swap
+    if (same := _is_same(identity, before.identity)) or _is_same(identity, lost):
         return KnownFolder(swap=before.swap)
     expected = _is_same(identity, substitute) or 0 < before.suspect_run < start.container.started_at
     if expected or (_has_lost_all(before, start) if same is None else _is_no_copy(before, start)):
@@ -163,7 +161,7 @@ def _after_start(before: KnownFolder, identity: tuple[int, int], start: _Start) 
 def _is_no_copy(before: KnownFolder, start: _Start) -> bool:
     """Of another folder. A new database has the names of the old one, and a job may create it before the start."""
     if before.has_database and not before.is_new:
-        ends = (each for each in (start.ended_at, start.container.finished_at) if start.guarded and each > before.run)
+        ends = (each for each in (start.ended_at, start.container.finished_at) if each > before.run)
         return any(map(DATABASE_FILE.search, start.shrunk(before))) or not start.older(min((start.at, *ends)))
     return bool(before.files) and not start.older(start.at)
 
@@ -172,7 +170,7 @@ def _has_lost_all(before: KnownFolder, start: _Start) -> bool:
     """Without its inode. Beside other data, a folder that was empty before the start is taken for a spool."""
     container, shrunk = start.container, start.shrunk(before)
     older = start.older(start.at) - {name for name in shrunk if DATABASE_FILE.search(name)}
-    if older or not before.lasting or any(map(start.folder.has, before.lasting.keys() - shrunk)):
+    if older or not before.lasting or start.folder.files.keys() & (before.lasting.keys() - shrunk):
         return False
     has_other = mounts_volume(container) or len(data_folders(container)) > 1
-    return before.has_database or not has_other or start.folder.modified_at() >= start.at
+    return before.has_database or not has_other or start.folder.modified_at >= start.at

@@ -35,7 +35,7 @@ def compare(engine: Engine, container: Container, mount: Json, known: KnownFolde
             return None if same or _is_successor(folder, content, container) else Folder.REPLACED
         if all(known.identity) and folder.host_identity() == known.identity:
             return None
-    return Folder.EMPTIED if content == {} and known.lasting else None
+    return Folder.EMPTIED if content == {} and (known.lasting or known.is_unreadable) else None
 
 
 def unmountable_source(engine: Engine, container: Container) -> str:

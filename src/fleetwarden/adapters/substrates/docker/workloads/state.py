@@ -99,6 +99,7 @@ class KnownFolder(msgspec.Struct, frozen=True, omit_defaults=True):
     files: tuple[str, ...] = ()  # a sample
     lasting: Mapping[str, int] = {}  # the sizes of those that have outlasted a start or were sampled twice
     has_database: bool = False
+    is_unreadable: bool = False  # neither the container nor the plane can list it
     suspect_run: Micros = 0  # an action on that run went ahead although the host's folder lacked these files
     is_new: bool = False  # this run started without the files of the one before
     swap: tuple[tuple[int, int], tuple[int, int]] = ((0, 0), (0, 0))  # the last lost identity, and its substitute
