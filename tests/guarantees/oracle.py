@@ -567,6 +567,9 @@ class Oracle:
             and not (self._is_as_declared(shape) and len(self.world.runs(name)) >= self._needed(shape))
         )
         self._require(not held, "slow_recovery", name, "is not served although its data is in place")
+        if any(each.value == "in a stop" for each in self.story.events):
+            created = self.world.managed.applications[name].stray_data != "in a stop"
+            self._require(not created, "damaged_data", name, "got an empty folder while its own was being moved")
         ambiguous = shape.distroless and not (shape.mounts or shape.stable_inodes)
         doubtful = (shape.guarded and ambiguous) or "stray_data" in kinds
         waits = any(each["state"] == "running" for each in own) and not doubtful
@@ -582,7 +585,8 @@ class Oracle:
         starts = {run.started_at for each in self._runs_between(name, since) for run in each}
         others = ("rollback", "stop", *["crash"] * shape.restart_policy)
         by_other = sum(each.kind in others for each in self.story.events)
-        comparable = not (shape.distroless or ("crash" in kinds and not shape.restart_policy))
+        by_exec = not (shape.distroless or ("crash" in kinds and not shape.restart_policy))
+        comparable = by_exec or (shape.visible and shape.stable_inodes)
         told = any(f"/srv/{name}" in each["text"] for _, each in self.world.messages)
         moved = any(each.value == "moved" for each in self.story.events)
         self._require(told or not moved, "damaged_data", name, "has lost its folder, and no message names that")

@@ -492,7 +492,8 @@ def generate_host_faults(seed):
         events = sorted(events + ((300 if seed < 72 else 10, "copy_out"),) * (place == "moved"))
         if hangs and seed > 144:  # in the watch of a release, so that a rollback follows
             events = (3, "release", 0, "good"), (120, "stray_data", FOREVER, place), (130, "hang")
-        return single(COMPOSE, Shape("web", volume=True, bind=True, released_by="follow"), *events)
+        secret = "DATABASE_URL_FILE=/run/secrets/database" * hangs
+        return single(COMPOSE, Shape("web", volume=True, bind=True, released_by="follow", database=secret), *events)
     if seed % 9 == 4:
         shape = Shape("web", volume=True, released_by="follow", saves_s=(25, 200)[seed % 2])
         return single(COMPOSE, shape, (17, "release", 0, "good"))
@@ -563,14 +564,20 @@ def _with_any_start(seed, moved, release):
         ("sockets", (50, "stop", 40), (60, "replace_folder", 0, "recreated")),
         ("database", moved, (60, "replace_folder", 0, "of a file on Docker 20"), release),
         ("database", (50, "stop", 40), (70, "replace_folder", 0, "rewritten")),
-        ("uploads", moved, new, hang),  # from here on, the plane lacks the folder
+        ("uploads", moved, (60, "replace_folder", 0, "seeded"), hang),
+        ("database", moved, (60, "refill"), release),
+        ("site", (50, "replace_folder", 0, "published"), release),
+        ("database", (50, "replace_folder", 0, "restored"), release),
+        ("nothing", hang, (400, *release[1:])),  # from here on, the plane lacks the folder
+        ("uploads", moved, new, hang),
         ("database", moved, new, release),
         ("database", release),
-    )[case := seed // 2 % 28]
-    guarded = case not in (8, 21, 24)  # those harmless changes may look like a loss
+        ("database", (50, "replace_folder", 0, "in a stop"), hang),
+    )[case := seed // 2 % 34]
+    guarded = case not in (8, 21, 24, 33)
     web = Shape("web", volume=True, bind=True, released_by="hand" if case in (12, 23) else "follow", guarded=guarded)
-    stable_inodes = not seed % 2 or 16 <= case < 20  # only an inode tells those apart
-    web = replace(web, distroless=bool(seed % 2), stable_inodes=stable_inodes, visible=case < 25)
+    stable_inodes = not seed % 2 or 16 <= case < 20 or 25 <= case < 29  # only an inode tells those apart
+    web = replace(web, distroless=bool(seed % 2), stable_inodes=stable_inodes, visible=case < 29)
     return single(COMPOSE, replace(web, content=content, mounts=("rows:/rows",) * (case == 15)), *events)
 
 

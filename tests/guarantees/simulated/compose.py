@@ -495,13 +495,13 @@ class Compose(Engine):
             file.size = 1  # it grows with use
         elif application.shape.content == "settings":
             file.size = 500
-        elif application.stray_data == "seeded":
+        elif application.stray_data in ("seeded", "restored"):
             file.mtime = 0
         return file
 
     def _file(self, application):
         """The one in its folder on the host, or ""."""
-        own = {"database": "db/rows.db", "jobs": f"db/{self.now()}", "uploads": "db/photo"}.get(
+        own = {"database": "db/rows.db", "jobs": f"db/{self.now()}", "uploads": "db/photo", "nothing": ""}.get(
             application.shape.content, "db/page"
         )
         changed = dict.fromkeys(("recreated", "drained", "copied", "deleted"), "")

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from fleetwarden.domain.identifiers import Micros
 
-__all__ = ["File", "Listing", "list_command", "list_here", "parse_listing"]
+__all__ = ["File", "Listing", "is_same", "list_command", "list_here", "parse_listing"]
 
 _TIMEOUT_S = 5
 # ext4, XFS, Btrfs, ZFS, F2FS, NFS and tmpfs. Others may renumber their inodes at each mount.
@@ -35,6 +35,11 @@ class Listing(NamedTuple):
     identity: tuple[int, int] = (0, 0)  # its inode and birth time, each 0 if unknown
     modified_at: Micros = 0
     files: Mapping[str, File] = {}  # by relative path: the wanted ones that exist, and then a sample
+
+
+def is_same(one: tuple[int, int], other: tuple[int, int]) -> bool | None:
+    """Of two identities. None if one is unknown."""
+    return all(a == b for a, b in zip(one, other, strict=True) if a and b) if one[0] and other[0] else None
 
 
 def list_command(path: str, wanted: Iterable[str], skipped: Iterable[str]) -> tuple[str, ...]:

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from fleetwarden.adapters.substrates.docker.client.engine import EngineError, Json
 from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
-from fleetwarden.adapters.substrates.docker.observation.folder_listing import Listing
+from fleetwarden.adapters.substrates.docker.observation.folder_listing import Listing, is_same
 from fleetwarden.adapters.substrates.docker.observation.folder_reader import (
     FolderReader,
     data_folders,
@@ -119,7 +119,7 @@ class FolderWatch:
         start = _Start(folder, container, ended_at)
         if run > before.run:
             before = _after_start(before, start)
-        elif _is_same(folder.identity, before.identity) is False:  # the host has another folder by now
+        elif is_same(folder.identity, before.identity) is False:  # the host has another folder by now
             return before
         older, databases = start.older(start.at), [name for name in folder.files if DATABASE_FILE.search(f"/{name}")]
         names = list(dict.fromkeys((*databases, *folder.files)))[:_FILES_MAX]
@@ -137,10 +137,6 @@ class FolderWatch:
         )
 
 
-def _is_same(one: tuple[int, int], other: tuple[int, int]) -> bool | None:
-    return all(a == b for a, b in zip(one, other, strict=True) if a and b) if one[0] and other[0] else None
-
-
 def _without_listing(before: KnownFolder, run: Micros) -> KnownFolder:
     """Known files are kept for a later comparison. Without any, only the check before the start is evidence."""
     if run <= before.run:
@@ -150,9 +146,9 @@ def _without_listing(before: KnownFolder, run: Micros) -> KnownFolder:
 
 def _after_start(before: KnownFolder, start: _Start) -> KnownFolder:
     identity, (lost, substitute) = start.folder.identity, before.swap
-    if (same := _is_same(identity, before.identity)) or _is_same(identity, lost):
+    if (same := is_same(identity, before.identity)) or is_same(identity, lost):
         return KnownFolder(swap=before.swap)
-    expected = _is_same(identity, substitute) or 0 < before.suspect_run < start.container.started_at
+    expected = is_same(identity, substitute) or 0 < before.suspect_run < start.container.started_at
     if expected or (_has_lost_all(before, start) if same is None else _is_no_copy(before, start)):
         return KnownFolder(is_new=True, swap=(lost if before.is_new else before.identity, identity))
     return KnownFolder(swap=before.swap)

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from enum import Enum, auto
 from tarfile import TarInfo
 
 from fleetwarden.adapters.substrates.docker.client.engine import Engine, EngineError, Json
+from fleetwarden.adapters.substrates.docker.observation.folder_listing import is_same
 from fleetwarden.adapters.substrates.docker.observation.folder_reader import FolderReader, binds, propagates
 from fleetwarden.adapters.substrates.docker.workloads.container import DATABASE_FILE, Container
 from fleetwarden.adapters.substrates.docker.workloads.state import KnownFolder
@@ -21,21 +22,26 @@ _NAMES_MAX = 10
 
 class Folder(Enum):
     REPLACED = auto()  # by one that lacks its data
-    EMPTIED = auto()  # or replaced: without an exec, a new folder looks like a spool whose backlog is done
+    EMPTIED = auto()  # or replaced: without an exec or an inode, a new folder looks like a spool whose backlog is done
 
 
 def compare(engine: Engine, container: Container, mount: Json, known: KnownFolder) -> Folder | None:
     """None if nothing suggests that its data is missing."""
     if engine.is_podman or propagates(mount) or not container.started_at:
         return None
-    folder, content = FolderReader(engine, container, mount), None
+    folder, content, had_files = FolderReader(engine, container, mount), None, bool(known.lasting)
     with suppress(EngineError):
-        content = folder.sample()
-        if content is not None and container.state == "running" and (same := folder.is_mounted()) is not None:
-            return None if same or _is_successor(folder, content, container) else Folder.REPLACED
-        if all(known.identity) and folder.host_identity() == known.identity:
+        if (content := folder.sample()) is None:
             return None
-    return Folder.EMPTIED if content == {} and (known.lasting or known.is_unreadable) else None
+        had_files = had_files or (known.is_unreadable and folder.modified_at() > container.started_at)
+        if container.state == "running" and (same := folder.is_mounted()) is not None:
+            names = [] if same else folder.mounted_names()
+        else:
+            same = is_same(folder.host_identity(), known.identity) if known.run == container.started_at else None
+            names = [each if DATABASE_FILE.search(f"/{each}") else each.partition("/")[0] for each in known.files]
+        if same is not None:
+            return None if same or _is_successor(folder, names, content, container) else Folder.REPLACED
+    return Folder.EMPTIED if content == {} and had_files else None
 
 
 def unmountable_source(engine: Engine, container: Container) -> str:
@@ -51,9 +57,10 @@ def unmountable_source(engine: Engine, container: Container) -> str:
     return ""
 
 
-def _is_successor(folder: FolderReader, content: Mapping[str, TarInfo], container: Container) -> bool:
+def _is_successor(
+    folder: FolderReader, names: Sequence[str], content: Mapping[str, TarInfo], container: Container
+) -> bool:
     """A restored copy or the new build of a site has files under the mounted names, and no new database."""
-    names = folder.mounted_names()
     databases = [name for name in names if DATABASE_FILE.search(f"/{name}")]
     has_database = databases or any(DATABASE_FILE.search(f"/{name}") for name in content)
     is_new = all(each.mtime >= container.started_at // SECOND for each in content.values())

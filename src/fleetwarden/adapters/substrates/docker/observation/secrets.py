@@ -10,13 +10,18 @@ import json
 import posixpath
 import re
 import tarfile
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from functools import lru_cache
 from pathlib import PurePosixPath
 
 from fleetwarden.adapters.substrates.docker.client.engine import Engine, EngineError, Json
-from fleetwarden.adapters.substrates.docker.compose.compose_files import ComposeFiles, Declared, may_declare_extras
+from fleetwarden.adapters.substrates.docker.compose.compose_files import (
+    ComposeFiles,
+    Declared,
+    files_of,
+    may_declare_extras,
+)
 from fleetwarden.adapters.substrates.docker.compose.copied_files import SECRETS
 from fleetwarden.adapters.substrates.docker.workloads.container import Container, environment_of
 from fleetwarden.domain.identifiers import Micros
@@ -53,7 +58,9 @@ def container_variables(
         declared = compose.declared(container) if may_declare_extras(container) else Declared()
     files = _files(container, body) | dict.fromkeys(declared.secrets, "secret")
     outside = {path: name for path, name in files.items() if not PurePosixPath(path).is_relative_to(SECRETS)}
-    unread = {SECRETS: "secret", **outside}
+    mounts = [each["Destination"] for each in body.get("Mounts") or ()]
+    has_folder = engine.is_podman or _may_have_folder(container, (*files, *mounts))
+    unread = ({SECRETS: "secret"} if has_folder else {}) | outside
     for path, name in list(unread.items()):
         with suppress(EngineError):
             if (first := _first_read(engine, container.id, container.started_at, path, name)) is not None:
@@ -61,10 +68,16 @@ def container_variables(
                 variables |= {**first, **{f"now/{key}": value for key, value in now.items()}}
                 del unread[path]
     missing = (name for path, name in files.items() if (path if path in outside else SECRETS) in unread)
-    mounts = (each["Destination"] for each in body.get("Mounts") or ())
     emptied = (files.get(path, "") for path in mounts if engine.is_podman and container.state != "running")
     incomplete = declared.pending or any(map(is_secret_name, (*missing, *emptied)))
     return None if incomplete and container.labels.get(OUTPUT_LABEL) != "true" else variables
+
+
+def _may_have_folder(container: Container, paths: Iterable[str]) -> bool:
+    """Of `SECRETS`. A needless read could create the source of a bind mount just as a person moves it."""
+    known = (PurePosixPath(each.removeprefix("/var")) for each in paths)
+    is_named = any(each.is_relative_to(SECRETS) or each == PurePosixPath(SECRETS).parent for each in known)
+    return is_named or (bool(files_of(container)) and may_declare_extras(container) is not False)
 
 
 def _files(container: Container, body: Json) -> dict[str, str]:
