@@ -26,7 +26,8 @@ from tests.guarantees.story import (
     shrink,
 )
 
-IN_CI = 200
+IN_CI = 130
+OF_REMAINING_KINDS = (177, 184)
 # Rare overlaps of common events, valid while the generator's draws for those are unchanged.
 REGRESSIONS = (
     (221, 329, 2483, 10017, 10212, 10230, 10278, 30062, 30160),
@@ -62,9 +63,10 @@ def check(story, arguments):
     "seeds",
     [
         range(4),
+        pytest.param(OF_REMAINING_KINDS, marks=pytest.mark.slow),
         *(pytest.param(seeds, marks=pytest.mark.deep) for seeds in (*REGRESSIONS, *WITH_RARE_EVENTS)),
         *(pytest.param(range(first, first + 14), marks=pytest.mark.slow) for first in range(4, IN_CI, 14)),
-        *(pytest.param(range(first, first + 50), marks=pytest.mark.deep) for first in range(IN_CI, 1000, 50)),
+        *(pytest.param(range(first, first + 58), marks=pytest.mark.deep) for first in range(IN_CI, 1000, 58)),
     ],
     ids=str,
 )
@@ -175,7 +177,7 @@ def test_the_guarantees_hold_through_faults_of_the_host(seeds):
 
 @pytest.mark.parametrize(
     "seeds",
-    [pytest.param(OF_FOLDERS, marks=pytest.mark.slow), pytest.param(range(130), marks=pytest.mark.deep)],
+    [pytest.param(OF_FOLDERS, marks=pytest.mark.slow), pytest.param(range(142), marks=pytest.mark.deep)],
     ids=str,
 )
 def test_the_guarantees_hold_when_a_data_folder_changes(seeds):
@@ -213,7 +215,7 @@ def test_a_build_that_failed_under_the_followed_tag_does_not_return(seed):
 def test_the_fixed_seeds_have_every_kind_of_event():
     stories = (*map(generate, range(IN_CI)), *map(generate_releases, OF_RELEASES), *map(generate_fixes, OF_FIXES))
     stories += (*map(generate_decisions, OF_DECISIONS), *map(generate_host_faults, OF_HOSTS))
-    stories += tuple(map(generate_folders, OF_FOLDERS))
+    stories += (*map(generate_folders, OF_FOLDERS), *map(generate, OF_REMAINING_KINDS))
     assert {event.kind for story in stories for event in story.events} == set(KINDS)
 
 
