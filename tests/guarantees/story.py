@@ -568,16 +568,17 @@ def _with_any_start(seed, moved, release):
         ("database", moved, (60, "refill"), release),
         ("site", (50, "replace_folder", 0, "published"), release),
         ("database", (50, "replace_folder", 0, "restored"), release),
+        ("state", moved, (60, "refill"), release),
         ("nothing", hang, (400, *release[1:])),  # from here on, the plane lacks the folder
         ("uploads", moved, new, hang),
         ("database", moved, new, release),
         ("database", release),
         ("database", (50, "replace_folder", 0, "in a stop"), hang),
-    )[case := seed // 2 % 34]
-    guarded = case not in (8, 21, 24, 33)
+    )[case := seed // 2 % 35]
+    guarded = case not in (8, 21, 24, 34)
     web = Shape("web", volume=True, bind=True, released_by="hand" if case in (12, 23) else "follow", guarded=guarded)
-    stable_inodes = not seed % 2 or 16 <= case < 20 or 25 <= case < 29  # only an inode tells those apart
-    web = replace(web, distroless=bool(seed % 2), stable_inodes=stable_inodes, visible=case < 29)
+    stable_inodes = not seed % 2 or 16 <= case < 20 or 25 <= case < 30  # only an inode tells those apart
+    web = replace(web, distroless=bool(seed % 2), stable_inodes=stable_inodes, visible=case < 30)
     return single(COMPOSE, replace(web, content=content, mounts=("rows:/rows",) * (case == 15)), *events)
 
 

@@ -56,7 +56,7 @@ class Container:
             return
         self.restarts, self.delay_s = (self.restarts + 1, self.delay_s) if by_policy else (0, 0)
         self.state, self.process = "running", self.engine.launch(self.service, self.image, self.config["Env"])
-        self.inode, self.listing = application.inode, self.engine.listing(self)
+        self.inode, self.listing = application.inode, application.shape.bind and self.engine.listing(self)
         if not by_hand:
             application.note_start(self.process)
         if self.config.get("Healthcheck"):

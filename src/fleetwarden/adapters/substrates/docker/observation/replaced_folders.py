@@ -40,7 +40,7 @@ def compare(engine: Engine, container: Container, mount: Json, known: KnownFolde
             same = is_same(folder.host_identity(), known.identity) if known.run == container.started_at else None
             names = [each if DATABASE_FILE.search(f"/{each}") else each.partition("/")[0] for each in known.files]
         if same is not None:
-            return None if same or _is_successor(folder, names, content, container) else Folder.REPLACED
+            return None if same or _is_successor(folder, names, content, container, known) else Folder.REPLACED
     return Folder.EMPTIED if content == {} and had_files else None
 
 
@@ -58,11 +58,14 @@ def unmountable_source(engine: Engine, container: Container) -> str:
 
 
 def _is_successor(
-    folder: FolderReader, names: Sequence[str], content: Mapping[str, TarInfo], container: Container
+    folder: FolderReader, names: Sequence[str], content: Mapping[str, TarInfo], container: Container, known: KnownFolder
 ) -> bool:
-    """A restored copy or the new build of a site has files under the mounted names, and no new database."""
+    """A restored copy or the new build of a site has files under the mounted names, and no newly seeded data."""
     databases = [name for name in names if DATABASE_FILE.search(f"/{name}")]
     has_database = databases or any(DATABASE_FILE.search(f"/{name}") for name in content)
     is_new = all(each.mtime >= container.started_at // SECOND for each in content.values())
+    has_shrunk = all(each.isfile() and each.size * 2 < known.lasting.get(name, 1) for name, each in content.items())
     sample = (databases or sorted(names, key=len))[:_NAMES_MAX]  # long ones may have the hash of a build
-    return bool(content) and not (has_database and is_new) and (not sample or any(map(folder.has, sample)))
+    return (
+        bool(content) and not (is_new and (has_database or has_shrunk)) and (not sample or any(map(folder.has, sample)))
+    )
