@@ -50,11 +50,11 @@ class _Start(NamedTuple):
 
 
 class FolderWatch:
-    """Reads the folders of one engine's workloads at each start, and again until their inodes and files are known."""
+    """Reads the folders of one engine's workloads at each start, and then ever more rarely, since files grow."""
 
     def __init__(self, endpoint: Endpoint) -> None:
         self._endpoint = endpoint
-        self._schedule: dict[str, tuple[Micros, Micros, Micros | None]] = {}  # its run, first read and next read
+        self._schedule: dict[str, tuple[Micros, Micros, Micros]] = {}  # its run, first read and next read
         self._ended_at: dict[str, Micros] = {}  # when the run that was last read was first seen to be over
 
     def due(self, selector: str, replicas: Sequence[Replica]) -> Container | None:
@@ -66,7 +66,7 @@ class FolderWatch:
             self._ended_at.setdefault(selector, self._endpoint.clock.now())
         if not running or not (latest := running[max(running)]).has_volume:
             return None
-        is_due = run != latest.started_at or (due_at is not None and due_at <= self._endpoint.clock.now())
+        is_due = run != latest.started_at or due_at <= self._endpoint.clock.now()
         return latest if is_due else None
 
     def read(self, due: Mapping[str, Container]) -> str:
@@ -84,8 +84,6 @@ class FolderWatch:
                 if folders:
                     self._require_run(container)
                 self._endpoint.state.record_folders(selector, folders)
-                if all(each.identity[0] and each.lasting for each in folders.values()):
-                    self._schedule[selector] = container.started_at, first_at, None
         return ""
 
     def applied(self, selector: str, observed: ObservedService) -> ObservedService:
