@@ -515,6 +515,9 @@ def generate_folders(seed):
     sequels = [release], [(90, "hang")], [(90, "crash", 0, 1)], [(90, "load", 0, 40)]
     sequels += [release, (300, "crash", 0, 1)], [release, (300, "hang")]
     changes = [moved], [moved, (60, "copy_out")], [moved, (60, "refill")], [(50, "drain")], [moved]
+    if seed >= 144:  # the plane reads its secret as it fails
+        web = Shape("web", volume=True, bind=True, guarded=False, mounts=("/srv/secrets/web:/run/secrets/key",))
+        return single(COMPOSE, web, (50, "replace_folder", 0, "in a stop"), (90, "hang"))
     if seed >= 74:
         return _with_any_start(seed - 74, moved, release)
     if seed >= 60:

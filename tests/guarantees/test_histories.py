@@ -177,7 +177,7 @@ def test_the_guarantees_hold_through_faults_of_the_host(seeds):
 
 @pytest.mark.parametrize(
     "seeds",
-    [pytest.param(OF_FOLDERS, marks=pytest.mark.slow), pytest.param(range(144), marks=pytest.mark.deep)],
+    [pytest.param(OF_FOLDERS, marks=pytest.mark.slow), pytest.param(range(145), marks=pytest.mark.deep)],
     ids=str,
 )
 def test_the_guarantees_hold_when_a_data_folder_changes(seeds):

@@ -14,11 +14,10 @@ from fleetwarden.adapters.substrates.docker.observation import (
     bind_sources,
     checks,
     endpoint,
-    folder_reader,
     lost_networks,
     new_folders,
 )
-from fleetwarden.adapters.substrates.docker.workloads import container, replicas, state, swarm
+from fleetwarden.adapters.substrates.docker.workloads import container, folder_reader, replicas, state, swarm
 from fleetwarden.adapters.substrates.docker.workloads.state import EndpointState
 from fleetwarden.app.config import selection
 from fleetwarden.app.monitoring import alert_rules

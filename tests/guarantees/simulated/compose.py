@@ -515,6 +515,8 @@ class Compose(Engine):
         return timestamp(application.folder_changed_at)
 
     def list_on_host(self, command):
+        if command[3].startswith("/srv/secrets/"):
+            return b"ef53\norchard"
         application = self.applications[command[3].rpartition("/")[2]]
         is_there = application.shape.visible and application.stray_data != "moved"
         return self.listing(self.of(application.shape.name)[-1]) if is_there else b""

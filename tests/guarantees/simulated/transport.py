@@ -11,8 +11,9 @@ from fleetwarden.adapters.substrates.docker import observer
 from fleetwarden.adapters.substrates.docker.actions import background
 from fleetwarden.adapters.substrates.docker.client.engine import Engine
 from fleetwarden.adapters.substrates.docker.compose import compose_files
-from fleetwarden.adapters.substrates.docker.observation import endpoint, folder_listing
+from fleetwarden.adapters.substrates.docker.observation import endpoint
 from fleetwarden.adapters.substrates.docker.observation.events import EventWatcher
+from fleetwarden.adapters.substrates.docker.workloads import folder_listing
 from fleetwarden.adapters.substrates.health import probes
 from fleetwarden.adapters.substrates.health.history import ProbeResult
 

@@ -2,7 +2,7 @@
 
 import os
 
-from fleetwarden.adapters.substrates.docker.observation.folder_listing import (
+from fleetwarden.adapters.substrates.docker.workloads.folder_listing import (
     Listing,
     _run,
     list_command,

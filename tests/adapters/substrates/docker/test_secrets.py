@@ -1,6 +1,7 @@
 """Secrets of real containers and tasks are masked, or else their output is withheld."""
 
 import json
+from contextlib import closing
 
 import pytest
 
@@ -8,7 +9,8 @@ from fleetwarden.adapters.substrates.docker.workloads.container import WITHHELD
 from fleetwarden.controllers.observation.capture import CaptureCollector
 from fleetwarden.domain.redaction import withheld
 from tests.acceptance.cli.world import eventually
-from tests.docker_rig import IMAGE
+from tests.adapters.substrates.docker.benches import DockerBench
+from tests.docker_rig import IMAGE, not_on_podman
 
 pytestmark = pytest.mark.needs("docker")
 
@@ -60,3 +62,24 @@ def test_the_output_of_a_swarm_service_with_secrets_needs_a_label(bench, rig):
     finally:
         rig.docker("service", "rm", "web")
         rig.docker("secret", "rm", "login")
+
+
+@not_on_podman("it creates no source for a read")
+@pytest.mark.parametrize("acting", [True, False])
+@pytest.mark.parametrize("secret", [{"file": "key"}, {"environment": "KEY"}], ids=["mounted", "copied"])
+def test_reading_a_secret_does_not_create_a_moved_data_folder(rig, tmp_path, secret, acting):
+    (tmp_path / "key").write_text("orchard")
+    (tmp_path / ".env").write_text("KEY=orchard")
+    command = ["sh", "-c", "echo up $(cat /run/secrets/key); sleep 600"]
+    web = {"image": IMAGE, "command": command, "secrets": ["key"], "volumes": ["./rows:/rows"]}
+    (file := tmp_path / "compose.yml").write_text(json.dumps({"services": {"web": web}, "secrets": {"key": secret}}))
+    rig.docker("compose", "-p", "web", "-f", str(file), "up", "-d")
+    (tmp_path / "rows").rename(tmp_path / "moved")
+    with closing(DockerBench(tmp_path, rig)) as bench:
+        service = bench.service()
+        bench.substrate.observer.endpoint(service.spec).engine.acting = acting
+        bench.see(service)
+        assert output(bench, service) == ["up ***" if "file" in secret else WITHHELD]
+        assert not (tmp_path / "rows").exists()
+        (tmp_path / "moved").rename(tmp_path / "rows")
+        assert output(bench, service) == ["up ***"]

@@ -5,10 +5,10 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
-from fleetwarden.adapters.substrates.docker.observation.folder_reader import binds, data_folders, mounts_volume
 from fleetwarden.adapters.substrates.docker.observation.replaced_folders import Folder, compare, unmountable_source
 from fleetwarden.adapters.substrates.docker.spec import spec_of
 from fleetwarden.adapters.substrates.docker.workloads.container import Container
+from fleetwarden.adapters.substrates.docker.workloads.folder_reader import binds, data_folders, mounts_volume
 from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
 from fleetwarden.adapters.substrates.docker.workloads.state import KnownFolder
 from fleetwarden.domain.actions import ActionRequest, Kind

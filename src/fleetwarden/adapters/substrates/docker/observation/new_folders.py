@@ -10,14 +10,14 @@ from msgspec.structs import replace
 
 from fleetwarden.adapters.substrates.docker.client.engine import EngineError, Json
 from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
-from fleetwarden.adapters.substrates.docker.observation.folder_listing import Listing, is_same
-from fleetwarden.adapters.substrates.docker.observation.folder_reader import (
+from fleetwarden.adapters.substrates.docker.workloads.container import DATABASE_FILE, Container
+from fleetwarden.adapters.substrates.docker.workloads.folder_listing import Listing, is_same
+from fleetwarden.adapters.substrates.docker.workloads.folder_reader import (
     FolderReader,
     data_folders,
     mounts_volume,
     propagates,
 )
-from fleetwarden.adapters.substrates.docker.workloads.container import DATABASE_FILE, Container
 from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
 from fleetwarden.adapters.substrates.docker.workloads.state import KnownFolder
 from fleetwarden.domain.fleet import ObservedService

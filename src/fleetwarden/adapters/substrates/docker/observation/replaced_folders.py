@@ -9,9 +9,9 @@ from enum import Enum, auto
 from tarfile import TarInfo
 
 from fleetwarden.adapters.substrates.docker.client.engine import Engine, EngineError, Json
-from fleetwarden.adapters.substrates.docker.observation.folder_listing import is_same
-from fleetwarden.adapters.substrates.docker.observation.folder_reader import FolderReader, binds, propagates
 from fleetwarden.adapters.substrates.docker.workloads.container import DATABASE_FILE, Container
+from fleetwarden.adapters.substrates.docker.workloads.folder_listing import is_same
+from fleetwarden.adapters.substrates.docker.workloads.folder_reader import FolderReader, binds, propagates
 from fleetwarden.adapters.substrates.docker.workloads.state import KnownFolder
 from fleetwarden.domain.identifiers import SECOND
 

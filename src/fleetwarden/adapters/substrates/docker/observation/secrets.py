@@ -24,9 +24,17 @@ from fleetwarden.adapters.substrates.docker.compose.compose_files import (
 )
 from fleetwarden.adapters.substrates.docker.compose.copied_files import SECRETS
 from fleetwarden.adapters.substrates.docker.workloads.container import Container, environment_of
+from fleetwarden.adapters.substrates.docker.workloads.folder_listing import read_here
+from fleetwarden.adapters.substrates.docker.workloads.folder_reader import creatable_folders, may_copy_out
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.redaction import OUTPUT_LABEL
-from fleetwarden.domain.secret_values import argument_variables, file_variables, files_named_in, is_secret_name
+from fleetwarden.domain.secret_values import (
+    FILE_BYTES_MAX,
+    argument_variables,
+    file_variables,
+    files_named_in,
+    is_secret_name,
+)
 
 __all__ = ["container_variables", "task_variables"]
 
@@ -57,11 +65,17 @@ def container_variables(
     if declared is None or declared.pending:
         declared = compose.declared(container) if may_declare_extras(container) else Declared()
     files = _files(container, body) | dict.fromkeys(declared.secrets, "secret")
+    mounts = {each["Destination"]: each.get("Source", "") for each in body.get("Mounts") or ()}
+    from_host = engine.address.startswith("unix:") and creatable_folders(engine, container)
+    for path in sorted(files.keys() & mounts) if from_host else ():
+        if content := _first_read_here(container.id, container.started_at, mounts[path]):
+            name, source = files.pop(path), mounts.pop(path)
+            for when, each in (("", content), ("now", read_here(source, FILE_BYTES_MAX + 1) if fresh else b"")):
+                variables |= {f"{when}{path}/{key}": value for key, value in file_variables(name, each).items()}
     outside = {path: name for path, name in files.items() if not PurePosixPath(path).is_relative_to(SECRETS)}
-    mounts = [each["Destination"] for each in body.get("Mounts") or ()]
-    has_folder = engine.is_podman or _may_have_folder(container, (*files, *mounts))
+    has_folder = engine.is_podman or _may_have_folder(container, declared, (*files, *mounts))
     unread = ({SECRETS: "secret"} if has_folder else {}) | outside
-    for path, name in list(unread.items()):
+    for path, name in list(unread.items()) if unread and may_copy_out(engine, container) else ():
         with suppress(EngineError):
             if (first := _first_read(engine, container.id, container.started_at, path, name)) is not None:
                 now = _read(engine, container.id, path, name) if fresh and first else {}
@@ -73,24 +87,30 @@ def container_variables(
     return None if incomplete and container.labels.get(OUTPUT_LABEL) != "true" else variables
 
 
-def _may_have_folder(container: Container, paths: Iterable[str]) -> bool:
+def _may_have_folder(container: Container, declared: Declared, paths: Iterable[str]) -> bool:
     """Of `SECRETS`. A needless read could create the source of a bind mount just as a person moves it."""
     known = (PurePosixPath(each.removeprefix("/var")) for each in paths)
     is_named = any(each.is_relative_to(SECRETS) or each == PurePosixPath(SECRETS).parent for each in known)
-    return is_named or (bool(files_of(container)) and may_declare_extras(container) is not False)
+    extras = bool(files_of(container)) and may_declare_extras(container)
+    return is_named or extras is None or (extras and bool(declared.problem or declared.copied))
 
 
 def _files(container: Container, body: Json) -> dict[str, str]:
     """The paths that may hold secrets, each with the name of its content."""
     folder = (body.get("Config") or {}).get("WorkingDir") or "/"
     named = {posixpath.join(folder, path): name for path, name in files_named_in(container.env).items()}
-    binds = (each for each in body.get("Mounts") or () if each["Type"] == "bind")
+    bound = (each for each in body.get("Mounts") or () if each["Type"] == "bind")
     mounted = [
         each["Destination"]
-        for each in binds
+        for each in bound
         if _SECRET_PATH.search(each["Destination"]) or (not each["RW"] and _SECRET_PATH.search(each.get("Source", "")))
     ]
     return named | dict.fromkeys(mounted, "secret")
+
+
+@lru_cache(maxsize=512)
+def _first_read_here(_container_id: str, _run: Micros, source: str) -> bytes:
+    return read_here(source, FILE_BYTES_MAX + 1)
 
 
 @lru_cache(maxsize=512)

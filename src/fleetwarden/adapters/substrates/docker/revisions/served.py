@@ -15,6 +15,7 @@ from fleetwarden.adapters.substrates.docker.compose.compose_files import Compose
 from fleetwarden.adapters.substrates.docker.compose.copied_files import read_files
 from fleetwarden.adapters.substrates.docker.revisions.revision_files import RevisionFiles
 from fleetwarden.adapters.substrates.docker.workloads.container import Container
+from fleetwarden.adapters.substrates.docker.workloads.folder_reader import may_copy_out
 from fleetwarden.adapters.substrates.docker.workloads.state import REVISIONS_MAX
 from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.errors import Refused
@@ -118,7 +119,7 @@ class ServedRevisions:
         def capture() -> None:
             declared = self._compose.declared(container)
             served.examined = not declared.pending
-            if declared.problem:
+            if declared.problem or (declared.copied and not may_copy_out(self._engine, container)):
                 return
             files = None
             with suppress(EngineError, Refused):

@@ -1,4 +1,4 @@
-"""List a bind mount without the archive API, which would create its source while a person is moving it."""
+"""Read a bind mount without the archive API, which would create its source while a person is moving it."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from fleetwarden.domain.identifiers import Micros
 
-__all__ = ["File", "Listing", "is_same", "list_command", "list_here", "parse_listing"]
+__all__ = ["File", "Listing", "exist_here", "is_same", "list_command", "list_here", "parse_listing", "read_here"]
 
 _TIMEOUT_S = 5
 # ext4, XFS, Btrfs, ZFS, F2FS, NFS and tmpfs. Others may renumber their inodes at each mount.
@@ -63,6 +63,17 @@ def list_here(path: str, wanted: Iterable[str] = (), skipped: Iterable[str] = ()
     """If the plane has it at the same path. A folder on an overlay belongs to the plane's own image."""
     found = parse_listing(_run(list_command(path, wanted, skipped)))
     return None if found and found.file_system == _OVERLAY else found
+
+
+def read_here(path: str, bytes_max: int) -> bytes:
+    """The beginning of a regular file that the plane has at the same path, or b""."""
+    script = '[ -f "$0" ] && stat -fc %t "$0" && exec head -c "$1" "$0"'
+    kind, _, content = _run(("sh", "-c", script, path, str(bytes_max))).partition(b"\n")
+    return b"" if kind == _OVERLAY.encode() else content
+
+
+def exist_here(paths: Sequence[str]) -> bool:
+    return not paths or bool(_run(("sh", "-c", 'stat -L "$0" "$@" >/dev/null && echo yes', *paths)))
 
 
 def _run(command: Sequence[str]) -> bytes:

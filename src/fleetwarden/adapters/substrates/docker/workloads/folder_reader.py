@@ -16,16 +16,17 @@ from contextlib import suppress
 from pathlib import PurePosixPath
 
 from fleetwarden.adapters.substrates.docker.client.engine import Engine, EngineError, Json
-from fleetwarden.adapters.substrates.docker.observation.folder_listing import (
+from fleetwarden.adapters.substrates.docker.workloads.container import Container, is_data_mount, micros
+from fleetwarden.adapters.substrates.docker.workloads.folder_listing import (
     Listing,
+    exist_here,
     list_command,
     list_here,
     parse_listing,
 )
-from fleetwarden.adapters.substrates.docker.workloads.container import Container, is_data_mount, micros
 from fleetwarden.domain.identifiers import SECOND, Micros
 
-__all__ = ["FolderReader", "binds", "data_folders", "mounts_volume", "propagates"]
+__all__ = ["FolderReader", "binds", "creatable_folders", "data_folders", "may_copy_out", "mounts_volume", "propagates"]
 
 _EXEC_S = 5
 _SAMPLE_BYTES = 16_384
@@ -48,6 +49,19 @@ def data_folders(container: Container) -> list[Json]:
     mounts = (each for strict in (False, True) for each in binds(container, strict=strict) if each["RW"])
     kept = (each for each in mounts if not _DISPOSABLE.search(each["Destination"]))
     return [each for each in kept if not (_VOLATILE.match(each["Source"]) or _VOLATILE.match(each["Destination"]))]
+
+
+def creatable_folders(engine: Engine, container: Container) -> list[str]:
+    """The data folders that any request to the archive API would create if they were missing."""
+    if engine.is_podman or not container.inspection:
+        return []
+    folders = data_folders(container)
+    return [each["Source"] for each in binds(container, strict=False) if each in folders]
+
+
+def may_copy_out(engine: Engine, container: Container) -> bool:
+    """An observing plane cannot send the request of `Engine.require_sources`, so it has to see the folders itself."""
+    return engine.acting or exist_here(creatable_folders(engine, container))
 
 
 def mounts_volume(container: Container) -> bool:
