@@ -56,6 +56,12 @@ def commit() -> str:
     return subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False).stdout.strip() or "unknown"
 
 
+def has_this_source(recorded: str) -> bool:
+    """False also for a commit with uncommitted changes, which git cannot resolve."""
+    command = ["git", "diff", "--quiet", recorded, "--", "src", "requirements.lock"]
+    return subprocess.run(command, cwd=ROOT, capture_output=True, check=False).returncode == 0
+
+
 def run(part: str, more: list[str]) -> bool:
     """A run with further arguments may be partial, and is not recorded."""
     began, at = time.monotonic(), commit()
@@ -75,12 +81,12 @@ def summary() -> str:
     lines = [f"The deep tier; this checkout is at {commit()}."]
     for part in PARTS:
         file = RESULTS / f"{part}.json"
-        last = (
-            "{result} at {commit}, in {minutes:.0f} min".format_map(json.loads(file.read_text()))
-            if file.exists()
-            else ""
-        )
-        lines.append(f"  {part:<21}{last or 'not run'}")
+        text = "not run"
+        if file.exists():
+            last = json.loads(file.read_text())
+            text = "{result} at {commit}, in {minutes:.0f} min".format_map(last)
+            text += "" if has_this_source(last["commit"]) else " (another source)"
+        lines.append(f"  {part:<21}{text}")
     return "\n".join(lines)
 
 

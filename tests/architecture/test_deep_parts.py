@@ -1,5 +1,6 @@
 """The parts of the deep tier leave no test out, and run none twice."""
 
+import json
 import subprocess
 import sys
 
@@ -35,3 +36,18 @@ def test_the_shards_of_a_part_have_each_of_its_tests_once():
 
 def test_each_docker_configuration_is_a_part():
     assert set(deep.DOCKER) == set(CONFIGURATIONS)
+
+
+@pytest.mark.parametrize(("changed", "outdated"), [("src/a.py", True), ("README.md", False)])
+def test_the_summary_marks_a_result_of_another_source(tmp_path, monkeypatch, changed, outdated):
+    monkeypatch.setattr(deep, "ROOT", tmp_path)
+    monkeypatch.setattr(deep, "RESULTS", tmp_path)
+    (tmp_path / "src").mkdir()
+    (tmp_path / changed).touch()
+    git = ["git", "-c", "user.name=test", "-c", "user.email=test@localhost", "-c", "commit.gpgsign=false"]
+    for words in (["init"], ["add", "."], ["commit", "--message=first"]):
+        subprocess.run([*git, *words], cwd=tmp_path, check=True)
+    (tmp_path / "kills.json").write_text(json.dumps({"result": "passed", "commit": deep.commit(), "minutes": 3}))
+    (tmp_path / changed).write_text("changed")
+    [line] = (each for each in deep.summary().splitlines() if "kills" in each)
+    assert line.endswith("3 min (another source)" if outdated else "3 min")
