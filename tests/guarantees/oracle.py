@@ -995,7 +995,7 @@ class Oracle:
             stale = [
                 each["title"]
                 for each in own
-                if not (aborted and (each["kind"] == "failed_release" or " failed, " in each["title"]))
+                if not (aborted and (each["kind"] == "failed_release" or " was aborted, " in each["title"]))
             ]
             self._require(
                 not stale
