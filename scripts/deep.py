@@ -25,7 +25,8 @@ _BY_PATH = {  # a test without an engine belongs to the first that names it
 }
 DOCKER = ("containerd", "overlay2", "compose2", "podman")  # the configurations of tests/docker_rig.py
 GROUPS = (*(f"docker-{name}" for name in DOCKER), "kubernetes", *_BY_PATH)
-SHARDS = {f"docker-{name}": 3 for name in DOCKER} | {"crash": 2, "histories": 2, "releases": 3}
+SHARDS = {f"docker-{name}": 3 for name in DOCKER} | {"releases": 3}
+SHARDS |= dict.fromkeys(("crash", "histories", "guarantees", "simulation", "acceptance"), 2)
 
 
 def parts_of(group: str) -> list[str]:
