@@ -25,7 +25,7 @@ def test_each_test_without_an_engine_is_in_one_part():
 @pytest.mark.slow
 def test_the_shards_of_a_part_have_each_of_its_tests_once():
     def collected(*shard):
-        command = [sys.executable, "-m", "pytest", "--collect-only", "-q", *shard, __file__]
+        command = [sys.executable, "-m", "pytest", "--collect-only", "--verbosity=-1", *shard, __file__]
         output = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=True).stdout
         return [line for line in output.splitlines() if "::" in line]
 
