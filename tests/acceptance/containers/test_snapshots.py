@@ -277,6 +277,20 @@ def test_a_person_restores_a_snapshot_and_then_the_data_that_it_replaced(world, 
         assert (notes.on_data(FILES), notes.running()) == (files, {"shop-web-1": version})
 
 
+def test_the_data_of_a_failed_release_is_restored_only_with_that_release(world, notes):
+    before = notes.up()
+    notes.push(f"{CONVERTS}; exit 3")
+    assert notes.ended("deploy") == ["failed"]
+    wait_for(lambda: world.ask("/quarantines")["items"], lambda: world.run("status").out)
+    restore = ("snapshots", "restore", "shop-web", notes.copies()[0]["id"], "--wait")
+    ran = world.run(*restore)
+    assert ("is in quarantine" in ran.out, notes.on_data(FILES), notes.running()) == (
+        True,
+        before,
+        {"shop-web-1": "1"},
+    ), ran
+
+
 def test_a_plane_that_is_killed_after_each_step_completes_the_restore(world, rig, notes):
     def progress():
         return rig.docker("ps", "--all", "--format={{.Names}} {{.State}}")

@@ -13,7 +13,7 @@ from fleetwarden.cli.commands.inspection.status import ServiceArgument
 from fleetwarden.cli.context import Call, connected
 from fleetwarden.cli.options import group
 from fleetwarden.domain.errors import NotFound
-from fleetwarden.domain.images import abbreviated
+from fleetwarden.domain.images import with_image_id
 
 __all__ = ["snapshots"]
 
@@ -35,12 +35,15 @@ def list_snapshots(call: Call, service: ServiceArgument) -> None:
     elif not body["items"]:
         call.screen.line(f"{service} has no snapshots. Each deploy makes one if rollout.snapshot is set.")
     else:
+        from fleetwarden.domain.rollouts.names import short
+
+        names = call.versions(service).get("version_names", {})
         rows = [
             (
                 each["id"],
                 each["at"],
                 "before a restore" if each["replaced"] else "before a deploy",
-                abbreviated(each["version"]),
+                short(with_image_id(each["version"], each["definition"]), names),
             )
             for each in body["items"]
         ]
@@ -56,7 +59,7 @@ def restore(
     stored = call.plane().ask("GET", _path(service)).body["items"]
     if (found := next((each for each in stored if each["id"] == snapshot), None)) is None:
         raise NotFound(f"{service} has no snapshot {snapshot!r}", hint=f"fleetwarden snapshots list {service}")
-    params = {"version": found["version"], "definition": found["definition"], "snapshot": snapshot}
+    params = {key: found[key] for key in ("version", "definition") if found[key]} | {"snapshot": snapshot}
     reason = f"{reason}; the writes since {found['at']} are set aside"
     submit(call, {"kind": SHORT["rollback"], "target": service, "params": params, "reason": reason}, wait=wait)
 

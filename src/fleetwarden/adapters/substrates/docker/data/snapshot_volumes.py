@@ -8,7 +8,7 @@ from contextlib import suppress
 
 from fleetwarden.adapters.substrates.docker.client.engine import Engine, Json
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec
-from fleetwarden.adapters.substrates.docker.workloads.container import Container
+from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.rollout_state import Task
 from fleetwarden.domain.rollouts.snapshots import Snapshot
@@ -35,11 +35,11 @@ def removal_paths(engine: Engine, snapshot: Snapshot) -> list[str]:
 
 
 def description(
-    snapshot: str, spec: DockerSpec, own: Container, paths: Sequence[str], at: Micros, *, replaced: bool
+    snapshot: str, spec: DockerSpec, revision: Revision, paths: Sequence[str], at: Micros, *, replaced: bool
 ) -> Json:
     """The request that creates its volume, or finds it."""
     details = {"id": snapshot, "at": at, "paths": paths, "replaced": replaced}
-    details |= {"version": own.version, "definition": own.revision.definition}
+    details |= {"version": revision.version, "definition": revision.definition}
     return {"Name": volume_name(snapshot), "Labels": {LABEL: spec.selector, DETAILS: json.dumps(details)}}
 
 

@@ -32,7 +32,7 @@ from fleetwarden.adapters.substrates.docker.data.snapshot_volumes import (
 from fleetwarden.adapters.substrates.docker.observation.evidence import Capture
 from fleetwarden.adapters.substrates.docker.workloads.container import Container, ExitCause
 from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
-from fleetwarden.domain.actions import Kind
+from fleetwarden.domain.actions import Kind, Revision
 from fleetwarden.domain.availability.allowance import names_database
 from fleetwarden.domain.errors import NotCalled, Refused
 from fleetwarden.domain.rollout_state import Rollout, Task, Verb
@@ -263,8 +263,9 @@ class Snapshots:
         target = snapshot_id(self._key, made)
         now, replaced = self._endpoint.clock.now(), made is Task.RESTORE
         own = self._own
+        revision = self._last_writer() if replaced else own.revision
         operation.write(
-            "/volumes/create", description(target, operation.spec, own, self._paths, now, replaced=replaced)
+            "/volumes/create", description(target, operation.spec, revision, self._paths, now, replaced=replaced)
         )
         if helper is not None:
             operation.write(f"/containers/{helper.id}", method="DELETE", v=1)
@@ -289,6 +290,12 @@ class Snapshots:
         created = operation.write("/containers/create", body, name=self._name(task))["Id"]
         with suppress(Refused):  # the container shows why
             operation.write(f"/containers/{created}/start")
+
+    def _last_writer(self) -> Revision:
+        """The revision whose data a restore sets aside. A deploy has removed its containers by then."""
+        target = self._operation.call.request.revision or self._own.revision
+        others = (each.revision for each in self._old if not each.revision.matches(target))
+        return target if self._deploys else next(others, self._own.revision)
 
     def _tidy(self) -> None:
         """Old copies go only after a new one is complete, and never one that was just restored or is still needed."""
