@@ -98,7 +98,7 @@ class Steps:
         action, name = Remedy(step["action"]), step["service"] or incident["service"]
         if action is Remedy.APPROVE:
             return self._approval(incident, step)
-        counterpart = _counterpart(step["command"], name) if action is Remedy.INSPECT else {}
+        counterpart = _counterpart(step["command"], name) if action is Remedy.INSPECT or _aborts(step) else {}
         if action is Remedy.INSPECT and "rollout" not in counterpart:
             return {"service": name, **counterpart}
         group = None if action is Remedy.CLEAR_BREAKER else self._plane.fleet.group_of(name)
@@ -114,10 +114,11 @@ class Steps:
             ]
             if file := self._status["freeze_file"]:
                 control["refusal"] = f"the file {file} freezes everything until it is removed"
-        elif action in (Remedy.ROLL_BACK, Remedy.PROPOSE, Remedy.BREAK_GLASS):
+        elif action in (Remedy.ROLL_BACK, Remedy.PROPOSE, Remedy.BREAK_GLASS) and not counterpart:
             kind = Kind.ROLLBACK if action is Remedy.ROLL_BACK else step["kind"] or Kind.RESTART
             query = {"kind": kind, "target": name, "replica": step["ref"], "incident": incident["id"]}
             query["break_glass"] = "yes" if action is Remedy.BREAK_GLASS else ""
+            query["version"] = _version_in(step["command"])
             control["query"] = urlencode({key: value for key, value in query.items() if value})
         return control | counterpart
 
@@ -140,6 +141,17 @@ class Steps:
         }
 
 
+def _aborts(step: IncidentStep) -> bool:
+    return step["command"].split()[1:3] == ["rollout", "abort"]
+
+
+def _version_in(command: str) -> str:
+    match command.split()[1:]:
+        case ["rollback", _, version, "--reason", _]:
+            return version
+    return ""
+
+
 def _counterpart(command: str, service: str) -> Item:
     """The button that does the same as a command: a `rollout` command or a `page`. Empty if the console has none."""
     match command.split()[1:]:
@@ -147,6 +159,8 @@ def _counterpart(command: str, service: str) -> Item:
             return {"rollout": "accept", "button": "Accept the current state"}
         case ["rollout", "promote", _]:
             return {"rollout": "promote", "button": "Let it go on"}
+        case ["rollout", "abort", _]:
+            return {"rollout": "abort", "button": "Abort the rollout"}
         case ["executions", "show", action]:
             return {"page": f"/records/{action}", "button": "Open the deploy"}
         case ["updates"]:
