@@ -54,7 +54,7 @@ def test_the_link_of_an_update_shows_both_versions_its_source_and_its_data(fleet
     [approval] = [each for each in fleet.pending() if each.request.target == "wiki-web"]
     shown = user.open(f"/approvals?id={approval.id}")
     facts = "Change 1.0.0 → 1.1.0 Outage no replica stays ready during the deploy "
-    facts += f"Data a snapshot is taken, which a rollback restores Source {SOURCE}"
+    facts += f"Data a snapshot is taken, to restore if the release fails Source {SOURCE}"
     assert (facts in shown.partition("Approve")[0], f'href="{SOURCE}"' in user.page) == (True, True)
     assert "wiki-web: the deploy of 1.1.0 is granted" in user.press("Approve")
 

@@ -32,7 +32,7 @@ from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.images import same_tag, with_image_id
 from fleetwarden.domain.policy.difference import IMPLIED_KIND
 from fleetwarden.domain.policy.engine import Ruling
-from fleetwarden.domain.reconciliation.impact import summary_of, with_impact, with_note
+from fleetwarden.domain.reconciliation.impact import summary_of, target_of, with_impact, with_note
 from fleetwarden.domain.reconciliation.planner import PlannedAction, facts, start_count
 from fleetwarden.domain.rollouts import revisions
 from fleetwarden.domain.rollouts.applications import with_application
@@ -277,7 +277,7 @@ class ProposalOperations:
         if kind == Kind.ROLLBACK and (SNAPSHOT in params or not _names_revision(given)):
             request = self._store.read(lambda tx: _as_restore(tx, request, service, seen))
         if kind == Kind.ROLLBACK and not request.application:
-            request = self._store.read(lambda tx: _with_members_left(tx, request))
+            request = self._store.read(lambda tx: _with_members_left(tx, _with_kept_data(tx, request, service)))
         request = caller.attribute(msgspec.structs.replace(request, holds=True, break_glass=break_glass))
         if (refusal := self._refusal(request, service)) is not None:
             raise Refused(f"nothing was proposed: {refusal}", code="not_served")
@@ -359,6 +359,27 @@ def _as_restore(tx: Tx, request: ActionRequest, service: Service, seen: Observed
         request = with_impact(with_application(request, application), service, seen)
         others = ", ".join(each for each in application.names if each != service.name)
         why += f". It takes back {others} too" * bool(others)
+    return _requiring_approval(request, why)
+
+
+def _with_kept_data(tx: Tx, request: ActionRequest, service: Service) -> ActionRequest:
+    """A person confirms that the code goes back without data that a release may have migrated."""
+    if SNAPSHOT in request.params or service.rollout.reversible is True:
+        return request
+    release, record = (
+        tx.releases.of(service.name).migration_since(target_of(request)),
+        tx.outbox.rollout_of(service.name),
+    )
+    if release is None and not (record and record.rollout and record.rollout.jobs):
+        return request
+    why = "it keeps data that a later release may have migrated, so this version may not work"
+    if release is not None and release.snapshot and not release.snapshot_removed:
+        command = f"fleetwarden snapshots restore {service.name} {release.snapshot}"
+        why += f" (to take the data back too, run instead: {command})"
+    return _requiring_approval(request, why)
+
+
+def _requiring_approval(request: ActionRequest, why: str) -> ActionRequest:
     facts = {**request.evidence.facts, APPROVAL: why}
     return msgspec.structs.replace(request, evidence=msgspec.structs.replace(request.evidence, facts=facts))
 

@@ -17,7 +17,7 @@ from fleetwarden.domain.rollouts.restoring import rollback_effect
 from fleetwarden.domain.rollouts.revisions import DEFINITION, applies_edits
 from fleetwarden.domain.rollouts.versions import BACKS_UP, BEFORE_REPLICAS, DATA_STAYS, SNAPSHOT
 
-__all__ = ["FACT", "summary_of", "with_impact", "with_note"]
+__all__ = ["FACT", "summary_of", "target_of", "with_impact", "with_note"]
 
 FACT = "impact"
 NAMED_MAX, LISTED_MAX = 5, 20
@@ -55,7 +55,7 @@ def with_impact(request: ActionRequest, service: Service, observed: ObservedServ
     else:
         chosen = [each for each in observed.instances if str(params.get("replica", each.id)) == each.id]
         if kind == Kind.ROLLBACK and service.capabilities.stepped:  # it skips those that run the revision already
-            target = _target(request)
+            target = target_of(request)
             others = [
                 each
                 for each in chosen
@@ -97,13 +97,13 @@ def _data_in_deploy(service: Service, observed: ObservedService) -> str:
         "; a job may migrate it" * any(each.endswith(BEFORE_REPLICAS) for each in effects),
     )
     if service.rollout.snapshot is not None:
-        return f"{BACKS_UP}; " * backs_up + "a snapshot is taken, which a rollback restores" + job
+        return f"{BACKS_UP}; " * backs_up + "a snapshot is taken, to restore if the release fails" + job
     if backs_up or job or observed.has_volume or observed.needs_volume:
         return f"{BACKS_UP if backs_up else 'no backup runs first'}{job}; a rollback does not restore it"
     return ""
 
 
-def _target(rollback: ActionRequest) -> Revision:
+def target_of(rollback: ActionRequest) -> Revision:
     params = rollback.params
     return Revision(version=str(params.get("version", "")), definition=str(params.get(DEFINITION, "")))
 
@@ -114,7 +114,7 @@ def _definition_change(
     """Whether the replicas change in more than their version shows."""
     if request.kind == Kind.ROLLBACK:
         named = "it restores an earlier definition" if DEFINITION in request.params else ""
-        return rollback_effect(_target(request), service, observed) or named
+        return rollback_effect(target_of(request), service, observed) or named
     if service.spec is None or not (request.kind == Kind.DEPLOY or applies_edits(request)):
         return ""
     same = (

@@ -286,6 +286,16 @@ class History(Record, omit_defaults=True):
         bad = takewhile(lambda each: not each.is_good, lasting)
         return [release, *(each for each in bad if each.stopped_at and each.is_deploy)][-1]
 
+    def migration_since(self, revision: Revision) -> Release | None:
+        """The first deploy since that revision ran which had a job or a snapshot, and whose data was not restored."""
+        ran = (
+            each for each in self.effective if each.revision.matches(revision) or each.pinned == revision.version != ""
+        )
+        since = next((each.number for each in ran if not each.partial), 0)
+        later = (each for each in self.effective if each.number > since)
+        lasting = (each for each in later if each.is_deploy and not each.undone)
+        return [None, *(each for each in lasting if each.migrated or each.stopped_at)][-1]
+
     def candidates(self) -> Iterator[Release]:
         """For each revision, the latest release that failed or was fully ready."""
         seen: list[Revision] = []
