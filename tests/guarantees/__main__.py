@@ -9,6 +9,7 @@ from tests.guarantees import messages
 from tests.guarantees.simulated.world import play
 from tests.guarantees.story import (
     generate,
+    generate_afterthoughts,
     generate_application,
     generate_decisions,
     generate_failed_returns,
@@ -71,6 +72,7 @@ if __name__ == "__main__":
         ("--hosts", generate_host_faults, "a restart of the engine, a lost network, or data at risk"),
         ("--folders", generate_folders, "a data folder that is moved, recreated or emptied"),
         ("--returns", generate_failed_returns, "a failed release whose predecessor does not start either"),
+        ("--afterthoughts", generate_afterthoughts, "a rollback, an edit or rare crashes after a release's verdict"),
         ("--rare-passes", generate_rare_passes, "the general histories under the reconciler's built-in interval"),
     ):
         parser.add_argument(flag, dest="generator", action="store_const", const=generator, help=f"play {subject}")

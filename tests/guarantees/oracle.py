@@ -14,7 +14,7 @@ from datetime import datetime
 from itertools import combinations, pairwise
 
 from tests.guarantees.configuration import JOBS_PER_REPLICA
-from tests.guarantees.story import COMPOSE, KUBERNETES, MIGRATION_S, PROCESS, SWARM
+from tests.guarantees.story import COMPOSE, DATABASES, KUBERNETES, MIGRATION_S, PROCESS, SWARM
 from tests.guarantees.world import Build
 
 PAGE_S, FROZEN_PAGE_S, ALLOWANCE_S, WATCH_S = 60, 300, 900, 300
@@ -335,6 +335,8 @@ class Oracle:
             self._check_found_down(shape)
             self._check_titles(shape)
             self._check_second_try(shape, actions)
+            self._check_unwarned_return(shape, actions)
+            self._check_rare_crashes(shape)
             self._check_moved_data(shape)
             self._check_stray_data(shape, actions)
             self._check_quiet(shape, actions)
@@ -608,6 +610,9 @@ class Oracle:
     def _check_offered_restore(self, shape):
         if "invalid_entry" in self._kinds(shape.name):  # the API has no such service
             return
+        if not DATABASES.get(shape.database) and self._kinds(shape.name, 0) <= {"release", "vote", "plane_outage"}:
+            unfit = [build.tag for build, schema in self.world.copies(shape.name) if build.schema < schema]
+            self._require(not unfit, "bad_step", shape.name, f"offers to start {unfit} on a copy with a later schema")
         pending = self.world.get("/approvals?state=pending")["items"]
         own = (each for each in pending if each["target"] in self.story.application(shape.name))
         if restores := [each for each in own if "restores the snapshot" in str(each)]:
@@ -693,10 +698,35 @@ class Oracle:
         for _, each in self.world.messages:
             moved = re.search(r"(\S+) has another IP address.* container of \1 was kept", each["text"])
             self._require(not moved, "false_status", shape.name, "is said to have another address, and never stopped")
+        for at, each in self.world.messages:
+            for number in re.findall(rf"{shape.name} was released outside .* in place of (\d+)\.0,", each["text"]):
+                runs = self._runs_between(shape.name, at - 3 * PAGE_S, at)
+                builds = {run.build.number for state in runs for run in state}
+                true = int(number) in builds or not any(run.ready for run in runs[0]) or self._kinds("", 0, at)
+                self._require(true, "false_status", shape.name, f"did not run {number}.0: {each['text']}")
         if "edit" not in self._kinds(shape.name, 0):
             for _, each in self.world.messages:
                 unnamed = re.search(rf"{shape.name} \S+ failed and its earlier revision runs again", each["summary"])
                 self._require(not unnamed, "unnamed_version", shape.name, each["summary"])
+
+    def _check_unwarned_return(self, shape, actions):
+        """Where migrations are declared, a person confirms that their own rollback leaves the data as it is."""
+        if not dict(shape.rollout).keys() & {"jobs", "snapshot"} or self._is_reversible([shape.name]):
+            return
+        approved = any(each.kind in ("vote", "restore") for each in self.story.events)
+        for each in (each for each in actions if (each["kind"], each["target"]) == ("rollback_service", shape.name)):
+            runs = self._runs_at(shape, _time(each["at"]) - 1)
+            migrated = any(run.build.behaviour == "migrates" and run.ready for run in runs)
+            self._require(
+                approved or not migrated, "damaged_data", shape.name, "went back onto a later schema unwarned"
+            )
+
+    def _check_rare_crashes(self, shape):
+        """Docker restarts it each time, so it is never down for long."""
+        own = [each for each in self.story.events if each.service in (shape.name, "")]
+        if [(each.kind, each.value) for each in own[-4:]] == [("crash_all", 1)] * 4:
+            told = any(shape.name in each["text"] and each["severity"] != "info" for _, each in self.world.messages)
+            self._require(told, "silent_outage", shape.name, "keeps crashing, and nobody is told")
 
     def _check_second_try(self, shape, actions):
         """A bad build that a person has released under the followed tag is not tried again unasked."""
@@ -1088,6 +1118,8 @@ class Oracle:
         return ", after a return to a bad release" * bad
 
     def _check_step(self, incident):
+        refused = hasattr(self.world, "refused_link") and self.world.refused_link(incident["id"])
+        self._require(not refused, "bad_step", incident["service"], f"has a button that fails: {refused}")
         for step in incident["next_steps"][:1]:
             program, *words = shlex.split(step["command"].replace("--as …", "--as failed").replace("…", "offered"))
             if program == "fleetwarden" and words != ["doctor"]:  # which examines this machine

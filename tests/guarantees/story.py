@@ -617,6 +617,24 @@ def generate_failed_returns(seed):
     return single(COMPOSE, web, (3, "release", 0, "good"), (63, "failing_starts", 900))
 
 
+def generate_afterthoughts(seed):
+    """A release has had its verdict. Then a person takes it back or edits its service, or it crashes now and then."""
+    rollout = ((("snapshot", ("/data",)),), (("jobs", "run"),))[seed // 5 % 2]
+    web = Shape("web", volume=True, released_by="follow", rollout=rollout)
+    job = replace(web, name="migrate", image_of="web", probed_by="", job=True, restart_policy=False, rollout=())
+    build, *later = (
+        ("migrates", Event(Random(f"afterthoughts {seed}").choice((250, 700)), "rollback", "web")),
+        ("good", *(Event(at, "crash_all", "web", 0, 1) for at in (500, 900, 1300, 1700))),
+        ("crash", Event(400, "edit", "web", 100)),
+        ("mute",),
+        ("breaks",),
+    )[seed % 5]
+    if build == "breaks":
+        web = replace(web, rollout=(("snapshot", ("/data",)), ("jobs", "run")), replicas=2 - seed // 5 % 2)
+    shapes = (web, *[job] * ("jobs" in dict(web.rollout)))
+    return Story(COMPOSE, shapes, (Event(3, "release", "web", 0, build), *later))
+
+
 def _with_lost_network(shapes, random):
     shape = random.choice([each for each in shapes if each.name in ("web", "worker")])
     name, loss = shape.name, Event(17, "disconnect", shape.name, random.choice((8, 200, FOREVER)))

@@ -11,6 +11,7 @@ from tests.guarantees.story import (
     COMMON,
     KINDS,
     generate,
+    generate_afterthoughts,
     generate_application,
     generate_decisions,
     generate_failed_returns,
@@ -210,6 +211,16 @@ def test_the_guarantees_hold_when_a_recovered_service_fails_again(seeds):
 )
 def test_a_build_that_failed_under_the_followed_tag_does_not_return(seed):
     check(generate_relapses(seed), f"--relapses {seed}")
+
+
+@pytest.mark.parametrize(
+    "seeds",
+    [pytest.param(range(5), marks=pytest.mark.slow), pytest.param(range(5, 20), marks=pytest.mark.deep)],
+    ids=str,
+)
+def test_the_guarantees_hold_after_the_verdict_on_a_release(seeds):
+    for seed in seeds:
+        check(generate_afterthoughts(seed), f"--afterthoughts {seed}")
 
 
 def test_the_fixed_seeds_have_every_kind_of_event():

@@ -68,6 +68,8 @@ def test_a_reverted_deploy_leads_to_its_own_outcome():
         assert (code, "crashed" in shown, "Open the deploy" in user.open("/")) == (0, True, True)
         history = user.open("/services/web").partition("History")[2]
         assert ("crashed during its start" in history, "; the old container" in history) == (True, False)
+        until(world, lambda: "Apply any fix" in world.command("updates")[1])
+        assert "Apply any fix" in user.open("/services/web")
 
 
 def test_a_service_page_does_not_link_to_itself_during_a_rollback():
@@ -107,6 +109,26 @@ def test_the_writes_at_stake_precede_every_way_to_approve_a_restore():
             assert "sets aside every write since" in shown.partition("Approve the rollback")[0], shown
         shown = world.command("approvals")[1]
         assert (shown.count("sets aside every write since"), "version 1.0" in shown) == (1, True), shown
+
+
+def test_the_rollback_of_a_healthy_release_offers_its_snapshot():
+    web = replace(WEB, released_by="follow", volume=True, rollout=(("snapshot", ("/data",)),))
+    with released(single(COMPOSE, web), "good") as (world, user):
+        until(world, lambda: world.get("/watches?state=success")["items"])
+        shown = user.open("/propose?kind=rollback_service&target=web")
+        [offer] = re.findall(r"Risk it keeps data .*? fleetwarden (snapshots restore web \w+)", shown)
+        assert offer in " ".join(world.command("rollback", "web")[1].split())
+        assert world.command(*offer.split())[0] == 0
+        until(world, lambda: [each.build.number for each in world.runs("web") if each.ready] == [1])
+        assert re.findall(r"before a \w+ +(\S+)", world.command("snapshots", "list", "web")[1]) == ["2.0", "1.0"]
+        until(world, lambda: not world.get("/approvals?state=pending")["items"])
+
+
+def test_an_update_that_never_serves_is_aborted_from_its_incident():
+    with released(single(COMPOSE, replace(WEB, released_by="follow", volume=True)), "mute") as (world, user):
+        user.open(f"/incidents/{message(world, 'Its new version 2.0 has not')['incident']}")
+        user.press("Abort the rollout")
+        until(world, lambda: [each.build.number for each in world.runs("web") if each.ready] == [1])
 
 
 def test_commands_show_and_take_short_names():
@@ -307,12 +329,12 @@ def test_doctor_names_an_incident_and_does_not_advise_keeping_its_release(monkey
     with released(story, "good") as (world, user):
         until(world, lambda: world.get("/watches")["items"])
         doctor = local_doctor(world, monkeypatch)
-        assert "once it is verified" in doctor()
+        assert "once it has stayed healthy" in doctor()
         user.open("/services/web")
         user.press("Abort")
         message(world, "Approve the rollback")
         shown = doctor()
-        texts = ("once it is verified", "incidents show INC-1", "web runs 2.0, which is in quarantine (Q-1)")
+        texts = ("once it has stayed healthy", "incidents show INC-1", "web runs 2.0, which is in quarantine (Q-1)")
         assert [each in shown for each in texts] == [False, True, True], shown
 
 
@@ -320,10 +342,10 @@ def test_doctor_does_not_advise_keeping_a_release_that_fails_after_its_watch(mon
     with released(single(COMPOSE, replace(WEB, released_by="follow")), "good") as (world, _):
         until(world, lambda: any(each["status"] != "running" for each in world.get("/watches")["items"]))
         doctor = local_doctor(world, monkeypatch)
-        assert "once it is verified" in doctor()
+        assert "once it has stayed healthy" in doctor()
         world.begin(Event(0, "failing_starts", "web", 3600, "late"))
         until(world, lambda: world.get("/incidents")["items"] and any(each.ready for each in world.runs("web")))
-        assert [each in doctor() for each in ("once it is verified", "incidents show INC-1")] == [False, True]
+        assert [each in doctor() for each in ("once it has stayed healthy", "incidents show INC-1")] == [False, True]
 
 
 def test_doctor_names_the_service_that_is_down_only_since_a_lost_network_counts():

@@ -71,6 +71,12 @@ class World(Protocol):
     def jobs(self) -> list[Build]:
         """The build of each run of a migration job. Only for a story that has one."""
 
+    def copies(self, service: str) -> list[tuple[Build, int]]:
+        """For each stored snapshot, the build that its restore starts and its schema. Only for a story with one."""
+
+    def refused_link(self, incident: str) -> str:
+        """The error that the console's first step leads to, or "". Only in a simulated world."""
+
     def get(self, path: str) -> dict:
         """GET below /api/fleet."""
 

@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 __all__ = [
+    "SETTINGS_IN_RETRY",
     "TONES",
     "UPDATE_TONES",
     "act",
@@ -29,6 +30,7 @@ __all__ = [
     "work_kind",
 ]
 
+SETTINGS_IN_RETRY = "A retry keeps the running settings. Apply any fix to them first, as with docker compose up -d."
 _VERBS = {  # kind → infinitive, past
     "restart_service": ("restart", "restarted"),
     "scale_service": ("scale", "scaled"),

@@ -257,8 +257,15 @@ class Compose(Engine):
         """`docker compose pull && docker compose up -d`."""
         if not self.registry.available or (shape.bind == "mount" and self.applications[shape.name].stray_data):
             return
-        self.pull(image := reference_of(shape, build))
-        self.declared[shape.name] = build
+        self.pull(reference_of(shape, build))
+        self._recreate(shape, build)
+
+    def begin_edit(self, shape):
+        """Without a pull, which would bring a followed tag's new image."""
+        (self._recreate if shape.released_by == "follow" else self.up)(shape, self.declared[shape.name])
+
+    def _recreate(self, shape, build):
+        image, self.declared[shape.name] = reference_of(shape, build), build
         self.begin_remove(shape)
         shapes = (each.shape for each in self.applications.values() if not shape.job)
         owner, need = shape.image_of or shape.name, shape.declares_need and shape.needs

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import html
 import io
 import os
+import re
 import shutil
 import sqlite3
 import tempfile
@@ -290,6 +292,25 @@ class SimulatedWorld(ExitStack):
 
     def jobs(self):
         return [build for each in self.managed.applications.values() for build in each.jobs]
+
+    def copies(self, service):
+        stored = (
+            (each, self.managed.volumes[each["volume"]]) for each in self.get(f"/services/{service}/snapshots")["items"]
+        )
+        return [(self._build_of(each), volume["schema"]) for each, volume in stored if "schema" in volume]
+
+    def _build_of(self, copy):
+        image = copy["definition"].partition("+")[0] or copy["version"].partition("@")[2]
+        return next(found[1] for each, found in self.registry.images.items() if each.startswith(image))
+
+    def refused_link(self, incident):
+        browser = TestClient(_clients[0].app, base_url=URL)
+        browser.post("/login", data={"token": os.environ["FLEET_TOKEN"]}, follow_redirects=False)
+        page = browser.get(f"/incidents/{incident}", follow_redirects=False)
+        assert page.status_code == 200, page.text
+        links = re.findall(r'<a class="button primary" href="([^"]*)"', page.text)
+        opened = (browser.get(html.unescape(each)) for each in links)
+        return next((f"{each.url}: {each.status_code}" for each in opened if each.is_error), "")
 
     def _exchange(self, method, target, sent, headers):
         response = _clients[0].request(method, target, content=sent, headers=headers)

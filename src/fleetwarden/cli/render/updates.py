@@ -9,7 +9,7 @@ from typing import Any
 from fleetwarden.cli.terminal import Screen
 from fleetwarden.domain.rollouts.names import short
 from fleetwarden.domain.updates.model import RETRY
-from fleetwarden.presentation.labels import UPDATE_TONES
+from fleetwarden.presentation.labels import SETTINGS_IN_RETRY, UPDATE_TONES
 from fleetwarden.presentation.times import ago, localised, shown
 
 __all__ = ["show_updates"]
@@ -39,6 +39,7 @@ def show_updates(screen: Screen, body: Item, now: datetime | None, words: Callab
             "Version": each["version_label"] != new and each["version_label"],
             "Source": each["source_label"],
             "To retry" if retries else "Command": words(each["command"]),
+            "Note": " quarantine clear " in each["command"] and SETTINGS_IN_RETRY,
         }
         for name, value in facts.items():
             if value:

@@ -17,7 +17,7 @@ from fleetwarden.controllers.state.applications import take_back_others
 from fleetwarden.controllers.state.escalations import escalate_service
 from fleetwarden.controllers.state.watch_finish import end_watch
 from fleetwarden.controllers.state.watch_start import GRACE_S, follow_up_again, open_watch
-from fleetwarden.domain.actions import Kind, LeaseFence, Source
+from fleetwarden.domain.actions import Kind, LeaseFence, Revision, Source
 from fleetwarden.domain.availability.allowance import may_hold_data
 from fleetwarden.domain.availability.judgement import has_failed, is_healthy
 from fleetwarden.domain.availability.outages import outage_among
@@ -114,8 +114,7 @@ class ReleaseDetector:
 
     def _watch(self, tx: Tx, history: History, release: Release, need: _Need, observed: ObservedService) -> DeployWatch:
         earlier = tx.watches.these([release.watch_seq]).get(release.watch_seq) if release.watch_seq else None
-        replaced = (each for each in history.before(release) if each.phase is not Phase.ROLLED_BACK)
-        previous = next((each.revision.version for each in replaced), "")
+        previous = _replaced_by(history, release).version
         judges = need is not _Need.RECOVERY
         rolls_back = judges and release.origin is not Origin.ROLLBACK
         unchecked = release.accepted and release.failure is not None and release.failure.cause is FailureCause.CHECK
@@ -221,12 +220,17 @@ def _is_abandoned(tx: Tx, release: Release, service: Service) -> bool:
     return bool(not deploys or rejected or service.quarantined or service.rolled_back)
 
 
+def _replaced_by(history: History, release: Release) -> Revision:
+    return next((each.revision for each in history.before(release) if each.phase is not Phase.ROLLED_BACK), Revision())
+
+
 def _announce(
     tx: Tx, history: History, release: Release, watch: DeployWatch, service: Service, observed: ObservedService
 ) -> None:
     name, earlier = history.service, history.before(release)
     old, new = watch.from_version, watch.version
-    before = with_image_id(old, earlier[0].revision.definition) if earlier and old == new else old
+    replaced = _replaced_by(history, release)
+    before = with_image_id(old, replaced.definition) if old == new else old
     after = release.name if before != old else new
     change = "a changed image or configuration" if before == after else f"{after} in place of {before}"
     own = earlier and earlier[0].action_seq is not None

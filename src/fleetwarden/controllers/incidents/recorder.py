@@ -13,16 +13,17 @@ import structlog
 from msgspec.structs import replace
 
 from fleetwarden.controllers.admission.context import PolicyInputs
-from fleetwarden.controllers.incidents.single_warnings import warn_of_lost_data, warn_of_presumed_jobs
+from fleetwarden.controllers.incidents.single_warnings import warn_of_crashes, warn_of_lost_data, warn_of_presumed_jobs
 from fleetwarden.controllers.incidents.situations import situations
 from fleetwarden.controllers.observation.capture import CaptureCollector
 from fleetwarden.controllers.reconciler.controller import ReconcileStatus
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.domain.actions import LeaseFence
+from fleetwarden.domain.availability.crash_loops import crashes_often
 from fleetwarden.domain.availability.judgement import Availability, failed_replicas, has_failed, judge
 from fleetwarden.domain.availability.outages import OUTAGE_MIN, Shortage, continued
 from fleetwarden.domain.blocks import Block, Cause
-from fleetwarden.domain.fleet import InvalidEntry, Mode, ObservedService, Service, ServiceStatus
+from fleetwarden.domain.fleet import InvalidEntry, Mode, ObservedInstance, ObservedService, Service, ServiceStatus
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.incidents.faults import Delays, assess, assess_invalid, ended, is_unobserved
 from fleetwarden.domain.incidents.model import Fault, Output
@@ -69,6 +70,7 @@ class FaultRecorder:
         self._shortages: dict[str, Shortage] = {}
         self._warned: set[tuple[str, str]] = set()  # presumed jobs, by name and uid
         self._lost_data: dict[str, Micros] = {}  # by service: the start that was reported
+        self._crashing: set[str] = set()  # reported
 
     def run(self) -> int:
         """Return the number of faults that changed. Raises StoreUnavailable, or Fenced if the lease is lost."""
@@ -79,6 +81,7 @@ class FaultRecorder:
         statuses = None if self._statuses is None else self._statuses()
         lasting = self._follow_shortages(files, seen, statuses or {})
         self._report_lost_data(seen)
+        self._report_crashes(files, seen, known)
         names = {*known, *escalated, *lasting, *_suspects(statuses or {}, seen, files.fleet.services)}
         if not names or files.fleet.error or (fence := self._lease()) is None:
             return 0
@@ -97,6 +100,17 @@ class FaultRecorder:
         if new := [seen[name] for name, at in lost.items() if self._lost_data.get(name) != at]:
             self._store.transact("lost_data", lambda tx: warn_of_lost_data(tx, new))
         self._lost_data = lost
+
+    def _report_crashes(
+        self, files: Configuration, seen: Mapping[str, ObservedService], known: Mapping[str, Fault]
+    ) -> None:
+        crashing = dict(_crashing(seen))
+        self._crashing &= crashing.keys()
+        unreported = filter(None, map(files.fleet.services.get, crashing.keys() - self._crashing - known.keys()))
+        live = [each.name for each in unreported if each.mode is Mode.LIVE and each.substrate in self._acting]
+        if live:
+            self._store.transact("crashes", lambda tx: warn_of_crashes(tx, {name: crashing[name] for name in live}))
+            self._crashing.update(live)
 
     def _invalid(self, files: Configuration) -> Mapping[str, InvalidEntry]:
         """The services that the plane would repair if their entries were valid."""
@@ -178,15 +192,27 @@ class FaultRecorder:
             failure = [(each.id, each.identity, each.restarts) for each in failed[:1]]
             if failure and self._captured.get(name) != failure:
                 self._captured[name] = failure
-                found[name] = replace(fault, output=self._output(services[name], failed[0].id) or fault.output)
+                found[name] = replace(fault, output=self._output(services[name], failed[0]) or fault.output)
         return found
 
-    def _output(self, service: Service, replica: str) -> Output | None:
-        for each in self._captures.of_replica(service, replica):
+    def _output(self, service: Service, failed: ObservedInstance) -> Output | None:
+        """None if another version has taken its place since it was observed."""
+        captured = self._captures.of_replica(service, failed.id)
+        for each in (each for each in captured if not failed.version or each["version"] in ("", failed.version)):
             if lines := tuple(line[:LINE_MAX].replace("\0", "") for line in each["lines"][-LINES_MAX:]):
                 version, how = each["version"], each["ended"]
-                return Output(service=service.name, replica=replica, version=version, ended=how, lines=lines)
+                return Output(service=service.name, replica=failed.id, version=version, ended=how, lines=lines)
         return None
+
+
+def _crashing(seen: Mapping[str, ObservedService]) -> Iterator[tuple[str, ObservedInstance]]:
+    """The replicas that keep crashing. The run lengths of a worker that also exits by design say nothing."""
+    for name, observed in seen.items():
+        for each in () if observed.recycling else observed.instances:
+            if each.crashes and crashes_often(
+                each.crashes, each.crashed_after_s, observed.observed_at - (each.started_at or 0)
+            ):
+                yield name, each
 
 
 def _suspects(

@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 
 from fleetwarden.domain.availability.judgement import Availability
-from fleetwarden.domain.fleet import ObservedService
+from fleetwarden.domain.fleet import ObservedInstance, ObservedService
+from fleetwarden.domain.images import abbreviated
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.ports.stores import Tx
 
-__all__ = ["warn_of_lost_data", "warn_of_presumed_jobs"]
+__all__ = ["warn_of_crashes", "warn_of_lost_data", "warn_of_presumed_jobs"]
 
 KEPT_MAX = 2000
 
@@ -28,6 +29,19 @@ def warn_of_lost_data(tx: Tx, services: Iterable[ObservedService]) -> None:
     by_name = {each.name: each for each in services}
     for name in _unreported(tx, "lost_data", ((name, str(each.lost_data_at)) for name, each in by_name.items())):
         _warn(tx, name, "error", f"{name}: {by_name[name].warning}", "explain")
+
+
+def warn_of_crashes(tx: Tx, replicas: Mapping[str, ObservedInstance]) -> None:
+    """`replicas` has one for each service. Each revision is reported once."""
+    for name in _unreported(
+        tx, "crashes", ((name, each.definition or each.version) for name, each in replicas.items())
+    ):
+        replica = replicas[name]
+        summary = (
+            f"{name} {abbreviated(replica.version)} has crashed {replica.crashes} times, lately after about "
+            f"{(replica.crashed_after_s or 0) / 60:.0f} min each, and Docker keeps restarting it. Read its logs"
+        )
+        _warn(tx, name, "warning", summary, "logs")
 
 
 def _unreported(tx: Tx, fact: str, occurrences: Iterable[tuple[str, str]]) -> Iterator[str]:

@@ -11,10 +11,11 @@ from statistics import median
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.records import Record
 
-__all__ = ["RUNS_JUDGED", "SHORT_RUN", "EndedRun", "is_crash_loop", "outlasts", "typical_s"]
+__all__ = ["RUNS_JUDGED", "SHORT_RUN", "EndedRun", "crashes_often", "is_crash_loop", "outlasts", "typical_s"]
 
 RUNS_JUDGED = 3
 SHORT_RUN: Micros = 200 * SECOND  # shorter ones make three restarts in ten minutes
+LONG_RUN: Micros = 86_400 * SECOND
 RECYCLED_AFTER: Micros = 10 * SECOND  # a worker that has served and exits with 0 after this long may do so by design
 
 
@@ -44,6 +45,12 @@ def typical_s(runs: Sequence[EndedRun]) -> float | None:
 def outlasts(age: Micros, crashed_after_s: float | None) -> bool:
     """Whether a run has got clearly further than those that crashed, as once the database that they lacked is up."""
     return crashed_after_s is not None and age > (1.5 * crashed_after_s + 2) * SECOND
+
+
+def crashes_often(crashes: int, crashed_after_s: float | None, age: Micros) -> bool:
+    """Whether it keeps crashing, after runs that are too long for a crash loop."""
+    often = crashes >= RUNS_JUDGED and SHORT_RUN <= (crashed_after_s or 0) * SECOND < LONG_RUN
+    return often and not outlasts(age, crashed_after_s)
 
 
 def is_crash_loop(earlier: Sequence[EndedRun], age: Micros) -> bool:

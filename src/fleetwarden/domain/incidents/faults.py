@@ -492,6 +492,8 @@ def _title(
     earlier = situation.watched != fault.failed_version and _release_failure(fault, situation)
     watched = None if earlier else situation.watched  # a later release has failed, and this one runs again
     if observed.status is ServiceStatus.UNKNOWN and not _exited(observed):
+        if fault.failed_version is not None and not _is_unobserved(situation):  # its replicas are being exchanged
+            return f"{fault.service} {_failed_name(fault, situation)} {_ending(situation.release)}"
         return f"{fault.service} has failed and cannot be observed"
     if observed.presence is not Presence.STARTED:
         return f"{fault.service} is not started"
@@ -557,6 +559,8 @@ def _left_alone(situation: Situation, observed: ObservedService) -> tuple[str, N
         state = "is" if replica.recovering else "has not been seen ready since its last start, and may be migrating or"
         release = None if running or situation.superseded else situation.release
         subject = _EARLIER.capitalize() if release is not None and not release.runs else "It"
+        if running is not None and running.kind == Kind.DEPLOY and running.params.get("version") == replica.version:
+            subject = f"Its new version {abbreviated(replica.version)}"
         why = f"{subject} {state} recovering data, so it is left running"
         if running is not None and running.kind == Kind.DEPLOY:
             return why, remedies.abort(name)
@@ -818,6 +822,8 @@ def _recovering(fault: Fault, situation: Situation, observed: ObservedService, r
         if fault.failed_version is not None:
             title = _title_after_release(fault, situation, observed, release)
             fault = replace(fault, cause=_release_failure(fault, situation) or fault.cause)
+            if fault.output and fault.output.version == observed.version != fault.failed_version:
+                fault = replace(fault, output=None)  # it was read after the failed replica had gone
         elif fault.observer:
             title = f"{name} is observed again, {ready}"
         elif escalated:

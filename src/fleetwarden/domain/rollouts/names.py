@@ -141,4 +141,6 @@ def version_named(name: str, names: Names, restorable: Collection[str] = ()) -> 
     own = [version for version, short_name in names.items() if short_name == name]
     fixed = (each for each in own if abbreviated(each) != each or each.endswith(f":{name}"))
     by_image = (each for each in own if each.partition("@")[0] in restorable)
-    return next((each for each in own if each in restorable), None) or next(fixed, None) or next(by_image, name)
+    return (
+        next((each for each in (name, *own) if each in restorable), None) or next(fixed, None) or next(by_image, name)
+    )

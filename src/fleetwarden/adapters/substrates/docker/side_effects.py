@@ -104,7 +104,7 @@ def outdated_file(service: Service, container: Container, declared: Declared) ->
     ):
         return ""
     files = ", ".join(files_of(container))
-    return f"once it is verified, put {unpinned(container.version)} into {files}, or docker compose up undoes it"
+    return f"once it has stayed healthy, put {unpinned(container.version)} into {files}, or docker compose up undoes it"
 
 
 def _jobs(container: Container, declared: Declared | None, endpoint: Endpoint) -> tuple[str, str]:

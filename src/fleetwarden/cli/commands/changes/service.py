@@ -23,7 +23,8 @@ BreakGlass = Annotated[
 
 def _propose(call: Call, verb: str, service: str, reason: str, wait: bool, break_glass: bool, **params: object) -> None:
     given = {name: value for name, value in params.items() if value is not None}
-    if re.fullmatch(r"v?\d+\.[^:/]*", name := str(given.get("version"))):  # which is no image
+    name = str(given.get("version"))
+    if re.fullmatch(r"v?\d+\.[^:/]*", name) or (verb == "rollback" and ":" in name and "/" not in name):
         from fleetwarden.domain.rollouts.names import version_named
 
         found = call.versions(service)

@@ -240,6 +240,7 @@ class SwarmService:
             started_at=micros(task["CreatedAt"]),
             identity=task["ID"],
             restarts=len(exits),
+            crashes=sum(each["Status"]["State"] in FAILED for each in exits),
             crashed_after_s=typical_s(list(map(_run, exits))),
             inactive=inactive,
             starting_since=micros(task["Status"]["Timestamp"]) if state == "starting" else None,
