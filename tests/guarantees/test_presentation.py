@@ -58,6 +58,7 @@ def test_an_incident_that_only_a_person_can_close_has_its_button():
         user.open(f"/incidents/{incident}")
         user.press("Accept the current state")
         until(world, lambda: world.get(f"/incidents/{incident}")["state"] == "resolved")
+        assert "1.0 runs again" in world.get(f"/incidents/{incident}")["title"]  # its data may have been restored
 
 
 def test_a_reverted_deploy_leads_to_its_own_outcome():
@@ -129,6 +130,17 @@ def test_an_update_that_never_serves_is_aborted_from_its_incident():
         user.open(f"/incidents/{message(world, 'Its new version 2.0 has not')['incident']}")
         user.press("Abort the rollout")
         until(world, lambda: [each.build.number for each in world.runs("web") if each.ready] == [1])
+
+
+def test_the_link_of_an_outdated_approval_leads_to_its_successor():
+    story = single(COMPOSE, replace(WEB, released_by="follow"), needs_approval=("deploy",))
+    with released(story, "good") as (world, user):
+        message(world, "(A-1)")
+        world.begin(Event(0, "release", "web"), Build(3))
+        message(world, "(A-2)")
+        assert "is not pending: superseded" in user.open("/approvals?id=A-1")
+        assert "Approve" in user.follow("deploy web 3.0")
+        assert all(f"{each} is not pending" in user.open(f"/approvals?id={each}") for each in ("A-9", "typo"))
 
 
 def test_commands_show_and_take_short_names():

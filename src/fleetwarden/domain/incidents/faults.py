@@ -804,7 +804,7 @@ def _title_after_release(fault: Fault, situation: Situation, observed: ObservedS
         runs = f"{other} runs beside {listed(more)}"
     elif situation.superseded:
         runs = f"{other} has replaced it" if other else "a later deploy has succeeded"
-    elif release is not None and release.migrated and not release.is_copied:
+    elif release is not None and release.migrated and not (release.is_copied or situation.accepted):
         runs = f"{other or _EARLIER} runs on the data that its job has left"
     else:
         runs = f"{other or _EARLIER} runs again"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from typing import Any, TypeAlias, TypedDict
 from urllib.parse import quote, urlencode
 
@@ -305,8 +306,11 @@ def approvals(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> V
     status, offset = plane.fleet.plane_status(caller), _number(query, "offset")
     pending = list(Steps(plane, caller, status).pending.values())
     pending.sort(key=lambda approval: approval["evidence"].get("status") != "down")  # outages first, then by age
+    ended, others = None, pending
     if only := query.get("id"):
         pending = [approval for approval in pending if approval["short_id"] == only]
+        with suppress(NotFound, Misconfigured):
+            ended = None if pending else plane.lists.show(caller, "approvals", only)
     shown = pending[offset : offset + RECORDS_SHOWN]
     for approval in shown:
         approval["decision"] = plane.lists.show(caller, "decisions", approval["decision_id"])
@@ -315,11 +319,13 @@ def approvals(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> V
     return {
         "status": status,
         "pending": pending,
+        "ended": ended,
+        "others": [each for each in others if ended and each["target"] == ended["target"]],
         "shown": shown,
         "offset": offset,
         "size": RECORDS_SHOWN,
         "updates": _updates(plane, caller),
-        "names": plane.versions.names(caller, [each["target"] for each in shown]),
+        "names": plane.versions.names(caller, [each["target"] for each in (*shown, ended) if each]),
     }
 
 
