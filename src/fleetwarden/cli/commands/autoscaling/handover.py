@@ -17,7 +17,7 @@ def handover(
     call: Call,
     service: Annotated[str, typer.Argument(metavar="SERVICE", help="Name of the service.")],
     to: Annotated[str, typer.Option("--to", metavar="MODE", help="native, external_hpa or external_keda.")],
-    reason: Annotated[str, typer.Option("--reason", metavar="TEXT", help="Recorded in the ledger.")] = "",
+    reason: Annotated[str, typer.Option("--reason", "-m", metavar="TEXT", help="Recorded in the ledger.")] = "",
 ) -> None:
     """Move scaling between fleetwarden and HPA or KEDA."""
     body = call.plane().post(f"/services/{quoted(service)}/handover", {"to": to, "reason": reason or None})

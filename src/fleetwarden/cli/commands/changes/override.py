@@ -15,7 +15,7 @@ __all__ = ["adopt", "override", "reassert"]
 override = group("override", "list", "Override replicas or state.")
 
 ServiceArgument = Annotated[str, typer.Argument(metavar="SERVICE", help="Service name.")]
-ReasonOption = Annotated[str, typer.Option("--reason", metavar="TEXT", help="Reason, for the audit log.")]
+ReasonOption = Annotated[str, typer.Option("--reason", "-m", metavar="TEXT", help="Reason, for the audit log.")]
 UNEXPLAINED = "no reason was given"
 
 
@@ -24,7 +24,9 @@ UNEXPLAINED = "no reason was given"
 def set_(
     call: Call,
     service: ServiceArgument,
-    reason: Annotated[str, typer.Option("--reason", metavar="TEXT", help="Reason, for the audit log.")] = UNEXPLAINED,
+    reason: Annotated[
+        str, typer.Option("--reason", "-m", metavar="TEXT", help="Reason, for the audit log.")
+    ] = UNEXPLAINED,
     replicas: Annotated[int | None, typer.Option("--replicas", metavar="N", help="Replica count.")] = None,
     state: Annotated[str | None, typer.Option("--state", metavar="STATE", help="running or stopped.")] = None,
     for_s: Annotated[

@@ -22,7 +22,7 @@ rollout = typer.Typer(
 
 POLL_S = 1.0
 Service = Annotated[str, typer.Argument(metavar="SERVICE", help="Service name.")]
-Reason = Annotated[str, typer.Option("--reason", metavar="TEXT", help="Reason, for the audit log.")]
+Reason = Annotated[str, typer.Option("--reason", "-m", metavar="TEXT", help="Reason, for the audit log.")]
 
 
 @rollout.command("status")

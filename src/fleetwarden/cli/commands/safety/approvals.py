@@ -26,7 +26,7 @@ approvals = group("approvals", "list", "List, grant and reject approvals.")
 IdArgument = Annotated[str, typer.Argument(metavar="ID", help="Approval ID, such as A-17.")]
 IdsArgument = Annotated[list[str] | None, typer.Argument(metavar="ID...", help="Approval ids, such as A-17.")]
 AllOption = Annotated[bool, typer.Option("--all", help="Every pending approval.")]
-ReasonOption = Annotated[str, typer.Option("--reason", metavar="TEXT", help="Reason, for the audit log.")]
+ReasonOption = Annotated[str, typer.Option("--reason", "-m", metavar="TEXT", help="Reason, for the audit log.")]
 
 
 @approvals.command("list")

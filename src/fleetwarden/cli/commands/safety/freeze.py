@@ -20,7 +20,7 @@ __all__ = ["freeze"]
 
 freeze = group("freeze", "status", "Block or resume actions.")
 
-ReasonOption = Annotated[str, typer.Option("--reason", metavar="TEXT", help="Reason, for the audit log.")]
+ReasonOption = Annotated[str, typer.Option("--reason", "-m", metavar="TEXT", help="Reason, for the audit log.")]
 GroupOption = Annotated[str | None, typer.Option("--group", metavar="GROUP", help="Only services of this group.")]
 KindOption = Annotated[str | None, typer.Option("--kind", metavar="KIND", help="Only actions of this kind.")]
 ServiceOption = Annotated[str | None, typer.Option("--service", metavar="SERVICE", help="Only this service.")]

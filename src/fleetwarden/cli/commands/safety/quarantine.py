@@ -21,7 +21,7 @@ def add_clear(group: typer.Typer) -> None:
 def _clear(
     call: Call,
     service: Annotated[str, typer.Argument(metavar="SERVICE", help="Service name.")],
-    reason: Annotated[str, typer.Option("--reason", metavar="TEXT", help="Reason, for the audit log.")] = "",
+    reason: Annotated[str, typer.Option("--reason", "-m", metavar="TEXT", help="Reason, for the audit log.")] = "",
 ) -> None:
     """Allow a service's quarantined versions to be deployed again."""
     body = call.plane().post(f"/services/{quoted(service)}/quarantine/clear", {"reason": reason})

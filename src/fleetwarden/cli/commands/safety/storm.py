@@ -15,7 +15,7 @@ __all__ = ["storm"]
 
 storm = group("storm", "status", "Show or close the circuit breaker for mass failures.")
 
-ReasonOption = Annotated[str, typer.Option("--reason", metavar="TEXT", help="Reason, for the audit log.")]
+ReasonOption = Annotated[str, typer.Option("--reason", "-m", metavar="TEXT", help="Reason, for the audit log.")]
 
 
 @storm.command("status")
