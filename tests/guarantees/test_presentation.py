@@ -7,12 +7,14 @@ from contextlib import contextmanager
 from dataclasses import replace
 
 import pytest
-from msgspec import Raw
+from msgspec import Raw, structs
 
 from fleetwarden.adapters.notifications.channel import AppriseService
 from fleetwarden.adapters.substrates.docker.compose.compose_files import ComposeFiles, Declared
+from fleetwarden.adapters.substrates.docker.observation import evidence
 from fleetwarden.cli.context import Call
 from tests.guarantees.simulated.compose import Compose
+from tests.guarantees.simulated.engine import Registry
 from tests.guarantees.simulated.world import SimulatedWorld
 from tests.guarantees.story import COMPOSE, Event, Shape, Story, single
 from tests.guarantees.test_examples import WEB, application
@@ -141,6 +143,15 @@ def test_the_link_of_an_outdated_approval_leads_to_its_successor():
         assert "is not pending: superseded" in user.open("/approvals?id=A-1")
         assert "Approve" in user.follow("deploy web 3.0")
         assert all(f"{each} is not pending" in user.open(f"/approvals?id={each}") for each in ("A-9", "typo"))
+
+
+def test_a_rollback_takes_the_short_name_of_an_image_without_a_version_label(monkeypatch):
+    labelled = Registry.image
+    monkeypatch.setattr(Registry, "image", lambda *words: structs.replace(labelled(*words), version=""))
+    with released(single(COMPOSE, replace(WEB, released_by="follow")), "good") as (world, _):
+        until(world, lambda: world.get("/watches?state=success")["items"])
+        assert (ran := world.command("rollback", "web", "web:latest"))[0] == 0, ran
+        until(world, lambda: [each.build.number for each in world.runs("web") if each.ready] == [1])
 
 
 def test_commands_show_and_take_short_names():
@@ -358,6 +369,23 @@ def test_doctor_does_not_advise_keeping_a_release_that_fails_after_its_watch(mon
         world.begin(Event(0, "failing_starts", "web", 3600, "late"))
         until(world, lambda: world.get("/incidents")["items"] and any(each.ready for each in world.runs("web")))
         assert [each in doctor() for each in ("once it has stayed healthy", "incidents show INC-1")] == [False, True]
+
+
+@pytest.mark.parametrize(("restart_policy", "run_s"), [(True, 60), (True, 400), (False, 60)])
+def test_doctor_does_not_advise_keeping_a_release_between_its_crashes(monkeypatch, restart_policy, run_s):
+    monkeypatch.setattr(evidence, "_unframe", lambda _: b"panic: no lease\nstarting")
+    web = replace(WEB, released_by="follow", restart_policy=restart_policy)
+    with released(single(COMPOSE, web), "good") as (world, _):
+        until(world, lambda: world.get("/watches?state=success")["items"])
+        for _ in range(7):
+            world.begin(Event(0, "crash_all", "web", 0, 1))
+            world.wait(run_s)
+        until(world, lambda: any(each.ready for each in world.runs("web")))
+        world.wait(20)
+        shown = local_doctor(world, monkeypatch)()
+        assert ("stayed healthy" in shown, "failed repeatedly" in shown) == (False, run_s == 60), shown
+        if restart_policy and run_s == 60:
+            assert message(world, "crash loop")["output"] == "panic: no lease"
 
 
 def test_doctor_names_the_service_that_is_down_only_since_a_lost_network_counts():

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
+from itertools import islice
 from typing import Literal, Protocol, TypeAlias, TypeVar
 
 from fleetwarden.app.auth.identity import Caller, Role, require
@@ -109,6 +110,13 @@ def _incidents(tx: Tx) -> list[Finding]:
     names = incident_names(tx, shown := incidents[:INCIDENTS_MAX])
     lines = [
         (short(each.title, names[each.seq]), f"fleetwarden incidents show {each.id}", each.subject) for each in shown
+    ]
+    relapsed = (
+        each for each in tx.faults.all().values() if each.relapsed and each.healthy_since and not each.withdrawn
+    )
+    lines += [
+        (f"{each.service} is up, but has failed repeatedly", "fleetwarden incidents", each.service)
+        for each in islice(relapsed, INCIDENTS_MAX)
     ]
     if more := len(incidents) - len(shown):
         lines.append((f"and {more} more", "fleetwarden incidents", ""))

@@ -11,7 +11,16 @@ from statistics import median
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.records import Record
 
-__all__ = ["RUNS_JUDGED", "SHORT_RUN", "EndedRun", "crashes_often", "is_crash_loop", "outlasts", "typical_s"]
+__all__ = [
+    "LONG_RUN",
+    "RUNS_JUDGED",
+    "SHORT_RUN",
+    "EndedRun",
+    "crashes_often",
+    "is_crash_loop",
+    "outlasts",
+    "typical_s",
+]
 
 RUNS_JUDGED = 3
 SHORT_RUN: Micros = 200 * SECOND  # shorter ones make three restarts in ten minutes

@@ -19,6 +19,7 @@ from fleetwarden.adapters.substrates.docker.spec import spec_of
 from fleetwarden.adapters.substrates.docker.workloads.container import WITHHELD
 from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
 from fleetwarden.adapters.substrates.docker.workloads.swarm import read_services
+from fleetwarden.domain.availability.crash_loops import LONG_RUN
 from fleetwarden.domain.errors import FleetError, Refused
 from fleetwarden.domain.fleet import Mode, Service
 from fleetwarden.domain.redaction import withheld
@@ -88,7 +89,8 @@ def _deploy_risks(
         yield (Advice if declared.pending else ApprovalAdvice)(f"{service.name}: a deploy requires approval: {risk}")
     if service.follow and (behind := [each for each in siblings(first, endpoint) if each not in followed]):
         yield (ApprovalAdvice if service.rollout.runs_jobs else Advice)(f"{service.name}: {left_behind(behind)}")
-    if first.serving and (outdated := outdated_file(service, first, declared)):
+    crashed = first.restart_count and endpoint.clock.now() - first.started_at < LONG_RUN
+    if first.serving and not crashed and (outdated := outdated_file(service, first, declared)):
         yield KeepAdvice(f"{service.name}: {outdated}")
 
 
