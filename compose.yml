@@ -11,7 +11,7 @@ services:
       FLEET_AUTO: ""               # heal,update: what runs unasked
       FLEET_NOTIFY: ""             # ntfy://HOST/TOPIC, or a notification URL of Watchtower
       FLEET_PUBLIC_URL: ""         # https://THIS-HOST:8800, for the links in messages
-      FLEET_HOST: fleetwarden      # stays the same when the container is replaced
+      FLEET_HOST: fleetwarden      # this host in messages; do not change it after the first start
       FLEET_HTTP_HOST: 0.0.0.0
       FLEET_HTTP_TLS_SELF_SIGNED: "true"
       DOCKER_CONFIG: /logins

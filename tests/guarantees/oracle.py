@@ -483,6 +483,10 @@ class Oracle:
             self._require(
                 told or self._kinds(owner.name, 0) & DELIBERATE, "wrong_migration", owner.name, "is unchecked"
             )
+        if reverted and undisturbed and hasattr(self.world, "installed") and not self._is_reversible([owner.name]):
+            kept = {build for name in self.story.application(owner.name) for build in self.world.installed(name)}
+            left = set(self.world.installed(job.name)) - kept
+            self._require(not left, "wrong_migration", job.name, f"would migrate a restored backup again, as {left}")
         stopped = any(each.service == job.name for each in self.world.interruptions)
         self._require(not stopped, "wrong_migration", job.name, "was stopped")
 

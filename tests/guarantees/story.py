@@ -629,8 +629,8 @@ def generate_afterthoughts(seed):
         ("mute",),
         ("breaks",),
     )[seed % 5]
-    if build == "breaks":
-        web = replace(web, rollout=(("snapshot", ("/data",)), ("jobs", "run")), replicas=2 - seed // 5 % 2)
+    if build == "breaks":  # with two replicas, its job succeeds
+        web = replace(web, rollout=tuple(dict(rollout, jobs="run").items()), replicas=2)
     shapes = (web, *[job] * ("jobs" in dict(web.rollout)))
     return Story(COMPOSE, shapes, (Event(3, "release", "web", 0, build), *later))
 

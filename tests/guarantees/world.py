@@ -71,6 +71,9 @@ class World(Protocol):
     def jobs(self) -> list[Build]:
         """The build of each run of a migration job. Only for a story that has one."""
 
+    def installed(self, service: str) -> list[Build]:
+        """The builds that `docker compose start` would run. Only in a simulated world."""
+
     def copies(self, service: str) -> list[tuple[Build, int]]:
         """For each stored snapshot, the build that its restore starts and its schema. Only for a story with one."""
 

@@ -95,6 +95,32 @@ def test_one_approval_runs_a_pruned_job_once_and_then_updates_every_member_in_or
     assert sorted(rig.names()) == [f"shop-{name}-1" for name in ("db", "migrate", "web", "worker")]
 
 
+@pytest.mark.parametrize("by_hand", [False, pytest.param(True, marks=pytest.mark.deep)])
+def test_compose_start_runs_no_job_of_a_release_that_was_taken_back(world, rig, shop, by_hand):
+    shop.up(command=["sh", "-c", f"test $VERSION != crashes || exit 3; {SERVES}".replace("$", "$$")])
+    manage(world, hooks=True)
+    policy = {"version": 1, "defaults": {"tier": "auto"}, "options": {"allow_self_approval": True}}
+    world.write("policy.yml", json.dumps(policy))
+    shop.push("2" if by_hand else "crashes")
+    shop.ended(2)
+    if by_hand:
+        eventually(lambda: len(world.ask("/watches?state=success")["items"]) >= 2)
+        for name in ("shop-web", "shop-worker"):
+            assert "may have migrated" in " ".join(world.run("rollback", name).out.split())
+
+    def has_returned():
+        for approval in world.ask("/approvals?state=pending")["items"]:
+            world.run("approvals", "grant", approval["id"])
+        jobs = rig.docker("ps", "--all", "--filter=name=shop-migrate", "--format={{.Names}} {{.State}}")
+        return jobs == "shop-migrate-1 created"
+
+    wait_for(has_returned, lambda: world.run("history", "shop-web").out)
+    shop.compose("stop", "web", "worker")
+    shop.in_db("rm /data/log")
+    shop.compose("start")
+    assert (shop.log()[0], rig.version("shop-web-1"), rig.version("shop-worker-1")) == ("migrate 1", "1", "1")
+
+
 @pytest.mark.deep
 def test_a_failed_job_leaves_the_old_version_serving_and_the_next_image_arrives(world, rig, shop):
     shop.up()
@@ -385,7 +411,8 @@ def received(world):
 
 
 @pytest.mark.deep
-def test_an_update_to_another_tag_names_its_file_and_pages_when_that_undoes_it(world, shop, received):
+@pytest.mark.parametrize("by_rollback", [False, pytest.param(True, marks=pytest.mark.deep)])
+def test_an_update_to_another_tag_names_its_file_and_reports_its_undoing(world, shop, received, by_rollback):
     def pages():
         return str([each for each in received if each["severity"] == "critical"])
 
@@ -397,5 +424,9 @@ def test_an_update_to_another_tag_names_its_file_and_pages_when_that_undoes_it(w
     check(world)
     assert shop.ended(1) == ["succeeded"]
     assert f"put {name}:1.1.0 into {shop.file}" in str(world.ask("/journal?kind=notice"))
-    shop.compose("up", "-d")
-    wait_for(lambda: "may fail on migrated data" in pages(), lambda: str(received))
+    if by_rollback:
+        assert world.run("rollback", "shop-web", "--wait").code == 0
+        assert f"{shop.file} names the tag {name}:1.0.0 again" in str(world.ask("/actions"))
+    else:
+        shop.compose("up", "-d")
+        wait_for(lambda: "may fail on migrated data" in pages(), lambda: str(received))

@@ -293,6 +293,9 @@ class SimulatedWorld(ExitStack):
     def jobs(self):
         return [build for each in self.managed.applications.values() for build in each.jobs]
 
+    def installed(self, service):
+        return [self.registry.images[each.image][1] for each in self.managed.containers if f"-{service}-" in each.name]
+
     def copies(self, service):
         stored = (
             (each, self.managed.volumes[each["volume"]]) for each in self.get(f"/services/{service}/snapshots")["items"]

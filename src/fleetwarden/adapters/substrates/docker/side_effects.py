@@ -21,7 +21,7 @@ from fleetwarden.domain.images import same_tag, unpinned
 from fleetwarden.domain.rollouts.versions import BACKS_UP, BEFORE_REPLICAS, DATA_STAYS
 from fleetwarden.domain.specs.follow import Track
 
-__all__ = ["outdated_file", "side_effects", "unconfirmed"]
+__all__ = ["outdated_file", "outdated_pin", "side_effects", "unconfirmed"]
 
 _LOST = "files outside volumes are lost"
 _FOLLOWS = "a command, entrypoint, user or working directory that equals the old image's follows the new image"
@@ -105,6 +105,14 @@ def outdated_file(service: Service, container: Container, declared: Declared) ->
         return ""
     files = ", ".join(files_of(container))
     return f"once it has stayed healthy, put {unpinned(container.version)} into {files}, or docker compose up undoes it"
+
+
+def outdated_pin(service: Service, left: Container, restored: Container) -> str:
+    """The same for a rollback. A person may have followed that warning since the files were read."""
+    files = ", ".join(files_of(restored))
+    if not (service.follow and files) or spec_of(service).override_file or same_tag(left.version, restored.version):
+        return ""
+    return f"make sure that {files} names the tag {unpinned(restored.version)} again, or docker compose up undoes it"
 
 
 def _jobs(container: Container, declared: Declared | None, endpoint: Endpoint) -> tuple[str, str]:

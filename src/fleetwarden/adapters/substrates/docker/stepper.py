@@ -24,14 +24,14 @@ from fleetwarden.adapters.substrates.docker.client.engine import READ_TIMEOUT_S,
 from fleetwarden.adapters.substrates.docker.compose.compose_files import UNANSWERED
 from fleetwarden.adapters.substrates.docker.data.backup import Backups
 from fleetwarden.adapters.substrates.docker.data.data_paths import moved_data
-from fleetwarden.adapters.substrates.docker.data.jobs import Jobs
+from fleetwarden.adapters.substrates.docker.data.jobs import Jobs, reset_jobs_of
 from fleetwarden.adapters.substrates.docker.data.snapshots import Snapshots
 from fleetwarden.adapters.substrates.docker.data.writable_layer import database_in_layer, search_layer
 from fleetwarden.adapters.substrates.docker.observation.bind_sources import check_files, check_sources, source_risk
 from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.observation.evidence import Capture
 from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver
-from fleetwarden.adapters.substrates.docker.side_effects import outdated_file
+from fleetwarden.adapters.substrates.docker.side_effects import outdated_file, outdated_pin
 from fleetwarden.adapters.substrates.docker.spec import spec_of
 from fleetwarden.adapters.substrates.docker.workloads.configuration import differences
 from fleetwarden.adapters.substrates.docker.workloads.container import STOP_TIMEOUT_S, Container, ExitCause
@@ -558,13 +558,16 @@ class _Steps:
             )
         if self._kind == Kind.DEPLOY and self._rollout.halt is None:
             self.operation.note(outdated_file(self._call.service, new, self._endpoint.compose.declared(new)))
+        returned = self._kind == Kind.ROLLBACK and self._rollout.halt is None
+        if returned and old is not None and self._call.request.is_manual:
+            self.operation.note(outdated_pin(self._call.service, old, new))
+        reset = returned and old is not None and reset_jobs_of(self.operation, old, new)
         if self._spec.override_file and self._kind in ROLLOUTS:
             pinned = (
                 new.version if images.local_id(self._endpoint.engine, new.version) == new.image_id else new.image_id
             )
-            # A job goes back only with the data, since an earlier one may fail on a later schema.
-            moves = self._kind == Kind.DEPLOY and self._rollout.jobs
-            known = new if self._kind == Kind.DEPLOY else old or new
+            moves = reset or (self._kind == Kind.DEPLOY and self._rollout.jobs)
+            known = new if reset or self._kind == Kind.DEPLOY else old or new
             jobs = Jobs(self.operation, self._background, self._rollout, known).images(pinned)
             moved = jobs if moves or SNAPSHOT in self.operation.params else {}
             self.operation.note(record_images(self._spec.override_file, moved | {self._spec.service: pinned}))
@@ -588,3 +591,5 @@ class _Steps:
             self.operation.note(output and LAST_OUTPUT + output)
             if halt is not None and not self._rollout.stopped:
                 self.operation.note(revert_note(replica.name, alive=old.alive))
+                if self._rollout.jobs and halt.code != "target_changed":
+                    reset_jobs_of(self.operation, new, old)

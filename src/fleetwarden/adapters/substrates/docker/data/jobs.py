@@ -30,7 +30,7 @@ from fleetwarden.domain.rollouts.jobs import Job, JobState
 from fleetwarden.domain.rollouts.report import BYTES_READ, LINES_READ, excerpt
 from fleetwarden.domain.rollouts.versions import JOB_FAILED, JOB_IMAGES, JOB_UNAVAILABLE
 
-__all__ = ["Jobs", "reset_jobs"]
+__all__ = ["Jobs", "reset_jobs", "reset_jobs_of"]
 
 CREATE_S = 600.0  # it may pull the image of a hook
 SHUTDOWN: Micros = 15 * SECOND  # in which an engine stops its containers
@@ -199,7 +199,8 @@ class Jobs:
 
     def _end(self, name: str, new: Container, others: list[Container]) -> None:
         operation = self._operation
-        if name not in self._hooks and self._rollout.jobs.get(name) is JobProgress.DONE and not new.alive:
+        kept = self._rollout.halt is None or self._rollout.stopped or operation.call.service.rollout.reversible is True
+        if kept and name not in self._hooks and self._rollout.jobs.get(name) is JobProgress.DONE and not new.alive:
             if (reference := parse_reference(self._images.get(name, ""))) and reference.tag:  # for `docker compose up`
                 operation.write(f"/images/{new.image_id}/tag", repo=reference.name, tag=reference.tag)
             recreate.complete(
@@ -216,14 +217,45 @@ def reset_jobs(operation: Operation, own: Container, since: Micros) -> None:
 
     A job of the service's image gets an unstarted container of the restored one, since nothing else may define it.
     """
-    call, undone = operation.call, operation.call.request.kind == Kind.DEPLOY
+    undone = operation.call.request.kind == Kind.DEPLOY
     version = own.version if undone else operation.version
     image_id = own.image_id if undone else images.container_image(operation)
+    _reset(operation, _project(operation, own), lambda job: job.created_at > since, version, image_id)
+
+
+def reset_jobs_of(operation: Operation, left: Container, restored: Container) -> bool:
+    """Take back the jobs of an image that its last replica has left, or they could migrate a restored backup again.
+
+    Returns whether there were any. A failure does not fail the return.
+    """
+    if operation.call.service.rollout.reversible is True or not same_repository(left.version, restored.version):
+        return False
+    if not any(labels.AWAITED_BY in each.labels for each in _project(operation, restored)):
+        return False
+    try:
+        operation.endpoint.replicas([])
+        found = _project(operation, restored)
+        same = [each for each in found if each.image_id == left.image_id and each.id != left.id]
+        if not same or any(labels.AWAITED_BY not in each.labels for each in same):
+            return False
+        _reset(operation, found, same.__contains__, restored.version, restored.image_id)
+    except Refused:
+        operation.note("its job may still have the later image: run docker compose up -d after you restore a backup")
+    return True
+
+
+def _project(operation: Operation, own: Container) -> list[Container]:
+    return [each for containers in operation.endpoint.project_of(own).values() for each in containers]
+
+
+def _reset(
+    operation: Operation, found: list[Container], chosen: Callable[[Container], bool], version: str, image_id: str
+) -> None:
+    call = operation.call
     request = replace(call.request, kind=Kind.DEPLOY, params={"version": version}, revision=None)
     reset = Operation(operation.endpoint, replace(call, key=f"{call.key}.reset", request=request))
-    found = [each for containers in operation.endpoint.project_of(own).values() for each in containers]
     ended = (each for each in found if labels.AWAITED_BY in each.labels and not (each.alive or each.is_reset_job))
-    for job in (each for each in ended if each.created_at > since):
+    for job in filter(chosen, ended):
         operation.wrote = True
         if not (image_id and same_repository(job.version, version)):
             operation.write(f"/containers/{job.id}", method="DELETE")

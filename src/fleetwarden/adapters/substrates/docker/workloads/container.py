@@ -222,7 +222,7 @@ class Container(Record):
 
     @property
     def is_reset_job(self) -> bool:
-        """Whether a restore has put it in the place of a job. Only Compose starts it."""
+        """Whether a restore or a rollback has put it in the place of a job. Only Compose starts it."""
         return self.state == "created" and labels.AWAITED_BY in self.labels
 
     @property
