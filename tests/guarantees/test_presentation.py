@@ -13,6 +13,8 @@ from fleetwarden.adapters.notifications.channel import AppriseService
 from fleetwarden.adapters.substrates.docker.compose.compose_files import ComposeFiles, Declared
 from fleetwarden.adapters.substrates.docker.observation import evidence
 from fleetwarden.cli.context import Call
+from fleetwarden.controllers.observation.collector import ObservationCollector
+from fleetwarden.domain.fleet import InstanceStatus, ServiceStatus
 from tests.guarantees.simulated.compose import Compose
 from tests.guarantees.simulated.engine import Registry
 from tests.guarantees.simulated.world import SimulatedWorld
@@ -73,6 +75,20 @@ def test_a_reverted_deploy_leads_to_its_own_outcome():
         assert ("crashed during its start" in history, "; the old container" in history) == (True, False)
         until(world, lambda: "Apply any fix" in world.command("updates")[1])
         assert "Apply any fix" in user.open("/services/web")
+
+
+def test_a_failed_release_is_named_although_the_last_observation_fell_into_its_revert(monkeypatch):
+    def between_containers(collector):
+        seen = last(collector)["web"]
+        failed = tuple(structs.replace(each, status=InstanceStatus.DOWN, version="other") for each in seen.instances)
+        return {"web": seen if seen.ready else structs.replace(seen, status=ServiceStatus.UNKNOWN, instances=failed)}
+
+    last = ObservationCollector.last
+    monkeypatch.setattr(ObservationCollector, "last", lambda self: last(self) and between_containers(self))
+    with released(single(COMPOSE, replace(WEB, released_by="follow")), "crash") as (world, _):
+        [found] = until(world, lambda: world.get("/incidents")["items"])
+        incident = world.get(f"/incidents/{found['id']}")
+        assert (incident["title"], incident["output"]) == ("web 2.0 failed", None)
 
 
 def test_a_service_page_does_not_link_to_itself_during_a_rollback():
