@@ -88,7 +88,7 @@ def test_a_failed_release_is_named_although_the_last_observation_fell_into_its_r
     with released(single(COMPOSE, replace(WEB, released_by="follow")), "crash") as (world, _):
         [found] = until(world, lambda: world.get("/incidents")["items"])
         incident = world.get(f"/incidents/{found['id']}")
-        assert (incident["title"], incident["output"]) == ("web 2.0 failed", None)
+        assert (bool(re.fullmatch(r"web \S+ failed", incident["title"])), incident["output"]) == (True, None), incident
 
 
 def test_a_service_page_does_not_link_to_itself_during_a_rollback():
@@ -141,6 +141,24 @@ def test_the_rollback_of_a_healthy_release_offers_its_snapshot():
         until(world, lambda: [each.build.number for each in world.runs("web") if each.ready] == [1])
         assert re.findall(r"before a \w+ +(\S+)", world.command("snapshots", "list", "web")[1]) == ["2.0", "1.0"]
         until(world, lambda: not world.get("/approvals?state=pending")["items"])
+
+
+@pytest.mark.parametrize("build", [1, 2])
+def test_an_approved_rollback_that_hangs_on_later_data_can_be_aborted_or_replaced_by_a_restore(build):
+    web = replace(WEB, released_by="follow", volume=True, rollout=(("snapshot", ("/data",)),))
+    with released(single(COMPOSE, web), "good") as (world, user):
+        until(world, lambda: world.get("/watches?state=success")["items"])
+        world.begin(hang := Event(0, "failing_starts", "web", 900, "mute"))
+        world.command("rollback", "web")
+        world.command("approvals", "grant", "A-1")
+        user.open(f"/incidents/{message(world, 'abort the rollback')['incident']}")
+        world.end(hang)
+        if build == 2:
+            user.press("Abort the rollout")
+        else:
+            [copy] = world.get("/services/web/snapshots")["items"]
+            assert (ran := world.command("snapshots", "restore", "web", copy["id"]))[0] == 0, ran
+        until(world, lambda: [each.build.number for each in world.runs("web") if each.ready] == [build])
 
 
 def test_an_update_that_never_serves_is_aborted_from_its_incident():

@@ -11,7 +11,7 @@ from fleetwarden.domain.images import abbreviated
 __all__ = ["clipped", "listed", "prose", "sentence"]
 
 _NAMED_MAX = 5
-_OPENING = re.compile(r"(?:an?|another|by|its?|no|nothing|once|only|replacing|that|the|these|this|to|waiting) ")
+_OPENING = re.compile(r"(?:an?|another|by|its?|make|no|nothing|once|only|replacing|that|the|these|this|to|waiting) ")
 _ENDS_IN_COMMAND = re.compile(r"(?::|\brun|\bsee) (?:fleetwarden|docker|kubectl) [^;)]*$")
 
 

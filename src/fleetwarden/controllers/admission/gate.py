@@ -396,7 +396,7 @@ def request_approval(
 def _open_approvals(tx: Tx, request: ActionRequest, ahead: ReadAhead) -> Sequence[ActionApproval]:
     """Return the open approvals that this request could reuse or replace.
 
-    A claimed external approval is never replaced: the same request reuses it, and a different one gets its own.
+    A claimed approval is never replaced: the same request reuses it, and a different one gets its own.
     """
     open_ = [
         approval for approval in ahead.open_approvals(request.target) or () if approval.request.kind == request.kind
@@ -417,7 +417,10 @@ def _withdraw_unneeded(tx: Tx, waiting: Sequence[ActionApproval], allowed: Actio
 
 
 def _claimed(tx: Tx, approval: ActionApproval) -> bool:
-    return executed_externally(approval.request) and tx.outbox.by_approval(approval.seq) is not None
+    """Whether an external executor has claimed it, or its action has begun."""
+    record = None if approval.status is ApprovalState.PENDING else tx.outbox.by_approval(approval.seq)
+    begun = (OutboxState.RUNNING, OutboxState.RECOVERY_PENDING)
+    return record is not None and (executed_externally(approval.request) or record.state in begun)
 
 
 def _replaces(request: ActionRequest, pending: ActionApproval) -> bool:

@@ -663,7 +663,9 @@ def _on_return(
     """A return to the earlier revision removes the failed replicas, so the service's logs do not show their failure."""
     name, running = fault.service, situation.running
     if running is not None and running.kind == Kind.ROLLBACK and set(steps) <= {remedies.inspect(name)}:
-        return progress, [remedies.follow_rollback(name)]
+        keeps_data = not (running.application or versions.SNAPSHOT in running.params)
+        risky = running.is_manual and keeps_data and APPROVAL in running.evidence.facts
+        return progress, [*[remedies.abort_rollback(name)] * risky, remedies.follow_rollback(name)]
     release = situation.release if progress == _STARTING and _release_failure(fault, situation) else None
     if release and release.undone and release.action_seq:
         return _RETURNING, [remedies.read_outcome(name, show_id("X", release.action_seq))]

@@ -13,6 +13,7 @@ from fleetwarden.domain.incidents.wording import action_phrase
 __all__ = [
     "IF_STUCK",
     "abort",
+    "abort_rollback",
     "approve",
     "approve_all",
     "clear_breaker",
@@ -111,6 +112,11 @@ def roll_back(service: str, version: str, current: str = "") -> NextStep:
 
 def abort(service: str) -> NextStep:
     return replace(roll_back(service, ""), label=IF_STUCK, command=f"fleetwarden rollout abort {service}")
+
+
+def abort_rollback(service: str) -> NextStep:
+    step = inspect(service, "If it fails on the later release's data, restore the data or abort the rollback")
+    return replace(step, command=f"fleetwarden rollout abort {service}")
 
 
 def restore_rest(service: str) -> NextStep:
