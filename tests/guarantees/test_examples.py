@@ -906,9 +906,10 @@ def test_the_snapshot_of_the_stable_revision_is_restored_after_a_failed_fix(by_h
 
 
 @pytest.mark.parametrize("member", ["web", "queue"])
-@pytest.mark.parametrize(("build", "granted"), [("good", "web queue"), ("late", "web"), ("late", "queue web")])
+@pytest.mark.parametrize(("build", "granted"), [("good", "queue web queue"), ("late", "web"), ("late", "queue web")])
 def test_the_rollback_of_any_member_takes_back_all_and_the_data_if_they_fail(member, build, granted):
-    votes = ((300 + 200 * number, "vote", name, 0, "grant") for number, name in enumerate(granted.split()))
+    gap_s = 40 if build == "good" else 200  # the others follow a healthy member only within its watch
+    votes = ((300 + gap_s * number, "vote", name, 0, "grant") for number, name in enumerate(granted.split()))
     story = application((3, "release", "web", 0, build), (200, "rollback", member), *votes, snapshot=True)
     with SimulatedWorld(story) as world:
         history = History(story, world.start())
@@ -954,6 +955,7 @@ def test_a_restore_asks_to_stop_a_member_that_has_gone_back_alone():
         world.start().begin(Event(0, "release", "web"), Build(2, "late"))
         world.wait(200)
         assert world.command("rollback", "queue", "localhost:5000/web:latest", "--reason", "a story")[0] == 0
+        assert world.command("approvals", "grant", "A-2")[0] == 0
         world.wait(60)
         assert world.command("approvals", "grant", "A-1")[0] == 0
         world.wait(120)

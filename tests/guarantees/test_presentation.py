@@ -161,6 +161,17 @@ def test_an_approved_rollback_that_hangs_on_later_data_can_be_aborted_or_replace
         until(world, lambda: [each.build.number for each in world.runs("web") if each.ready] == [build])
 
 
+def test_a_restore_that_is_undone_brings_back_the_job_and_the_need_for_approval():
+    story = application(job=True, snapshot=True)
+    with released(replace(story, shapes=story.shapes[:-1]), "migrates") as (world, _):
+        until(world, lambda: world.get("/watches?state=success")["items"])
+        for build in (1, 2):
+            world.command("snapshots", "restore", "web", world.get("/services/web/snapshots")["items"][0]["id"])
+            world.wait(120)
+            assert [each.number for name in ("web", "migrate") for each in world.installed(name)] == [build] * 2
+        assert "may have migrated" in " ".join(world.command("rollback", "web", "1.0")[1].split())
+
+
 def test_an_update_that_never_serves_is_aborted_from_its_incident():
     with released(single(COMPOSE, replace(WEB, released_by="follow", volume=True)), "mute") as (world, user):
         user.open(f"/incidents/{message(world, 'Its new version 2.0 has not')['incident']}")

@@ -287,14 +287,15 @@ class History(Record, omit_defaults=True):
         return [release, *(each for each in bad if each.stopped_at and each.is_deploy)][-1]
 
     def migration_since(self, revision: Revision) -> Release | None:
-        """The first deploy since that revision ran which had a job or a snapshot, and whose data was not restored."""
-        ran = (
-            each for each in self.effective if each.revision.matches(revision) or each.pinned == revision.version != ""
+        """The first release since that revision last ran that brought a later one, deployed with a job or snapshot."""
+        lasting = [each for each in reversed(self.effective) if not each.undone]
+        own = (each for each in lasting if each.revision.matches(revision) or each.pinned == revision.version != "")
+        runs = [each.number for each in own if not each.partial] or [0]
+        deploys = (each for each in lasting if each.is_deploy and each.number > runs[0])
+        later = [each.revision for each in deploys if each.migrated or each.stopped_at]
+        return next(
+            (each for each in lasting if each.number > runs[-1] and any(map(each.revision.matches, later))), None
         )
-        since = next((each.number for each in ran if not each.partial), 0)
-        later = (each for each in self.effective if each.number > since)
-        lasting = (each for each in later if each.is_deploy and not each.undone)
-        return [None, *(each for each in lasting if each.migrated or each.stopped_at)][-1]
 
     def candidates(self) -> Iterator[Release]:
         """For each revision, the latest release that failed or was fully ready."""

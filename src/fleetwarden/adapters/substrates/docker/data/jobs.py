@@ -254,7 +254,8 @@ def _reset(
     call = operation.call
     request = replace(call.request, kind=Kind.DEPLOY, params={"version": version}, revision=None)
     reset = Operation(operation.endpoint, replace(call, key=f"{call.key}.reset", request=request))
-    ended = (each for each in found if labels.AWAITED_BY in each.labels and not (each.alive or each.is_reset_job))
+    done = [each for each in found if each.is_reset_job and image_id in ("", each.image_id)]
+    ended = (each for each in found if labels.AWAITED_BY in each.labels and not (each.alive or each in done))
     for job in filter(chosen, ended):
         operation.wrote = True
         if not (image_id and same_repository(job.version, version)):
