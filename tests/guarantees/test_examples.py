@@ -919,6 +919,7 @@ def test_the_rollback_of_any_member_takes_back_all_and_the_data_if_they_fail(mem
         assert sum("snapshot" in each["params"] for each in rollbacks) == (build == "late")
         assert [run.build.number for name in ("web", "queue") for run in world.runs(name)] == [1, 1]
         assert world.get("/approvals?state=pending")["items"] == [], history.oracle.trace()
+        assert ("if that passes first" in str(world.get("/approvals")["items"])) == (build == "good")
         assert build == "good" or "its data stays as the release left it" not in str(world.get("/approvals")["items"])
 
 

@@ -387,11 +387,12 @@ def _requiring_approval(request: ActionRequest, why: str) -> ActionRequest:
 def _with_members_left(tx: Tx, request: ActionRequest) -> ActionRequest:
     """Once a release has passed, the others no longer follow a member that goes back."""
     current = tx.releases.of(request.target).current
-    if current is None or not current.verified or current.is_rollback:
+    if current is None or not (current.verified or APPROVAL in request.evidence.facts) or current.is_rollback:
         return request
     parts = parts_of(tx, current.application, current.members)
     left = [name for name, each in parts.items() if each.runs and name != request.target]
-    return with_note(request, f"it goes back without {listed(left)} of the same release") if left else request
+    note = f"it goes back without {listed(left)} of the same release" + " if that passes first" * (not current.verified)
+    return with_note(request, note) if left else request
 
 
 def _left_out(kind: str, params: Mapping[str, JsonValue], before: ActionRequest) -> Mapping[str, JsonValue]:
