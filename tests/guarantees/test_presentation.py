@@ -11,7 +11,6 @@ from msgspec import Raw, structs
 
 from fleetwarden.adapters.notifications.channel import AppriseService
 from fleetwarden.adapters.substrates.docker.compose.compose_files import ComposeFiles, Declared
-from fleetwarden.adapters.substrates.docker.observation import evidence
 from fleetwarden.cli.context import Call
 from fleetwarden.controllers.observation.collector import ObservationCollector
 from fleetwarden.domain.fleet import InstanceStatus, ServiceStatus
@@ -271,7 +270,11 @@ def test_a_crash_during_the_watch_of_a_good_release_is_not_blamed_on_that_one():
 
 
 def test_the_output_of_a_late_crash_outlasts_its_rollback(monkeypatch):
-    monkeypatch.setattr(Compose, "get_containers_logs", lambda *_: Raw(b"FATAL: no workers\nlistening again"))
+    def logs(engine, name, *_):
+        failed = engine.registry.images[engine._named(name).image][1].number == 2
+        return Raw(b"FATAL: no workers\n" * failed + b"listening again")
+
+    monkeypatch.setattr(Compose, "get_containers_logs", logs)
     with released(single(COMPOSE, replace(WEB, released_by="follow")), "good") as (world, _):
         until(world, lambda: world.get("/watches")["items"])
         world.wait(40)
@@ -418,7 +421,7 @@ def test_doctor_does_not_advise_keeping_a_release_that_fails_after_its_watch(mon
 
 @pytest.mark.parametrize(("restart_policy", "run_s"), [(True, 60), (True, 400), (False, 60)])
 def test_doctor_does_not_advise_keeping_a_release_between_its_crashes(monkeypatch, restart_policy, run_s):
-    monkeypatch.setattr(evidence, "_unframe", lambda _: b"panic: no lease\nstarting")
+    monkeypatch.setattr(Compose, "get_containers_logs", lambda *_: Raw(b"panic: no lease\nstarting"))
     web = replace(WEB, released_by="follow", restart_policy=restart_policy)
     with released(single(COMPOSE, web), "good") as (world, _):
         until(world, lambda: world.get("/watches?state=success")["items"])

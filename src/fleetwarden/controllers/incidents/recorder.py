@@ -24,7 +24,7 @@ from fleetwarden.domain.availability.judgement import Availability, failed_repli
 from fleetwarden.domain.availability.outages import OUTAGE_MIN, Shortage, continued
 from fleetwarden.domain.blocks import Block, Cause
 from fleetwarden.domain.fleet import InvalidEntry, Mode, ObservedInstance, ObservedService, Service, ServiceStatus
-from fleetwarden.domain.identifiers import Micros
+from fleetwarden.domain.identifiers import JsonValue, Micros
 from fleetwarden.domain.incidents.faults import Delays, assess, assess_invalid, ended, is_unobserved
 from fleetwarden.domain.incidents.model import Fault, Output
 from fleetwarden.domain.sharding import covered_by
@@ -196,13 +196,21 @@ class FaultRecorder:
         return found
 
     def _output(self, service: Service, failed: ObservedInstance) -> Output | None:
-        """None if another version has taken its place since it was observed."""
+        """If a rollback has replaced it since it was observed, that has kept its output."""
         captured = self._captures.of_replica(service, failed.id)
-        for each in (each for each in captured if not failed.version or each["version"] in ("", failed.version)):
+        if failed.version and any(each["version"] not in ("", failed.version) for each in captured):
+            kept = self._store.read(lambda tx: _kept_by_rollback(tx, service.name))
+            captured = [each for each in kept if (each["id"], each["version"]) == (failed.id, failed.version)]
+        for each in captured:
             if lines := tuple(line[:LINE_MAX].replace("\0", "") for line in each["lines"][-LINES_MAX:]):
                 version, how = each["version"], each["ended"]
                 return Output(service=service.name, replica=failed.id, version=version, ended=how, lines=lines)
         return None
+
+
+def _kept_by_rollback(tx: Tx, service: str) -> list[Mapping[str, JsonValue]]:
+    last = (each.action_seq for each in tx.releases.of(service).releases[:1] if each.is_rollback and each.action_seq)
+    return [each for capture in filter(None, map(tx.captures.of_action, last)) for each in capture.body["instances"]]
 
 
 def _crashing(seen: Mapping[str, ObservedService]) -> Iterator[tuple[str, ObservedInstance]]:
