@@ -963,6 +963,18 @@ def test_a_restore_asks_to_stop_a_member_that_has_gone_back_alone():
         assert any("shop-queue-1 can write to its data" in each["text"] for _, each in world.messages)
 
 
+def test_an_image_that_was_deployed_by_another_tag_and_rolled_back_does_not_return_as_an_update():
+    with SimulatedWorld(single(COMPOSE, web := replace(WEB, released_by="follow"))) as world:
+        world.start().registry.push(replace(web, released_by="hand"), Build(2))
+        assert world.command("deploy", "web", f"localhost:5000/web:{Build(2).tag}")[0] == 0
+        world.wait(400)
+        world.registry.push(web, Build(2))
+        assert world.command("rollback", "web")[0] == 0
+        world.wait(900)
+        assert [run.build.number for run in world.runs("web")] == [1]
+        assert "was taken back" in world.get("/updates")["items"][0]["reason"]
+
+
 def test_a_fix_for_one_member_ends_no_incident_while_another_is_behind_its_job():
     story = application((3, "release", "web", 0, "crash"), job=True)
     with SimulatedWorld(story) as world:

@@ -173,8 +173,10 @@ def _absent(history: History, follower: Follower, digests: Collection[str], requ
 
 
 def _failed_outside(history: History, digests: Collection[str]) -> Attempt | None:
-    """Another tool's release has no quarantine, so this keeps its image from returning as an update."""
-    own = (each for each in history.releases if not digest_in(each.revision.version))
+    """A release by a tag has no quarantine of its digest, so this keeps its image from returning as an update."""
+    own = (
+        each for each in history.releases if not (digest_in(each.revision.version) or (each.cleared and each.is_deploy))
+    )
     if (release := next((each for each in own if not set(each.digests).isdisjoint(digests)), None)) is None:
         return None
     successor = next((each for each in reversed(history.effective) if each.number > release.number), None)

@@ -217,7 +217,7 @@ def observed(history: History, running: Running, at: Micros, *, external: bool) 
         ready = running.healthy if owner.origin is Origin.ROLLBACK else running.complete  # that one has proved itself
         ready_at = at if ready and (owner.ready_at or 0) <= since else owner.ready_at
         completed = revision if revision.definition else owner.revision
-        if owner.origin is Origin.EXTERNAL and not owner.action_seq:
+        if owner.origin in (Origin.EXTERNAL, Origin.DEPLOY) and not owner.is_rollback:
             owner = replace(owner, digests=running.digests or owner.digests)
         label = "" if owner.action_seq else running.labels.get(revision.definition, owner.label)
         after = _with(after, replace(owner, revision=completed, runs=True, ready_at=ready_at, label=label))

@@ -91,7 +91,7 @@ class Release(Record, omit_defaults=True):
     at: Micros  # when its action ended, or else when it began or was found
     pinned: str = ""  # its tag with the digest that ran, where the tag has moved since
     label: str = ""  # the version label of its image, if the plane has not deployed that
-    digests: tuple[str, ...] = ()  # of a followed image that another tool has released
+    digests: tuple[str, ...] = ()  # of a followed image that a person or another tool has released
     action_seq: int | None = None
     undoes: int | None = None  # the number of the release that it rolls back automatically
     unrestored: str = ""  # what this rollback, or the revert of this deploy, has left to a person
