@@ -68,8 +68,7 @@ def restore(
 @db.command("release")
 @connected
 def release(
-    call: Call,
-    reason: Annotated[str, typer.Option("--reason", "-m", metavar="TEXT", help="Reason, for the audit log.")],
+    call: Call, reason: Annotated[str, typer.Option("--reason", metavar="TEXT", help="Reason, for the audit log.")]
 ) -> None:
     """Lift the freeze that follows a restore (admin only)."""
     body = _released(call, reason)

@@ -43,7 +43,7 @@ def propose(
     call: Call,
     kind: Annotated[str, typer.Argument(metavar="KIND", help="restart, start, stop, scale, deploy or rollback.")],
     target: Annotated[str, typer.Argument(metavar="TARGET", help="Service name.")],
-    reason: Annotated[str, typer.Option("--reason", "-m", metavar="TEXT", help="Reason, for the audit log.")],
+    reason: Annotated[str, typer.Option("--reason", metavar="TEXT", help="Reason, for the audit log.")],
     params: Annotated[
         list[str] | None,
         typer.Option("--param", metavar="K=V", help="Action parameter, such as replicas=3. Repeatable."),

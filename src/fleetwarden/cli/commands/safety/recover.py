@@ -50,7 +50,7 @@ def settle(
     call: Call,
     name: Annotated[str, typer.Argument(metavar="ID", help="Action ID, such as X-91.")],
     outcome: Annotated[str, typer.Option("--as", metavar="OUTCOME", help="Actual outcome: succeeded or failed.")],
-    reason: Annotated[str, typer.Option("--reason", "-m", metavar="TEXT", help="Evidence for the outcome.")],
+    reason: Annotated[str, typer.Option("--reason", metavar="TEXT", help="Evidence for the outcome.")],
 ) -> None:
     """Record an action's outcome without repeating it.
 
