@@ -110,8 +110,7 @@ def _close(tx: Tx, incident: Incident) -> Incident:
 def _last_line(incident: Incident) -> str:
     """A server that runs out of a resource says so, and then logs its shutdown. A restarted one logs its start."""
     lines = [] if incident.output is None else [line for line in reversed(incident.output.lines) if line.strip()]
-    crashed = incident.release is not None or "crash loop" in incident.cause
-    if crashed and incident.output is not None and not incident.output.ended:
+    if (output := incident.output) and (output.restarted or (incident.release is not None and not output.ended)):
         lines.sort(key=lambda line: not _FATAL.search(line))
     return next(filter(_EXHAUSTED.search, lines), lines[0] if lines else "")
 

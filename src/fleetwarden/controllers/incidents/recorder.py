@@ -23,7 +23,15 @@ from fleetwarden.domain.availability.crash_loops import crashes_often
 from fleetwarden.domain.availability.judgement import Availability, failed_replicas, has_failed, judge
 from fleetwarden.domain.availability.outages import OUTAGE_MIN, Shortage, continued
 from fleetwarden.domain.blocks import Block, Cause
-from fleetwarden.domain.fleet import InvalidEntry, Mode, ObservedInstance, ObservedService, Service, ServiceStatus
+from fleetwarden.domain.fleet import (
+    InstanceStatus,
+    InvalidEntry,
+    Mode,
+    ObservedInstance,
+    ObservedService,
+    Service,
+    ServiceStatus,
+)
 from fleetwarden.domain.identifiers import JsonValue, Micros
 from fleetwarden.domain.incidents.faults import Delays, assess, assess_invalid, ended, is_unobserved
 from fleetwarden.domain.incidents.model import Fault, Output
@@ -203,8 +211,9 @@ class FaultRecorder:
             captured = [each for each in kept if (each["id"], each["version"]) == (failed.id, failed.version)]
         for each in captured:
             if lines := tuple(line[:LINE_MAX].replace("\0", "") for line in each["lines"][-LINES_MAX:]):
-                version, how = each["version"], each["ended"]
-                return Output(service=service.name, replica=failed.id, version=version, ended=how, lines=lines)
+                crashes = bool(failed.restarts) and (failed.incurable or failed.status is not InstanceStatus.DOWN)
+                output = Output(service=service.name, replica=failed.id, version=each["version"], lines=lines)
+                return replace(output, ended=each["ended"], restarted=crashes and not each["ended"])
         return None
 
 

@@ -67,6 +67,7 @@ class Output(Record):
     version: str = ""
     ended: str = ""
     lines: tuple[str, ...] = ()
+    restarted: bool = False  # it fails by crashing, and its lines go on with a later run
 
 
 class Fault(Record):
