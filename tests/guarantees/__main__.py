@@ -22,6 +22,7 @@ from tests.guarantees.story import (
     generate_relapses,
     generate_releases,
     generate_sequels,
+    generate_withdrawals,
     shrink,
 )
 
@@ -72,6 +73,7 @@ if __name__ == "__main__":
         ("--hosts", generate_host_faults, "a restart of the engine, a lost network, or data at risk"),
         ("--folders", generate_folders, "a data folder that is moved, recreated or emptied"),
         ("--returns", generate_failed_returns, "a failed release whose predecessor does not start either"),
+        ("--withdrawals", generate_withdrawals, "a release that ends between its job and its first replica"),
         ("--afterthoughts", generate_afterthoughts, "a rollback, an edit or rare crashes after a release's verdict"),
         ("--rare-passes", generate_rare_passes, "the general histories under the reconciler's built-in interval"),
     ):

@@ -483,7 +483,8 @@ class Oracle:
             self._require(
                 told or self._kinds(owner.name, 0) & DELIBERATE, "wrong_migration", owner.name, "is unchecked"
             )
-        if reverted and undisturbed and hasattr(self.world, "installed") and not self._is_reversible([owner.name]):
+        ended = own and all(each["state"] in ("succeeded", "failed") for each in own)
+        if ended and hasattr(self.world, "installed") and not self._is_reversible([owner.name]):
             kept = {build for name in self.story.application(owner.name) for build in self.world.installed(name)}
             left = set(self.world.installed(job.name)) - kept
             self._require(not left, "wrong_migration", job.name, f"would migrate a restored backup again, as {left}")
@@ -729,8 +730,8 @@ class Oracle:
         """Docker restarts it each time, so it is never down for long."""
         own = [each for each in self.story.events if each.service in (shape.name, "")]
         if [(each.kind, each.value) for each in own[-4:]] == [("crash_all", 1)] * 4:
-            told = any(shape.name in each["text"] and each["severity"] != "info" for _, each in self.world.messages)
-            self._require(told, "silent_outage", shape.name, "keeps crashing, and nobody is told")
+            notified = any(shape.name in each["text"] and each["severity"] != "info" for _, each in self.world.messages)
+            self._require(notified, "silent_outage", shape.name, "keeps crashing, and nobody is notified")
 
     def _check_second_try(self, shape, actions):
         """A bad build that a person has released under the followed tag is not tried again unasked."""

@@ -635,6 +635,15 @@ def generate_afterthoughts(seed):
     return Story(COMPOSE, shapes, (Event(3, "release", "web", 0, build), *later))
 
 
+def generate_withdrawals(seed):
+    """A release is held while its job runs, and ended before its first replica."""
+    random, story = Random(f"withdrawals {seed}"), generate_afterthoughts(5)
+    held_at, ended_at = random.randrange(60, 80), random.randrange(200, 300)
+    hold = (Event(held_at, "rollout", "web", 0, "pause"), Event(held_at, "freeze", "", 400))[seed % 2]
+    end = (Event(ended_at, "rollout", "web", 0, "abort"), Event(ended_at, "rollback", "web"))[seed // 2 % 2]
+    return replace(story, events=(story.events[0], hold, end, Event(ended_at + 40, "vote", "web", 0, "grant")))
+
+
 def _with_lost_network(shapes, random):
     shape = random.choice([each for each in shapes if each.name in ("web", "worker")])
     name, loss = shape.name, Event(17, "disconnect", shape.name, random.choice((8, 200, FOREVER)))

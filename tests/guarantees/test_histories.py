@@ -24,6 +24,7 @@ from tests.guarantees.story import (
     generate_relapses,
     generate_releases,
     generate_sequels,
+    generate_withdrawals,
     shrink,
 )
 
@@ -221,6 +222,16 @@ def test_a_build_that_failed_under_the_followed_tag_does_not_return(seed):
 def test_the_guarantees_hold_after_the_verdict_on_a_release(seeds):
     for seed in seeds:
         check(generate_afterthoughts(seed), f"--afterthoughts {seed}")
+
+
+@pytest.mark.parametrize(
+    "seeds",
+    [pytest.param(range(3), marks=pytest.mark.slow), pytest.param(range(3, 12), marks=pytest.mark.deep)],
+    ids=str,
+)
+def test_the_guarantees_hold_when_a_release_ends_between_its_job_and_its_first_replica(seeds):
+    for seed in seeds:
+        check(generate_withdrawals(seed), f"--withdrawals {seed}")
 
 
 def test_the_fixed_seeds_have_every_kind_of_event():

@@ -23,6 +23,7 @@ class Verb(StrEnum):
     CREATE_JOB = auto()
     START_JOB = auto()
     END_JOB = auto()  # clean up after it
+    RESET_JOBS = auto()  # give them the image of the revision that serves, without running them
     CREATE = auto()  # create the new copy without starting it
     START = auto()
     DRAIN = auto()  # take a copy out of its proxy, or begin its pre-stop hook
@@ -111,7 +112,7 @@ class Rollout(Record):
     stage: Stage = Stage.PULL  # that it works on, or waits to begin
     jobs: Mapping[str, JobProgress] = {}  # by name, with those that other members of its application have run
     ran_job: bool = False  # itself
-    untidy: tuple[str, ...] = ()  # the jobs that could not be cleaned up, and "" for its tasks
+    untidy: tuple[str, ...] = ()  # the jobs that could not be cleaned up, "" for its tasks, and RESET_JOBS once tried
     tasks: tuple[Task, ...] = ()  # that it has completed
     paths: tuple[str, ...] = ()  # of their data
     uncovered: bool = False  # see `Data`

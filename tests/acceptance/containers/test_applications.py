@@ -54,6 +54,13 @@ class Shop:
         eventually(lambda: "worker 1" in self.log())
         self.in_db("rm /data/log")
 
+    def separate_job(self, services):
+        self.images.push("migrations", "latest", "1")
+        for name in ("web", "worker", "migrate"):
+            follow = {"fleetwarden.follow": json.dumps({"track": "digest", "set": "shop"})}
+            services[name] = services[name] | {"labels": services[name]["labels"] | follow}
+        services["migrate"]["image"] = f"{self.images.host}/migrations"
+
     def compose(self, *words):
         return self.rig.docker("compose", "-p", "shop", "-f", str(self.file), *words)
 
@@ -96,11 +103,15 @@ def test_one_approval_runs_a_pruned_job_once_and_then_updates_every_member_in_or
 
 
 @pytest.mark.parametrize("by_hand", [False, pytest.param(True, marks=pytest.mark.deep)])
-def test_compose_start_runs_no_job_of_a_release_that_was_taken_back(world, rig, shop, by_hand):
-    shop.up(command=["sh", "-c", f"test $VERSION != crashes || exit 3; {SERVES}".replace("$", "$$")])
+@pytest.mark.parametrize("own_image", [False, pytest.param(True, marks=pytest.mark.deep)])
+def test_compose_runs_no_job_of_a_release_that_was_taken_back(world, rig, shop, by_hand, own_image):
+    command = ["sh", "-c", f"test $VERSION != crashes || exit 3; {SERVES}".replace("$", "$$")]
+    shop.up(command=command, edit=shop.separate_job if own_image else dict)
     manage(world, hooks=True)
     policy = {"version": 1, "defaults": {"tier": "auto"}, "options": {"allow_self_approval": True}}
     world.write("policy.yml", json.dumps(policy))
+    if own_image:
+        shop.images.push("migrations", "latest", "2.0")
     shop.push("2" if by_hand else "crashes")
     shop.ended(2)
     if by_hand:
@@ -119,6 +130,11 @@ def test_compose_start_runs_no_job_of_a_release_that_was_taken_back(world, rig, 
     shop.in_db("rm /data/log")
     shop.compose("start")
     assert (shop.log()[0], rig.version("shop-web-1"), rig.version("shop-worker-1")) == ("migrate 1", "1", "1")
+    if own_image:
+        check(world)
+        shop.compose("up", "-d", "--force-recreate", "migrate")
+        eventually(lambda: sum("migrate" in each for each in shop.log()) > 1)
+        assert [each for each in shop.log() if "migrate" in each] == ["migrate 1"] * 2
 
 
 @pytest.mark.deep
@@ -238,14 +254,7 @@ def test_the_command_for_a_rejected_application_updates_every_member_and_migrate
 
 @pytest.mark.deep
 def test_a_job_of_a_set_runs_from_its_own_new_image(world, registry, shop):  # noqa: F811
-    def edit(services):
-        for name in ("web", "worker", "migrate"):
-            follow = {"fleetwarden.follow": json.dumps({"track": "digest", "set": "shop"})}
-            services[name] = services[name] | {"labels": services[name]["labels"] | follow}
-        services["migrate"]["image"] = f"{registry.host}/migrations"
-
-    registry.push("migrations", "latest", "1")
-    shop.up(edit=edit, jobs="ask")
+    shop.up(edit=shop.separate_job, jobs="ask")
     manage(world, hooks=True)
     registry.push("migrations", "latest", "2.0")
     shop.push("2")

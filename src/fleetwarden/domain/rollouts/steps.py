@@ -130,6 +130,7 @@ class View(Record):
     risks: tuple[str, ...] = ()  # to the data, for a person to accept before the first replica
     backup: Backup | None = None  # until the first replica
     jobs: tuple[Job, ...] = ()  # likewise
+    stale_jobs: bool = False  # of a release that no replica has
     data: Data | None = None  # if it stops every replica for a snapshot
     has_volume: bool = False  # see `ObservedService`
     needs_volume: bool = False
@@ -183,6 +184,22 @@ def leaves_gap(rollout: Rollout) -> bool:
 
 def next_step(kind: str, rollout: Rollout, view: View, situation: Situation) -> tuple[Rollout, Step | None]:
     """The rollout's new state and its next step. Without a step it is `waiting`, or else it has finished."""
+    rollout, step = _advanced(kind, rollout, view, situation)
+    if step is None and not rollout.waiting and view.stale_jobs and _takes_jobs_back(kind, rollout, situation):
+        return rollout, Step(verb=Verb.RESET_JOBS)
+    return rollout, step
+
+
+def _takes_jobs_back(kind: str, rollout: Rollout, situation: Situation) -> bool:
+    """A member that has only waited leaves the job to the one that has run it."""
+    if situation.block.reversible is True or Verb.RESET_JOBS in rollout.untidy:
+        return False
+    if rollout.halt is None:
+        return kind == Kind.ROLLBACK
+    return rollout.halt.code != TARGET_CHANGED and (rollout.ran_job or bool(rollout.jobs and rollout.replacing))
+
+
+def _advanced(kind: str, rollout: Rollout, view: View, situation: Situation) -> tuple[Rollout, Step | None]:
     rollout = replace(rollout, waiting="", until=None, needs_person=False, protected=False)
     rollout = replace(rollout, unapproved=False, unconfirmed=())
     if not rollout.total:
@@ -663,7 +680,7 @@ def settled(rollout: Rollout, outcome: Outcome | None, now: Micros) -> Rollout:
     if outcome.unknown_outcome and rollout.unanswered + 1 < UNANSWERED_MAX:
         return replace(rollout, unanswered=rollout.unanswered + 1)
     rollout = replace(rollout, unanswered=0, evidence=_merged(rollout.evidence, outcome.evidence))
-    if step.job or step.verb in SNAPSHOT_VERBS:
+    if step.job or step.verb in (*SNAPSHOT_VERBS, Verb.RESET_JOBS):
         return _settled_aside(rollout, step, outcome)
     if not outcome.ok and rollout.halt is None and step.verb not in (Verb.COMMIT, Verb.RESTORE):
         return halted(rollout, outcome.code, outcome.detail)
@@ -682,6 +699,9 @@ def _settled_aside(rollout: Rollout, step: Step, outcome: Outcome) -> Rollout:
     if step.verb is Verb.START_ALL:
         note = outcome.detail or "its old replicas run again" * bool(set(rollout.stopped) - set(rollout.replaced))
         return noted(replace(rollout, stopped=()), note)
+    if step.verb is Verb.RESET_JOBS:
+        failure = "its job may still have the later image: run docker compose up -d after you restore a backup"
+        return noted(replace(rollout, untidy=(*rollout.untidy, step.name)), outcome.detail if outcome.ok else failure)
     if outcome.ok:
         return rollout
     if step.verb in (Verb.END_JOB, Verb.TIDY):

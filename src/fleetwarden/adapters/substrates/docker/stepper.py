@@ -24,7 +24,8 @@ from fleetwarden.adapters.substrates.docker.client.engine import READ_TIMEOUT_S,
 from fleetwarden.adapters.substrates.docker.compose.compose_files import UNANSWERED
 from fleetwarden.adapters.substrates.docker.data.backup import Backups
 from fleetwarden.adapters.substrates.docker.data.data_paths import moved_data
-from fleetwarden.adapters.substrates.docker.data.jobs import Jobs, reset_jobs_of
+from fleetwarden.adapters.substrates.docker.data.job_resets import reset_stale_jobs, stale_jobs
+from fleetwarden.adapters.substrates.docker.data.jobs import Jobs
 from fleetwarden.adapters.substrates.docker.data.snapshots import Snapshots
 from fleetwarden.adapters.substrates.docker.data.writable_layer import database_in_layer, search_layer
 from fleetwarden.adapters.substrates.docker.observation.bind_sources import check_files, check_sources, source_risk
@@ -162,6 +163,7 @@ class _Steps:
             risks=tuple(filter(None, (missing, *risks))),
             backup=backups.view() if ahead else None,
             jobs=jobs.view(image_id) if ahead or (rollout.jobs and not rollout.replacing) else (),
+            stale_jobs=self._kind in ROLLOUTS and not rollout.replica and bool(stale_jobs(self.operation, first)),
             data=snapshots.view() if snapshots.applies and self._kind in ROLLOUTS else None,
             failure=failure or self._failure(targets),
             prepared=(bool(image_id) and lost is not None) or self._kind == Kind.RESTART,
@@ -399,6 +401,8 @@ class _Steps:
         replicas = self._endpoint.replicas_of(self._spec)
         if step.verb in SNAPSHOT_VERBS and replicas:
             Snapshots(self.operation, self._background, self._rollout, replicas).step(self._in_background)
+        elif step.verb is Verb.RESET_JOBS and replicas:
+            self._reset_jobs(replicas[0].container)
         elif step.job and replicas:
             Jobs(self.operation, self._background, self._rollout, replicas[0].container).step(self._image)
         else:
@@ -561,16 +565,20 @@ class _Steps:
         returned = self._kind == Kind.ROLLBACK and self._rollout.halt is None
         if returned and old is not None and self._call.request.is_manual:
             self.operation.note(outdated_pin(self._call.service, old, new))
-        reset = returned and old is not None and reset_jobs_of(self.operation, old, new)
         if self._spec.override_file and self._kind in ROLLOUTS:
-            pinned = (
-                new.version if images.local_id(self._endpoint.engine, new.version) == new.image_id else new.image_id
-            )
-            moves = reset or (self._kind == Kind.DEPLOY and self._rollout.jobs)
-            known = new if reset or self._kind == Kind.DEPLOY else old or new
-            jobs = Jobs(self.operation, self._background, self._rollout, known).images(pinned)
-            moved = jobs if moves or SNAPSHOT in self.operation.params else {}
+            pinned, deploys = self._pinned(new), self._kind == Kind.DEPLOY
+            jobs = Jobs(self.operation, self._background, self._rollout, new if deploys else old or new).images(pinned)
+            moved = jobs if (deploys and self._rollout.jobs) or SNAPSHOT in self.operation.params else {}
             self.operation.note(record_images(self._spec.override_file, moved | {self._spec.service: pinned}))
+
+    def _pinned(self, new: Container) -> str:
+        return new.version if images.local_id(self._endpoint.engine, new.version) == new.image_id else new.image_id
+
+    def _reset_jobs(self, own: Container) -> None:
+        jobs = reset_stale_jobs(self.operation, own)
+        if self._spec.override_file and self._rollout.replaced:
+            pins = {each.labels[f"{labels.COMPOSE}service"]: self._pinned(each) for each in jobs}
+            self.operation.note(record_images(self._spec.override_file, pins))
 
     def _restore(self, replica: Found, old: Container | None, new: Container | None) -> None:
         halt = self._rollout.halt
@@ -591,5 +599,3 @@ class _Steps:
             self.operation.note(output and LAST_OUTPUT + output)
             if halt is not None and not self._rollout.stopped:
                 self.operation.note(revert_note(replica.name, alive=old.alive))
-                if self._rollout.jobs and halt.code != "target_changed":
-                    reset_jobs_of(self.operation, new, old)

@@ -134,12 +134,13 @@ def create_replacement(
     image_id: str,
     *,
     hold_aliases: bool,
-    job: bool = False,
+    marks: Mapping[str, str] = {},
     had: Mapping[str, str] = {},
 ) -> tuple[Container, list[str]]:
     """Returns the new container, and the settings that follow the new image although they might have been declared.
 
     In a rollback, it gets the configuration of the revision if that is known. `had` is as in `start`.
+    `marks` are further labels.
     """
     compose, source = operation.endpoint.compose, _inspect(operation, old.id)
     kept = dict(had) or addresses.to_keep(source, rollback=operation.call.request.kind == Kind.ROLLBACK)
@@ -165,7 +166,7 @@ def create_replacement(
         )
     if operation.call.request.kind == Kind.DEPLOY and old.serving and not (old.restarts or old.health):
         body["Labels"].setdefault(labels.JOB, "false")  # or an early crash would make it look like one
-    body["Labels"] |= {labels.AWAITED_BY: operation.call.key} if job else {}
+    body["Labels"] |= marks
     platform = (platform_in(source) if earlier else pinned_platform(operation, old)) or platform_of(new_image)
     body["Labels"] |= compose_label(operation.engine, old, image_id, platform)
     new_id = _create(operation, labels.replica_name(old.name) + labels.NEW, body, version, image_id, platform)

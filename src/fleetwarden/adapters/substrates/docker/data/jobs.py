@@ -17,20 +17,19 @@ from fleetwarden.adapters.substrates.docker.actions.background import Background
 from fleetwarden.adapters.substrates.docker.actions.operation import Operation
 from fleetwarden.adapters.substrates.docker.compose.compose_files import Hook
 from fleetwarden.adapters.substrates.docker.data.awaited_jobs import awaited_jobs
+from fleetwarden.adapters.substrates.docker.data.job_resets import Image, move_tag, pairs_label
 from fleetwarden.adapters.substrates.docker.observation.evidence import Capture
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec
 from fleetwarden.adapters.substrates.docker.workloads.container import Container, ExitCause
-from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import NotCalled, Refused
 from fleetwarden.domain.identifiers import SECOND, Micros
-from fleetwarden.domain.images import parse_reference, same_repository
 from fleetwarden.domain.redaction import LAST_OUTPUT
 from fleetwarden.domain.rollout_state import JobProgress, Rollout, Verb
 from fleetwarden.domain.rollouts.jobs import Job, JobState
 from fleetwarden.domain.rollouts.report import BYTES_READ, LINES_READ, excerpt
 from fleetwarden.domain.rollouts.versions import JOB_FAILED, JOB_IMAGES, JOB_UNAVAILABLE
 
-__all__ = ["Jobs", "reset_jobs", "reset_jobs_of"]
+__all__ = ["Jobs"]
 
 CREATE_S = 600.0  # it may pull the image of a hook
 SHUTDOWN: Micros = 15 * SECOND  # in which an engine stops its containers
@@ -158,6 +157,7 @@ class Jobs:
         if name in self._hooks:
             self._create_hook(operation, name, self._hooks[name], image_id)
             return ""
+        release_id = image_id
         if name in self._images:
             failure = images.pull(operation, like=self._own)
             if not (image_id := images.container_image(operation)):
@@ -170,7 +170,9 @@ class Jobs:
             others = self._containers(name)[1]
         for old in others[:1]:
             recreate.rename(operation, old, "")
-            recreate.create_replacement(operation, old, operation.version, image_id, hold_aliases=False, job=True)
+            new, marks = Image(operation.version, image_id), {labels.AWAITED_BY: self._key}
+            marks |= pairs_label(old, self._own, release_id, new) if name in self._images else {}
+            recreate.create_replacement(operation, old, *new, hold_aliases=False, marks=marks)
         return "" if others else "docker compose has created no container for it"
 
     def _create_hook(self, operation: Operation, name: str, hook: Hook, image_id: str) -> None:
@@ -201,8 +203,7 @@ class Jobs:
         operation = self._operation
         kept = self._rollout.halt is None or self._rollout.stopped or operation.call.service.rollout.reversible is True
         if kept and name not in self._hooks and self._rollout.jobs.get(name) is JobProgress.DONE and not new.alive:
-            if (reference := parse_reference(self._images.get(name, ""))) and reference.tag:  # for `docker compose up`
-                operation.write(f"/images/{new.image_id}/tag", repo=reference.name, tag=reference.tag)
+            move_tag(operation, Image(self._images.get(name, ""), new.image_id))
             recreate.complete(
                 operation, new, next((each for each in others if each.id == new.labels[labels.REPLACES]), None)
             )
@@ -210,57 +211,3 @@ class Jobs:
         unused = (each for each in others if each.state == "created" and not each.is_reset_job)
         for container in (*unused, new):
             operation.write(f"/containers/{container.id}", method="DELETE", force=1)
-
-
-def reset_jobs(operation: Operation, own: Container, since: Micros) -> None:
-    """Take back the jobs that have run since a snapshot, or `docker compose restart` would migrate its data again.
-
-    A job of the service's image gets an unstarted container of the restored one, since nothing else may define it.
-    """
-    undone = operation.call.request.kind == Kind.DEPLOY
-    version = own.version if undone else operation.version
-    image_id = own.image_id if undone else images.container_image(operation)
-    _reset(operation, _project(operation, own), lambda job: job.created_at > since, version, image_id)
-
-
-def reset_jobs_of(operation: Operation, left: Container, restored: Container) -> bool:
-    """Take back the jobs of an image that its last replica has left, or they could migrate a restored backup again.
-
-    Returns whether there were any. A failure does not fail the return.
-    """
-    if operation.call.service.rollout.reversible is True or not same_repository(left.version, restored.version):
-        return False
-    if not any(labels.AWAITED_BY in each.labels for each in _project(operation, restored)):
-        return False
-    try:
-        operation.endpoint.replicas([])
-        found = _project(operation, restored)
-        same = [each for each in found if each.image_id == left.image_id and each.id != left.id]
-        if not same or any(labels.AWAITED_BY not in each.labels for each in same):
-            return False
-        _reset(operation, found, same.__contains__, restored.version, restored.image_id)
-    except Refused:
-        operation.note("its job may still have the later image: run docker compose up -d after you restore a backup")
-    return True
-
-
-def _project(operation: Operation, own: Container) -> list[Container]:
-    return [each for containers in operation.endpoint.project_of(own).values() for each in containers]
-
-
-def _reset(
-    operation: Operation, found: list[Container], chosen: Callable[[Container], bool], version: str, image_id: str
-) -> None:
-    call = operation.call
-    request = replace(call.request, kind=Kind.DEPLOY, params={"version": version}, revision=None)
-    reset = Operation(operation.endpoint, replace(call, key=f"{call.key}.reset", request=request))
-    done = [each for each in found if each.is_reset_job and image_id in ("", each.image_id)]
-    ended = (each for each in found if labels.AWAITED_BY in each.labels and not (each.alive or each in done))
-    for job in filter(chosen, ended):
-        operation.wrote = True
-        if not (image_id and same_repository(job.version, version)):
-            operation.write(f"/containers/{job.id}", method="DELETE")
-            continue
-        new = next((each for each in found if each.labels.get(labels.REPLACES) == job.id), None)
-        new = new or recreate.create_replacement(reset, job, version, image_id, hold_aliases=False, job=True)[0]
-        recreate.complete(reset, new, job)

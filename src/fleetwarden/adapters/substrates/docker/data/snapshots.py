@@ -21,7 +21,7 @@ from fleetwarden.adapters.substrates.docker.actions.background import Background
 from fleetwarden.adapters.substrates.docker.actions.operation import Operation
 from fleetwarden.adapters.substrates.docker.client.engine import Json
 from fleetwarden.adapters.substrates.docker.data.awaited_jobs import is_one_shot
-from fleetwarden.adapters.substrates.docker.data.jobs import reset_jobs
+from fleetwarden.adapters.substrates.docker.data.job_resets import reset_jobs
 from fleetwarden.adapters.substrates.docker.data.snapshot_volumes import (
     description,
     removal_paths,
