@@ -17,6 +17,7 @@ from tests.guarantees.story import (
     generate_folders,
     generate_host_faults,
     generate_interruptions,
+    generate_job_images,
     generate_outages,
     generate_rare_passes,
     generate_relapses,
@@ -74,6 +75,7 @@ if __name__ == "__main__":
         ("--folders", generate_folders, "a data folder that is moved, recreated or emptied"),
         ("--returns", generate_failed_returns, "a failed release whose predecessor does not start either"),
         ("--withdrawals", generate_withdrawals, "a release that ends between its job and its first replica"),
+        ("--job-images", generate_job_images, "a rollback after a prune of a job or its image"),
         ("--afterthoughts", generate_afterthoughts, "a rollback, an edit or rare crashes after a release's verdict"),
         ("--rare-passes", generate_rare_passes, "the general histories under the reconciler's built-in interval"),
     ):

@@ -19,10 +19,12 @@ def settings(story):
 def entry(story, shape, version, *, mistyped=False, **substrate):
     """A service of fleet.yml, with this substrate block."""
     scaling = {"min": shape.replicas, "max": 6, "signal": "jobs", "target": JOBS_PER_REPLICA}
+    in_set = any(each.own_image and shape.name in (each.name, each.image_of) for each in story.shapes)
+    follow = {"track": "digest", "interval_s": 60} | ({"set": "shop"} if in_set else {})
     optional = {
         "replicas": story.platform == PROCESS and shape.replicas,
         "version": shape.released_by == "file" and version,
-        "follow": shape.released_by == "follow" and {"track": "digest", "interval_s": 60},
+        "follow": shape.released_by == "follow" and follow,
         "replcias": mistyped and shape.replicas,
         "depends_on": shape.declares_need and shape.needs and [shape.needs],
         "rollout": dict(shape.rollout) | ({"steps": [1], "pause_s": shape.pause_s} if shape.pause_s else {}),

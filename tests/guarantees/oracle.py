@@ -487,9 +487,16 @@ class Oracle:
         if ended and hasattr(self.world, "installed") and not self._is_reversible([owner.name]):
             kept = {build for name in self.story.application(owner.name) for build in self.world.installed(name)}
             left = set(self.world.installed(job.name)) - kept
+            if job.own_image and not self._was_warned_after_prune(job):
+                left |= {self.world.tagged(job)} - kept
             self._require(not left, "wrong_migration", job.name, f"would migrate a restored backup again, as {left}")
         stopped = any(each.service == job.name for each in self.world.interruptions)
         self._require(not stopped, "wrong_migration", job.name, "was stopped")
+
+    def _was_warned_after_prune(self, job):
+        """No tag protects an image from `prune --all`."""
+        warned = any(f"later image of its job {job.name}" in each["text"] for _, each in self.world.messages)
+        return warned and any(each.kind == "prune" for each in self.story.events)
 
     def _check_interruptions(self, actions):
         for stop in (each for each in self.world.interruptions if each.service in self._states):

@@ -69,6 +69,7 @@ class Shape:
     sidecar: bool = False  # it shares the network namespace of the service that it needs
     rollout: tuple[tuple[str, object], ...] = ()  # further keys of its block
     image_of: str = ""  # it runs the image of that service, on its data; as a job it migrates, and that one awaits it
+    own_image: bool = False  # such a job has another image, which is released in one set with that service's
 
     __repr__ = _brief
 
@@ -203,6 +204,9 @@ OF_RELEASES = {
     "clear": Kind("a person clears its quarantine", 0),
     "rollback": Kind("a person rolls it back, and names no version", 0),
     "restore": Kind("a person grants the pending rollbacks of its application, and nothing else", 0, like="vote"),
+    "dangling_prune": _compose("unused images without a tag are removed", 0, like="prune"),
+    "job_prune": _compose("the exited container of its job is removed", 0, like="prune"),
+    "job_recreate": _compose("Compose replaces the container of its job, without starting it", 0, like="prune"),
     "volume_prune": _compose("unused volumes are removed, and with them its snapshots", 0, like="prune"),
 }
 OF_HOSTS = {
@@ -642,6 +646,18 @@ def generate_withdrawals(seed):
     hold = (Event(held_at, "rollout", "web", 0, "pause"), Event(held_at, "freeze", "", 400))[seed % 2]
     end = (Event(ended_at, "rollout", "web", 0, "abort"), Event(ended_at, "rollback", "web"))[seed // 2 % 2]
     return replace(story, events=(story.events[0], hold, end, Event(ended_at + 40, "vote", "web", 0, "grant")))
+
+
+def generate_job_images(seed):
+    """A release with a job is taken back, perhaps after a prune. Below seed 18 the job has its own image."""
+    web, job = generate_afterthoughts(5).shapes
+    build, pruned_at = (("good", 400), ("mute", 120), ("late", 120))[seed // 6 % 3]
+    kinds = ("job_prune dangling_prune", "prune", "job_recreate", "dangling_prune", "job_prune prune", "")[seed % 6]
+    prunes = (Event(pruned_at, kind, "web" * (kind != "prune")) for kind in kinds.split())
+    back = (*[Event(700, "rollback", "web")] * (build == "good"), Event(740, "vote", "web", 0, "grant"))
+    return Story(
+        COMPOSE, (web, replace(job, own_image=seed < 18)), (Event(3, "release", "web", 0, build), *prunes, *back)
+    )
 
 
 def _with_lost_network(shapes, random):

@@ -19,6 +19,7 @@ from tests.guarantees.story import (
     generate_folders,
     generate_host_faults,
     generate_interruptions,
+    generate_job_images,
     generate_outages,
     generate_rare_passes,
     generate_relapses,
@@ -234,9 +235,23 @@ def test_the_guarantees_hold_when_a_release_ends_between_its_job_and_its_first_r
         check(generate_withdrawals(seed), f"--withdrawals {seed}")
 
 
+@pytest.mark.parametrize(
+    "seeds",
+    [pytest.param(range(3), marks=pytest.mark.slow), pytest.param(range(3, 24), marks=pytest.mark.deep)],
+    ids=str,
+)
+def test_the_guarantees_hold_when_a_job_or_its_image_is_pruned_before_a_rollback(seeds):
+    for seed in seeds:
+        check(generate_job_images(seed), f"--job-images {seed}")
+
+
 def test_the_fixed_seeds_have_every_kind_of_event():
     stories = (*map(generate, range(IN_CI)), *map(generate_releases, OF_RELEASES), *map(generate_fixes, OF_FIXES))
-    stories += (*map(generate_decisions, OF_DECISIONS), *map(generate_host_faults, OF_HOSTS))
+    stories += (
+        *map(generate_job_images, range(3)),
+        *map(generate_decisions, OF_DECISIONS),
+        *map(generate_host_faults, OF_HOSTS),
+    )
     stories += (*map(generate_folders, OF_FOLDERS), *map(generate, OF_REMAINING_KINDS))
     assert {event.kind for story in stories for event in story.events} == set(KINDS)
 

@@ -112,7 +112,8 @@ class Rollout(Record):
     stage: Stage = Stage.PULL  # that it works on, or waits to begin
     jobs: Mapping[str, JobProgress] = {}  # by name, with those that other members of its application have run
     ran_job: bool = False  # itself
-    untidy: tuple[str, ...] = ()  # the jobs that could not be cleaned up, "" for its tasks, and RESET_JOBS once tried
+    untidy: tuple[str, ...] = ()  # the jobs that could not be cleaned up, and "" for its tasks
+    tried_job_reset: bool = False
     tasks: tuple[Task, ...] = ()  # that it has completed
     paths: tuple[str, ...] = ()  # of their data
     uncovered: bool = False  # see `Data`

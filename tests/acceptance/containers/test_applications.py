@@ -9,6 +9,7 @@ import pytest
 from tests.acceptance.cli.world import eventually
 from tests.acceptance.containers.test_revisions import finished
 from tests.acceptance.containers.test_updates import (
+    WATCH,
     await_states,
     check,
     manage,
@@ -22,6 +23,7 @@ from tests.trial.waiting import wait_for
 pytestmark = [pytest.mark.needs("docker"), pytest.mark.needs("registry")]
 SERVICE = {"network_mode": "none", "stop_grace_period": "1s", "volumes": ["data:/data"]}
 AWAITS = {"depends_on": {"migrate": {"condition": "service_completed_successfully"}}}
+SELF_APPROVAL = {"version": 1, "defaults": {"tier": "auto"}, "options": {"allow_self_approval": True}}
 MIGRATES = (
     "echo migrate $$VERSION >>/data/log; while test -e /data/hold; do sleep 0.2; done; "
     "test $$VERSION != broken || { echo no such column; exit 3; }"
@@ -55,7 +57,7 @@ class Shop:
         self.in_db("rm /data/log")
 
     def separate_job(self, services):
-        self.images.push("migrations", "latest", "1")
+        self.images.push("migrations", "latest", "1.0")
         for name in ("web", "worker", "migrate"):
             follow = {"fleetwarden.follow": json.dumps({"track": "digest", "set": "shop"})}
             services[name] = services[name] | {"labels": services[name]["labels"] | follow}
@@ -108,8 +110,7 @@ def test_compose_runs_no_job_of_a_release_that_was_taken_back(world, rig, shop, 
     command = ["sh", "-c", f"test $VERSION != crashes || exit 3; {SERVES}".replace("$", "$$")]
     shop.up(command=command, edit=shop.separate_job if own_image else dict)
     manage(world, hooks=True)
-    policy = {"version": 1, "defaults": {"tier": "auto"}, "options": {"allow_self_approval": True}}
-    world.write("policy.yml", json.dumps(policy))
+    world.write("policy.yml", json.dumps(SELF_APPROVAL))
     if own_image:
         shop.images.push("migrations", "latest", "2.0")
     shop.push("2" if by_hand else "crashes")
@@ -129,12 +130,45 @@ def test_compose_runs_no_job_of_a_release_that_was_taken_back(world, rig, shop, 
     shop.compose("stop", "web", "worker")
     shop.in_db("rm /data/log")
     shop.compose("start")
-    assert (shop.log()[0], rig.version("shop-web-1"), rig.version("shop-worker-1")) == ("migrate 1", "1", "1")
+    job = "migrate 1.0" if own_image else "migrate 1"
+    assert (shop.log()[0], rig.version("shop-web-1"), rig.version("shop-worker-1")) == (job, "1", "1")
     if own_image:
         check(world)
         shop.compose("up", "-d", "--force-recreate", "migrate")
         eventually(lambda: sum("migrate" in each for each in shop.log()) > 1)
-        assert [each for each in shop.log() if "migrate" in each] == ["migrate 1"] * 2
+        assert [each for each in shop.log() if "migrate" in each] == [job] * 2
+
+
+def roll_back(world, *names):
+    def has_ended():
+        for approval in world.ask("/approvals?state=pending")["items"]:
+            world.run("approvals", "grant", approval["id"])
+        return finished(world, "rollback_service") == ["succeeded"] * len(names)
+
+    eventually(lambda: len(world.ask("/watches?state=success")["items"]) >= len(names))
+    for name in names:
+        world.run("rollback", name)
+    wait_for(has_ended, lambda: world.run("history", names[0]).out)
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize("image_removed", [False, True])
+def test_a_pruned_job_gets_its_own_earlier_image_or_the_message_says_so(world, rig, shop, received, image_removed):
+    shop.up(edit=shop.separate_job)
+    earlier = rig.docker("inspect", "--format={{.Image}}", "shop-migrate-1")
+    manage(world, hooks=True)
+    world.write("policy.yml", json.dumps(SELF_APPROVAL))
+    shop.images.push("migrations", "latest", "2.0")
+    shop.push("2")
+    assert shop.ended(2) == ["succeeded"] * 2
+    rig.docker("container", "prune", "--force")
+    rig.docker("image", *(("rm", earlier) if image_removed else ("prune",)), "--force")
+    roll_back(world, "shop-web", "shop-worker")
+    if image_removed:
+        wait_for(lambda: "later image of its job migrate" in str(received), lambda: str(received))
+    else:
+        shop.compose("up", "-d")
+        assert [each for each in shop.log() if "migrate" in each] == ["migrate 2.0", "migrate 1.0"]
 
 
 @pytest.mark.deep
@@ -273,16 +307,21 @@ def test_an_override_file_names_the_image_of_the_job_too(world, shop, tmp_path):
     shop.up()
     override = tmp_path / "override.yml"
     docker = {"compose": {"project": "shop", "service": "web"}, "override_file": str(override)}
-    entry = {"name": "web", "docker": docker, "rollout": {"jobs": "run"}}
+    entry = {"name": "web", "docker": docker, "rollout": {"jobs": "run"}, "watch": WATCH}
     world.write("fleet.yml", json.dumps({"version": 1, "services": [entry]}))
-    world.write("policy.yml", json.dumps({"version": 1, "defaults": {"tier": "auto"}}))
+    world.write("policy.yml", json.dumps(SELF_APPROVAL))
     world.up()
     world.wait_until_up("web")
     shop.images.push("shop", "2", "2")
     assert world.run("deploy", "web", f"{shop.images.shop}:2", "--wait").code == 0
+    eventually(lambda: world.ask("/watches?state=success")["items"])
     shop.compose("down")
     shop.compose("-f", str(override), "up", "-d")
     assert [each for each in shop.log() if "migrate" in each] == ["migrate 2"] * 2
+    world.wait_until_up("web")
+    roll_back(world, "web")
+    shop.compose("-f", str(override), "up", "-d")
+    assert [each for each in shop.log() if "migrate" in each][2:] == ["migrate 1"]
 
 
 @pytest.mark.deep

@@ -430,10 +430,30 @@ class Compose(Engine):
     def begin_drain(self, shape):
         self.begin_copy_out(shape, "drained")
 
-    def begin_prune(self, _):
-        for image in sorted(self.images - {each.image for each in self.containers}):
+    def begin_prune(self, _, spared=()):
+        for image in sorted(self.images - {each.image for each in self.containers} - set(spared)):
             self.emit("image", "delete", image, {})
-        self.images &= {each.image for each in self.containers}
+            self.images.remove(image)
+
+    def begin_dangling_prune(self, shape):
+        self.begin_prune(shape, self.tags.values())
+
+    def _ended_jobs(self, shape):
+        jobs = (
+            name for name, each in self.applications.items() if each.shape.job and each.shape.image_of == shape.name
+        )
+        return [each for name in jobs for each in self.of(name) if each.state == "exited"]
+
+    def begin_job_prune(self, shape):
+        for container in self._ended_jobs(shape):
+            self.delete_containers(container.id, None, {})
+
+    def begin_job_recreate(self, shape):
+        for container in self._ended_jobs(shape):
+            self.delete_containers(container.id, None, {})
+            labels = {key: value for key, value in container.config["Labels"].items() if key.startswith(LABEL)}
+            body = container.config | {"HostConfig": container.host, "Labels": labels | {"fleetwarden.job": "true"}}
+            self.post_containers_create(None, body, {"name": container.name})
 
     def begin_volume_prune(self, _):
         used = {each["Source"] for task in self.snapshots.tasks for each in task.body["HostConfig"]["Mounts"]}

@@ -30,8 +30,12 @@ def refusal(status, text):
     return error
 
 
+def _repository_of(shape):
+    return shape.name if shape.own_image else shape.image_of or shape.name
+
+
 def reference_of(shape, build):
-    return f"{HOST}/{shape.image_of or shape.name}:{'latest' if shape.released_by == 'follow' else build.tag}"
+    return f"{HOST}/{_repository_of(shape)}:{'latest' if shape.released_by == 'follow' else build.tag}"
 
 
 def health_check(shape):
@@ -68,8 +72,8 @@ class Registry:
         self.digests, self.images, self.available = {}, {}, True
 
     def push(self, shape, build):
-        self.digests[reference_of(shape, build)] = digest = f"sha256:{sha(shape.image_of or shape.name, build)}"
-        self.images[digest] = shape.image_of or shape.name, build
+        self.digests[reference_of(shape, build)] = digest = f"sha256:{sha(_repository_of(shape), build)}"
+        self.images[digest] = _repository_of(shape), build
 
     def resolve(self, reference):
         if not self.available:

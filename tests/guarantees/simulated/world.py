@@ -264,7 +264,8 @@ class SimulatedWorld(ExitStack):
         self._transport.deliver()
 
     def _release(self, shape, build, *, outside):
-        self.registry.push(shape, build)
+        for each in (shape, *(job for job in self.story.shapes if job.own_image and job.image_of == shape.name)):
+            self.registry.push(each, build)
         if shape.released_by == "hand" and not outside:
             if self.plane is None:  # no plane takes the command
                 return

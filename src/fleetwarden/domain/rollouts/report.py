@@ -24,6 +24,7 @@ __all__ = [
     "failure_report",
     "has_caveat",
     "revert_note",
+    "stale_job_note",
     "success_report",
 ]
 
@@ -66,6 +67,10 @@ def success_report(headline: str, rollout: Rollout) -> str:
 
 def revert_note(replica: str, *, alive: bool) -> str:
     return f"{_REVERTED}{replica} was {'kept' if alive else 'restored'}"
+
+
+def stale_job_note(job: str) -> str:
+    return f"Compose may still run the later image of {job}: name the earlier one in its file before docker compose up"
 
 
 def has_caveat(rollout: Rollout | None, outcome: Outcome) -> bool:

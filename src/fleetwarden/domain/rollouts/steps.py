@@ -25,6 +25,7 @@ from fleetwarden.domain.rollout_state import SNAPSHOT_VERBS, Halt, JobProgress, 
 from fleetwarden.domain.rollouts.backup import WITHOUT_BACKUP, Backup, next_of_backup
 from fleetwarden.domain.rollouts.jobs import Job, next_of_job, open_job
 from fleetwarden.domain.rollouts.members import Others
+from fleetwarden.domain.rollouts.report import stale_job_note
 from fleetwarden.domain.rollouts.revisions import releases_edit
 from fleetwarden.domain.rollouts.snapshots import Data, after_halt, before_jobs, with_writes
 from fleetwarden.domain.rollouts.versions import (
@@ -192,7 +193,7 @@ def next_step(kind: str, rollout: Rollout, view: View, situation: Situation) -> 
 
 def _takes_jobs_back(kind: str, rollout: Rollout, situation: Situation) -> bool:
     """A member that has only waited leaves the job to the one that has run it."""
-    if situation.block.reversible is True or Verb.RESET_JOBS in rollout.untidy:
+    if situation.block.reversible is True or rollout.tried_job_reset:
         return False
     if rollout.halt is None:
         return kind == Kind.ROLLBACK
@@ -700,8 +701,8 @@ def _settled_aside(rollout: Rollout, step: Step, outcome: Outcome) -> Rollout:
         note = outcome.detail or "its old replicas run again" * bool(set(rollout.stopped) - set(rollout.replaced))
         return noted(replace(rollout, stopped=()), note)
     if step.verb is Verb.RESET_JOBS:
-        failure = "its job may still have the later image: run docker compose up -d after you restore a backup"
-        return noted(replace(rollout, untidy=(*rollout.untidy, step.name)), outcome.detail if outcome.ok else failure)
+        note = outcome.detail if outcome.ok else stale_job_note("its job")
+        return noted(replace(rollout, tried_job_reset=True), note)
     if outcome.ok:
         return rollout
     if step.verb in (Verb.END_JOB, Verb.TIDY):

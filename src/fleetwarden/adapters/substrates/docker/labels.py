@@ -21,7 +21,6 @@ JOB = "fleetwarden.job"  # set by users, and to false by a deploy that replaces 
 COMPLETED = "service_completed_successfully"  # the condition of a dependency that is a job
 ACTION = "fleetwarden.action"  # the key of the action that created a container or last wrote a Swarm service
 AWAITED_BY = "fleetwarden.awaited-by"  # the key of the deploy of another service that has created it as its job
-JOB_PAIRS = "fleetwarden.job-pairs"  # JSON: by its service's image id, the reference and id of a job's own image
 VERSIONS = "fleetwarden.versions"  # JSON: for an image id or digest, the reference that it was deployed as
 NETWORKS = "fleetwarden.networks"  # JSON: the networks to connect before a container's first start
 ALIASES = "fleetwarden.aliases"  # JSON: the networks to connect again, with their aliases, once it is healthy
@@ -40,7 +39,6 @@ RESERVED = frozenset(
         OUTPUT_LABEL,
         ACTION,
         AWAITED_BY,
-        JOB_PAIRS,
         VERSIONS,
         NETWORKS,
         ALIASES,

@@ -24,7 +24,7 @@ from fleetwarden.adapters.substrates.docker.client.engine import READ_TIMEOUT_S,
 from fleetwarden.adapters.substrates.docker.compose.compose_files import UNANSWERED
 from fleetwarden.adapters.substrates.docker.data.backup import Backups
 from fleetwarden.adapters.substrates.docker.data.data_paths import moved_data
-from fleetwarden.adapters.substrates.docker.data.job_resets import reset_stale_jobs, stale_jobs
+from fleetwarden.adapters.substrates.docker.data.job_resets import JobResets
 from fleetwarden.adapters.substrates.docker.data.jobs import Jobs
 from fleetwarden.adapters.substrates.docker.data.snapshots import Snapshots
 from fleetwarden.adapters.substrates.docker.data.writable_layer import database_in_layer, search_layer
@@ -38,6 +38,7 @@ from fleetwarden.adapters.substrates.docker.workloads.configuration import diffe
 from fleetwarden.adapters.substrates.docker.workloads.container import STOP_TIMEOUT_S, Container, ExitCause
 from fleetwarden.adapters.substrates.docker.workloads.image_defaults import config_of
 from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica as Found
+from fleetwarden.adapters.substrates.docker.workloads.state import Image
 from fleetwarden.domain.actions import Kind, Outcome
 from fleetwarden.domain.availability.allowance import CRASHES_TOLERATED
 from fleetwarden.domain.availability.crash_loops import outlasts
@@ -163,7 +164,9 @@ class _Steps:
             risks=tuple(filter(None, (missing, *risks))),
             backup=backups.view() if ahead else None,
             jobs=jobs.view(image_id) if ahead or (rollout.jobs and not rollout.replacing) else (),
-            stale_jobs=self._kind in ROLLOUTS and not rollout.replica and bool(stale_jobs(self.operation, first)),
+            stale_jobs=self._kind in ROLLOUTS
+            and not rollout.replica
+            and bool(JobResets(self.operation, first).stale()),
             data=snapshots.view() if snapshots.applies and self._kind in ROLLOUTS else None,
             failure=failure or self._failure(targets),
             prepared=(bool(image_id) and lost is not None) or self._kind == Kind.RESTART,
@@ -566,18 +569,18 @@ class _Steps:
         if returned and old is not None and self._call.request.is_manual:
             self.operation.note(outdated_pin(self._call.service, old, new))
         if self._spec.override_file and self._kind in ROLLOUTS:
-            pinned, deploys = self._pinned(new), self._kind == Kind.DEPLOY
+            pinned, deploys = self._pinned(Image.of(new)), self._kind == Kind.DEPLOY
             jobs = Jobs(self.operation, self._background, self._rollout, new if deploys else old or new).images(pinned)
             moved = jobs if (deploys and self._rollout.jobs) or SNAPSHOT in self.operation.params else {}
             self.operation.note(record_images(self._spec.override_file, moved | {self._spec.service: pinned}))
 
-    def _pinned(self, new: Container) -> str:
-        return new.version if images.local_id(self._endpoint.engine, new.version) == new.image_id else new.image_id
+    def _pinned(self, image: Image) -> str:
+        return image.version if images.local_id(self._endpoint.engine, image.version) == image.id else image.id
 
     def _reset_jobs(self, own: Container) -> None:
-        jobs = reset_stale_jobs(self.operation, own)
+        jobs = JobResets(self.operation, own).reset_stale()
         if self._spec.override_file and self._rollout.replaced:
-            pins = {each.labels[f"{labels.COMPOSE}service"]: self._pinned(each) for each in jobs}
+            pins = {name: self._pinned(image) for name, image in jobs.items()}
             self.operation.note(record_images(self._spec.override_file, pins))
 
     def _restore(self, replica: Found, old: Container | None, new: Container | None) -> None:

@@ -5,51 +5,19 @@ It gets an unstarted container, since nothing else may define it. Where that ima
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from typing import NamedTuple
-
-import msgspec
 from msgspec.structs import replace
 
 from fleetwarden.adapters.substrates.docker import labels
 from fleetwarden.adapters.substrates.docker.actions import images, recreate
 from fleetwarden.adapters.substrates.docker.actions.operation import Operation
 from fleetwarden.adapters.substrates.docker.workloads.container import Container
+from fleetwarden.adapters.substrates.docker.workloads.state import Image
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.images import parse_reference, same_repository
+from fleetwarden.domain.rollouts.report import stale_job_note
 
-__all__ = ["Image", "move_tag", "pairs_label", "reset_jobs", "reset_stale_jobs", "stale_jobs"]
-
-PAIRS_MAX = 10
-
-
-class Image(NamedTuple):
-    version: str
-    id: str
-
-    @classmethod
-    def of(cls, container: Container) -> Image:
-        return cls(container.version, container.image_id)
-
-
-def pairs_label(old: Container, own: Container, release_id: str, new: Image) -> dict[str, str]:
-    """For the successor of a job with its own image. `own` is a replica that the release has yet to replace."""
-    pairs = _pairs(old) | {own.image_id: Image.of(old), release_id: new}
-    return {labels.JOB_PAIRS: msgspec.json.encode(dict(list(pairs.items())[-PAIRS_MAX:])).decode()}
-
-
-def _pairs(job: Container) -> dict[str, Image]:
-    try:
-        return msgspec.json.decode(job.labels.get(labels.JOB_PAIRS, "{}"), type=dict[str, Image])
-    except msgspec.DecodeError:
-        return {}
-
-
-def _image_for(job: Container, service: Image) -> Image | None:
-    if pairs := _pairs(job):
-        return pairs.get(service.id)
-    return service if same_repository(job.version, service.version) else None
+__all__ = ["JobResets", "move_tag"]
 
 
 def move_tag(operation: Operation, image: Image) -> None:
@@ -58,56 +26,83 @@ def move_tag(operation: Operation, image: Image) -> None:
         operation.write(f"/images/{image.id}/tag", repo=reference.name, tag=reference.tag)
 
 
-def stale_jobs(operation: Operation, own: Container) -> list[Container]:
-    """The jobs of releases of this service that no replica of its project has."""
-    found = _project(operation, own)
-    in_use = {each.image_id for each in found if labels.AWAITED_BY not in each.labels}
+class JobResets:
+    """The jobs that deploys have run in the project of `own`, a container of the service."""
 
-    def is_stale(job: Container) -> bool:
-        releases = {job.image_id, *(key for key, image in _pairs(job).items() if image.id == job.image_id)}
-        wanted = _image_for(job, Image.of(own))
-        return wanted is not None and wanted.id != job.image_id and in_use.isdisjoint(releases)
+    def __init__(self, operation: Operation, own: Container) -> None:
+        self._operation, self._own, self._project = operation, own, own.labels.get(f"{labels.COMPOSE}project", "")
+        self._found = operation.endpoint.project_of(own)
+        labelled = (
+            name for name, found in self._found.items() if any(labels.AWAITED_BY in each.labels for each in found)
+        )
+        self._pairs = {name: dict[str, Image]() for name in labelled} | operation.endpoint.state.job_images(
+            self._project
+        )
 
-    return [job for job in _ended(found) if not job.name.endswith(labels.NEW) and is_stale(job)]
+    def record(self, name: str, old: Container, release_id: str, new: Image) -> None:
+        """Before a release runs the job. Its container cannot keep this, since a prune or Compose may remove it."""
+        pairs = {key: image for key, image in self._pairs.get(name, {}).items() if key != release_id}
+        of_a_release = old.image_id in (new.id, *(each.id for each in pairs.values()))
+        if self._own.image_id not in pairs or not of_a_release:
+            pairs[self._own.image_id] = Image.of(old)
+        pairs = {} if new.id == release_id else pairs | {release_id: new}
+        self._operation.endpoint.state.record_job_images(self._project, name, pairs)
+        images.keep(self._operation.endpoint, self._operation.call.service)
 
+    def stale(self) -> dict[str, Image]:
+        """The jobs of releases that no replica has, each with the image that it should have."""
+        in_use = {each.image_id for name, found in self._found.items() if name not in self._pairs for each in found}
+        stale = {}
+        for name, pairs in self._pairs.items():
+            present = [Image.of(each) for each in self._ended(name)]
+            for current in present if name in self._found else list(pairs.values())[-1:]:
+                releases = {key for key, image in pairs.items() if image.id == current.id} if pairs else {current.id}
+                wanted = self._image_for(name, current, Image.of(self._own))
+                if wanted and wanted.id != current.id and releases and in_use.isdisjoint(releases):
+                    stale[name] = wanted
+        return stale
 
-def reset_stale_jobs(operation: Operation, own: Container) -> list[Container]:
-    """Returns their new containers."""
-    return _reset(operation, own, stale_jobs(operation, own), Image.of(own))
+    def reset_stale(self) -> dict[str, Image]:
+        """Returns those that have their image now."""
+        return {name: image for name, image in self.stale().items() if self._reset(name, image)}
 
+    def reset_since(self, snapshot_at: Micros) -> None:
+        """Those that have run since a snapshot that is being restored."""
+        operation = self._operation
+        undone = operation.call.request.kind == Kind.DEPLOY
+        service = Image.of(self._own) if undone else Image(operation.version, images.container_image(operation))
+        for name in self._pairs:
+            for job in (each for each in self._ended(name) if each.created_at > snapshot_at):
+                image = self._image_for(name, Image.of(job), service) or Image("", "")
+                if not (job.is_reset_job and (image.id == job.image_id or not service.id)):
+                    self._reset(name, image)
+                    break
 
-def reset_jobs(operation: Operation, own: Container, since: Micros) -> None:
-    """Those that have run since a snapshot that is being restored."""
-    undone = operation.call.request.kind == Kind.DEPLOY
-    image = Image.of(own) if undone else Image(operation.version, images.container_image(operation))
-    _reset(operation, own, (job for job in _ended(_project(operation, own)) if job.created_at > since), image)
+    def _ended(self, name: str) -> list[Container]:
+        return [each for each in self._found.get(name, ()) if not (each.alive or each.name.endswith(labels.NEW))]
 
+    def _image_for(self, name: str, current: Image, service: Image) -> Image | None:
+        if pairs := self._pairs[name]:
+            return pairs.get(service.id)
+        return service if same_repository(current.version, service.version) else None
 
-def _project(operation: Operation, own: Container) -> list[Container]:
-    return [each for containers in operation.endpoint.project_of(own).values() for each in containers]
-
-
-def _ended(found: list[Container]) -> list[Container]:
-    return [each for each in found if labels.AWAITED_BY in each.labels and not each.alive]
-
-
-def _reset(operation: Operation, own: Container, jobs: Iterable[Container], service: Image) -> list[Container]:
-    call, found, created = operation.call, _project(operation, own), []
-    for job in jobs:
-        image = _image_for(job, service) or Image("", "")
-        if job.is_reset_job and (image.id == job.image_id or not service.id):
-            continue
+    def _reset(self, name: str, image: Image) -> bool:
+        operation, call = self._operation, self._operation.call
         operation.wrote = True
         if not (image.id and images.local_id(operation.engine, image.id)):
-            operation.write(f"/containers/{job.id}", method="DELETE")
-            continue
-        if image != service:
+            for job in self._ended(name):
+                operation.write(f"/containers/{job.id}", method="DELETE")
+            operation.note(stale_job_note(f"its job {name}"))
+            return False
+        if self._pairs[name]:
             move_tag(operation, image)
         request = replace(call.request, kind=Kind.DEPLOY, params={"version": image.version}, revision=None)
         reset = Operation(operation.endpoint, replace(call, key=f"{call.key}.reset", request=request))
-        new = next((each for each in found if each.labels.get(labels.REPLACES) == job.id), None)
-        marks = {labels.AWAITED_BY: reset.call.key}
-        new = new or recreate.create_replacement(reset, job, *image, hold_aliases=False, marks=marks)[0]
-        recreate.complete(reset, new, job)
-        created.append(new)
-    return created
+        for job in self._ended(name):
+            if job.is_reset_job and job.image_id == image.id:
+                continue
+            new = next((each for each in self._found[name] if each.labels.get(labels.REPLACES) == job.id), None)
+            marks = {labels.AWAITED_BY: reset.call.key}
+            new = new or recreate.create_replacement(reset, job, *image, hold_aliases=False, marks=marks)[0]
+            recreate.complete(reset, new, job)
+        return True

@@ -17,10 +17,11 @@ from fleetwarden.adapters.substrates.docker.actions.background import Background
 from fleetwarden.adapters.substrates.docker.actions.operation import Operation
 from fleetwarden.adapters.substrates.docker.compose.compose_files import Hook
 from fleetwarden.adapters.substrates.docker.data.awaited_jobs import awaited_jobs
-from fleetwarden.adapters.substrates.docker.data.job_resets import Image, move_tag, pairs_label
+from fleetwarden.adapters.substrates.docker.data.job_resets import JobResets, move_tag
 from fleetwarden.adapters.substrates.docker.observation.evidence import Capture
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec
 from fleetwarden.adapters.substrates.docker.workloads.container import Container, ExitCause
+from fleetwarden.adapters.substrates.docker.workloads.state import Image
 from fleetwarden.domain.errors import NotCalled, Refused
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.redaction import LAST_OUTPUT
@@ -171,7 +172,7 @@ class Jobs:
         for old in others[:1]:
             recreate.rename(operation, old, "")
             new, marks = Image(operation.version, image_id), {labels.AWAITED_BY: self._key}
-            marks |= pairs_label(old, self._own, release_id, new) if name in self._images else {}
+            JobResets(operation, self._own).record(name, old, release_id, new)
             recreate.create_replacement(operation, old, *new, hold_aliases=False, marks=marks)
         return "" if others else "docker compose has created no container for it"
 

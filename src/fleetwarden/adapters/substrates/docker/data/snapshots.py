@@ -21,7 +21,7 @@ from fleetwarden.adapters.substrates.docker.actions.background import Background
 from fleetwarden.adapters.substrates.docker.actions.operation import Operation
 from fleetwarden.adapters.substrates.docker.client.engine import Json
 from fleetwarden.adapters.substrates.docker.data.awaited_jobs import is_one_shot
-from fleetwarden.adapters.substrates.docker.data.job_resets import reset_jobs
+from fleetwarden.adapters.substrates.docker.data.job_resets import JobResets
 from fleetwarden.adapters.substrates.docker.data.snapshot_volumes import (
     description,
     removal_paths,
@@ -302,7 +302,7 @@ class Snapshots:
         operation = self._operation
         stored = snapshots(operation.engine, operation.spec)
         for restored in (each for each in stored if each.id == self._source and Task.RESTORE in self._rollout.tasks):
-            reset_jobs(operation, self._own, restored.at)
+            JobResets(operation, self._own).reset_since(restored.at)
         for helper in filter(None, map(self._helper, Task)):
             operation.write(f"/containers/{helper.id}", method="DELETE", v=1, force=1)
         surplus = [each for each in stored if each.volume == self._unfinished]

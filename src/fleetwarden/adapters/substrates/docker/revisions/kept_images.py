@@ -41,14 +41,16 @@ class KeptImages:
         self._denied = False
 
     def keep(self, service: Service, image_of: Callable[[Revision], str], *, recheck: bool = False) -> None:
-        """Tag the images of the workload's rollback targets. Never raises.
+        """Tag the images of the workload's rollback targets, and those of their jobs. Never raises.
 
         `image_of` gives the id of a revision's image on this engine, or "". `recheck` ignores a recent check.
         """
         selector, now = spec_of(service).selector, self._clock.monotonic()
         name = re.sub(r"[^\w.-]", "-", service.name, flags=re.ASCII)[:100]
         prefix = f"{name}-{digest(selector)[-6:]}"
-        images = map(definition, self._state.needed_images(selector, image_of))
+        images = [definition(each) for each in self._state.needed_images(selector, image_of)]
+        for pairs in self._state.job_images(spec_of(service).project).values():
+            images += [definition(image.id) for release, image in pairs.items() if definition(release) in images]
         wanted = {f"{prefix}-{image.removeprefix('sha256:')}": image for image in images}
         checked, until = self._checked.get(selector, ((), now))
         epoch = self._tag_epoch(selector)

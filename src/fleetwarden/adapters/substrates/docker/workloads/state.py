@@ -10,7 +10,7 @@ import os
 from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path
 from threading import RLock
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 import structlog
@@ -22,7 +22,7 @@ from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.availability.crash_loops import RUNS_JUDGED, SHORT_RUN, EndedRun
 from fleetwarden.domain.identifiers import SECOND, Micros
 
-__all__ = ["REVISIONS_MAX", "STEADY", "EndpointState", "KnownFolder", "SwarmNames", "Vanished"]
+__all__ = ["REVISIONS_MAX", "STEADY", "EndpointState", "Image", "KnownFolder", "SwarmNames", "Vanished"]
 
 log = structlog.get_logger(__name__)
 IMAGES_MAX = 50  # per workload
@@ -105,6 +105,15 @@ class KnownFolder(msgspec.Struct, frozen=True, omit_defaults=True):
     swap: tuple[tuple[int, int], tuple[int, int]] = ((0, 0), (0, 0))  # the last lost identity, and its substitute
 
 
+class Image(NamedTuple):
+    version: str
+    id: str
+
+    @classmethod
+    def of(cls, container: Container) -> Image:
+        return cls(container.version, container.image_id)
+
+
 class _Served(msgspec.Struct, frozen=True):
     revision: Revision
     settings: Mapping[str, str]  # their digests
@@ -133,6 +142,7 @@ class _Content(msgspec.Struct):
     own_tag_times: dict[str, str] = {}  # by image id: its LastTagTime, if only the plane has tagged it
     swarm_names: dict[str, SwarmNames] = {}  # by selector
     folders: dict[str, dict[str, KnownFolder]] = {}  # by selector and mount point
+    job_images: dict[str, dict[str, dict[str, Image]]] = {}  # by Compose project
 
 
 _EMPTY = History()
@@ -297,6 +307,16 @@ class EndpointState:
         groups = (known, [each for each in known if each.steady])
         latest = (list(dict.fromkeys(image_of(each.revision) for each in group))[:2] for group in groups)
         return list(dict.fromkeys(image for images in latest for image in images if image))
+
+    def job_images(self, project: str) -> dict[str, dict[str, Image]]:
+        """By job and its service's image id, the latest last. A job that shares its service's image has none."""
+        return self._content.job_images.get(project, {})
+
+    def record_job_images(self, project: str, job: str, images: Mapping[str, Image]) -> None:
+        with self._lock:
+            latest = dict(list(images.items())[-IMAGES_MAX:])
+            self._content.job_images[project], self._dirty = self.job_images(project) | {job: latest}, True
+            self.save()
 
     def kept_tags(self, selector: str) -> list[str]:
         return self._content.kept_tags.get(selector, [])

@@ -1,0 +1,16 @@
+from msgspec.structs import replace
+
+from fleetwarden.domain.actions import Kind, Outcome
+from fleetwarden.domain.rollout_state import Rollout, Verb
+from fleetwarden.domain.rollouts.report import success_report
+from fleetwarden.domain.rollouts.steps import Situation, View, next_step, settled
+
+
+def test_a_reset_that_fails_is_reported_and_does_not_fail_its_rollback():
+    view = View(stale_jobs=True)
+    rollout, step = next_step(Kind.ROLLBACK, Rollout(total=1, replaced=("web-1",)), view, Situation(now=1))
+    assert step.verb is Verb.RESET_JOBS
+    rollout = settled(replace(rollout, step=step), Outcome(ok=False, code="denied"), 2)
+    rollout, step = next_step(Kind.ROLLBACK, rollout, view, Situation(now=3))
+    assert (step, rollout.halt, rollout.waiting) == (None, None, "")
+    assert "may still run the later image of its job" in success_report("it is done", rollout)
