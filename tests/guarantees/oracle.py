@@ -337,6 +337,7 @@ class Oracle:
             self._check_second_try(shape, actions)
             self._check_unwarned_return(shape, actions)
             self._check_rare_crashes(shape)
+            self._check_recreation(shape)
             self._check_moved_data(shape)
             self._check_stray_data(shape, actions)
             self._check_quiet(shape, actions)
@@ -488,7 +489,7 @@ class Oracle:
             kept = {build for name in self.story.application(owner.name) for build in self.world.installed(name)}
             left = set(self.world.installed(job.name)) - kept
             if job.own_image and not self._was_warned_after_prune(job):
-                left |= {self.world.tagged(job)} - kept
+                left |= {self.world.tagged(job) or runs[-1]} - kept  # Compose pulls a missing image
             self._require(not left, "wrong_migration", job.name, f"would migrate a restored backup again, as {left}")
         stopped = any(each.service == job.name for each in self.world.interruptions)
         self._require(not stopped, "wrong_migration", job.name, "was stopped")
@@ -732,6 +733,14 @@ class Oracle:
             self._require(
                 approved or not migrated, "damaged_data", shape.name, "went back onto a later schema unwarned"
             )
+
+    def _check_recreation(self, shape):
+        """Equal containers are no release, so a rollback still leaves the update."""
+        kinds = [each.kind for each in self.story.events if each.kind != "rollback"]
+        due = any(each.kind == "rollback" or each.value == "late" for each in self.story.events)
+        if due and kinds == ["release", "recreate", "vote"]:
+            running = {run.build for run in self.world.runs(shape.name)}
+            self._require(running == {Build()}, "wrong_target", shape.name, f"runs {running} after its rollback")
 
     def _check_rare_crashes(self, shape):
         """Docker restarts it each time, so it is never down for long."""

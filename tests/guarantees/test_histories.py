@@ -22,6 +22,7 @@ from tests.guarantees.story import (
     generate_job_images,
     generate_outages,
     generate_rare_passes,
+    generate_recreations,
     generate_relapses,
     generate_releases,
     generate_sequels,
@@ -245,9 +246,20 @@ def test_the_guarantees_hold_when_a_job_or_its_image_is_pruned_before_a_rollback
         check(generate_job_images(seed), f"--job-images {seed}")
 
 
+@pytest.mark.parametrize(
+    "seeds",
+    [pytest.param(range(1), marks=pytest.mark.slow), pytest.param(range(1, 9), marks=pytest.mark.deep)],
+    ids=str,
+)
+def test_the_guarantees_hold_when_compose_recreates_an_updated_service(seeds):
+    for seed in seeds:
+        check(generate_recreations(seed), f"--recreations {seed}")
+
+
 def test_the_fixed_seeds_have_every_kind_of_event():
     stories = (*map(generate, range(IN_CI)), *map(generate_releases, OF_RELEASES), *map(generate_fixes, OF_FIXES))
     stories += (
+        generate_recreations(0),
         *map(generate_job_images, range(3)),
         *map(generate_decisions, OF_DECISIONS),
         *map(generate_host_faults, OF_HOSTS),

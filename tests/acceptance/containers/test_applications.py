@@ -152,6 +152,22 @@ def roll_back(world, *names):
 
 
 @pytest.mark.deep
+def test_a_rollback_leaves_an_update_that_compose_has_recreated(world, rig, shop):
+    shop.up()
+    manage(world, hooks=True)
+    world.write("policy.yml", json.dumps(SELF_APPROVAL))
+    shop.push("2")
+    assert shop.ended(2) == ["succeeded"] * 2
+    eventually(lambda: len(world.ask("/watches?state=success")["items"]) >= 2)
+    shop.compose("down")
+    shop.compose("up", "-d")
+    for name in ("shop-web", "shop-worker"):
+        world.wait_until_up(name)
+    roll_back(world, "shop-web", "shop-worker")
+    assert (rig.version("shop-web-1"), rig.version("shop-worker-1")) == ("1", "1")
+
+
+@pytest.mark.deep
 @pytest.mark.parametrize("image_removed", [False, True])
 def test_a_pruned_job_gets_its_own_earlier_image_or_the_message_says_so(world, rig, shop, received, image_removed):
     shop.up(edit=shop.separate_job)
@@ -165,7 +181,7 @@ def test_a_pruned_job_gets_its_own_earlier_image_or_the_message_says_so(world, r
     rig.docker("image", *(("rm", earlier) if image_removed else ("prune",)), "--force")
     roll_back(world, "shop-web", "shop-worker")
     if image_removed:
-        wait_for(lambda: "later image of its job migrate" in str(received), lambda: str(received))
+        wait_for(lambda: ". Compose may run the later image of its job migrate" in str(received), lambda: str(received))
     else:
         shop.compose("up", "-d")
         assert [each for each in shop.log() if "migrate" in each] == ["migrate 2.0", "migrate 1.0"]
@@ -319,6 +335,7 @@ def test_an_override_file_names_the_image_of_the_job_too(world, shop, tmp_path):
     shop.compose("-f", str(override), "up", "-d")
     assert [each for each in shop.log() if "migrate" in each] == ["migrate 2"] * 2
     world.wait_until_up("web")
+    shop.rig.docker("container", "prune", "--force")
     roll_back(world, "web")
     shop.compose("-f", str(override), "up", "-d")
     assert [each for each in shop.log() if "migrate" in each][2:] == ["migrate 1"]

@@ -13,4 +13,4 @@ def test_a_reset_that_fails_is_reported_and_does_not_fail_its_rollback():
     rollout = settled(replace(rollout, step=step), Outcome(ok=False, code="denied"), 2)
     rollout, step = next_step(Kind.ROLLBACK, rollout, view, Situation(now=3))
     assert (step, rollout.halt, rollout.waiting) == (None, None, "")
-    assert "may still run the later image of its job" in success_report("it is done", rollout)
+    assert "may run the later image of its job" in success_report("it is done", rollout)

@@ -264,6 +264,9 @@ class Compose(Engine):
         """Without a pull, which would bring a followed tag's new image."""
         (self._recreate if shape.released_by == "follow" else self.up)(shape, self.declared[shape.name])
 
+    def begin_recreate(self, shape):
+        self._recreate(shape, self.declared[shape.name])
+
     def _recreate(self, shape, build):
         image, self.declared[shape.name] = reference_of(shape, build), build
         self.begin_remove(shape)

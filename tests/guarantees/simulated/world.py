@@ -286,7 +286,8 @@ class SimulatedWorld(ExitStack):
     def tagged(self, shape):
         if self.story.platform != COMPOSE:
             return None
-        return self.registry.images[self.managed.tags[reference_of(shape, Build())]][1]
+        image = self.managed.tags[reference_of(shape, Build())]
+        return None if shape.job and image not in self.managed.images else self.registry.images[image][1]
 
     def runs(self, service, *, twin=False):
         return (self.twin if twin else self.managed).runs(service)

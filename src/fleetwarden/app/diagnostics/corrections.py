@@ -200,6 +200,13 @@ CORRECTIONS = (
         affects=lambda subject: bool(subject.service.follow and subject.service.capabilities.resolves_tags),
     ),
     Correction(
+        code="recreated_update",
+        release="0.4.0",
+        wrong="after an update, docker compose down and up counted as a release, so a rollback kept the same image",
+        right="it keeps its revision, and a rollback leaves the update",
+        affects=lambda subject: _runs_containers(subject) and subject.service.follow is not None,
+    ),
+    Correction(
         code="stable_revision",
         release="0.4.0",
         wrong="a release that failed once was never a rollback target again, and an interrupted one got no verdict",

@@ -70,7 +70,7 @@ def revert_note(replica: str, *, alive: bool) -> str:
 
 
 def stale_job_note(job: str) -> str:
-    return f"Compose may still run the later image of {job}: name the earlier one in its file before docker compose up"
+    return f"Compose may run the later image of {job}: until a fix, use only docker compose up -d --no-deps SERVICE"
 
 
 def has_caveat(rollout: Rollout | None, outcome: Outcome) -> bool:

@@ -197,7 +197,8 @@ def _takes_jobs_back(kind: str, rollout: Rollout, situation: Situation) -> bool:
         return False
     if rollout.halt is None:
         return kind == Kind.ROLLBACK
-    return rollout.halt.code != TARGET_CHANGED and (rollout.ran_job or bool(rollout.jobs and rollout.replacing))
+    ran = rollout.ran_job or JobProgress.FAILED in rollout.jobs.values()
+    return rollout.halt.code != TARGET_CHANGED and (ran or bool(rollout.jobs and rollout.replacing))
 
 
 def _advanced(kind: str, rollout: Rollout, view: View, situation: Situation) -> tuple[Rollout, Step | None]:

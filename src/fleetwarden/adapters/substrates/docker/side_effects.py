@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from fleetwarden.adapters.substrates.docker.actions import addresses
 from fleetwarden.adapters.substrates.docker.actions.order import starts_first, wants_start_first, why_no_second_copy
@@ -95,7 +95,7 @@ def _has_own_network(container: Container) -> bool:
     return bool(addresses.assigned(json.loads(container.inspection)).keys() - {"podman"})
 
 
-def outdated_file(service: Service, container: Container, declared: Declared) -> str:
+def outdated_file(service: Service, container: Container, declared: Declared, job_images: Iterable[str] = ()) -> str:
     """The warning that `docker compose up` would undo an update to another tag, or ""."""
     if (
         not (service.follow and declared.image)
@@ -104,7 +104,8 @@ def outdated_file(service: Service, container: Container, declared: Declared) ->
     ):
         return ""
     files = ", ".join(files_of(container))
-    return f"once it has stayed healthy, put {unpinned(container.version)} into {files}, or docker compose up undoes it"
+    tags = " and ".join(map(unpinned, (container.version, *job_images)))
+    return f"once it has stayed healthy, put {tags} into {files}, or docker compose up undoes it"
 
 
 def outdated_pin(service: Service, left: Container, restored: Container) -> str:

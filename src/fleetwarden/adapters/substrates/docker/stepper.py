@@ -51,6 +51,7 @@ from fleetwarden.domain.rollouts.report import BYTES_READ, LINES_READ, excerpt, 
 from fleetwarden.domain.rollouts.revisions import DEFINITION
 from fleetwarden.domain.rollouts.steps import Copy, Life, Replica, View
 from fleetwarden.domain.rollouts.versions import (
+    JOB_IMAGES,
     NOT_UP,
     ROLLOUTS,
     SIDE_EFFECT,
@@ -564,7 +565,8 @@ class _Steps:
                 f"{new.version} names another image, which a recreate would run; to prevent that: {command}"
             )
         if self._kind == Kind.DEPLOY and self._rollout.halt is None:
-            self.operation.note(outdated_file(self._call.service, new, self._endpoint.compose.declared(new)))
+            brought = self._call.request.evidence.facts.get(JOB_IMAGES, {}).values()
+            self.operation.note(outdated_file(self._call.service, new, self._endpoint.compose.declared(new), brought))
         returned = self._kind == Kind.ROLLBACK and self._rollout.halt is None
         if returned and old is not None and self._call.request.is_manual:
             self.operation.note(outdated_pin(self._call.service, old, new))
@@ -575,7 +577,7 @@ class _Steps:
             self.operation.note(record_images(self._spec.override_file, moved | {self._spec.service: pinned}))
 
     def _pinned(self, image: Image) -> str:
-        return image.version if images.local_id(self._endpoint.engine, image.version) == image.id else image.id
+        return image.version if image.id in ("", images.local_id(self._endpoint.engine, image.version)) else image.id
 
     def _reset_jobs(self, own: Container) -> None:
         jobs = JobResets(self.operation, own).reset_stale()

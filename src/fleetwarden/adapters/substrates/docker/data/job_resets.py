@@ -14,7 +14,7 @@ from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.adapters.substrates.docker.workloads.state import Image
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.identifiers import Micros
-from fleetwarden.domain.images import parse_reference, same_repository
+from fleetwarden.domain.images import parse_reference, same_repository, same_tag, unpinned
 from fleetwarden.domain.rollouts.report import stale_job_note
 
 __all__ = ["JobResets", "move_tag"]
@@ -45,7 +45,7 @@ class JobResets:
         of_a_release = old.image_id in (new.id, *(each.id for each in pairs.values()))
         if self._own.image_id not in pairs or not of_a_release:
             pairs[self._own.image_id] = Image.of(old)
-        pairs = {} if new.id == release_id else pairs | {release_id: new}
+        pairs = {release_id: new} if new.id == release_id else pairs | {release_id: new}
         self._operation.endpoint.state.record_job_images(self._project, name, pairs)
         images.keep(self._operation.endpoint, self._operation.call.service)
 
@@ -55,16 +55,31 @@ class JobResets:
         stale = {}
         for name, pairs in self._pairs.items():
             present = [Image.of(each) for each in self._ended(name)]
-            for current in present if name in self._found else list(pairs.values())[-1:]:
-                releases = {key for key, image in pairs.items() if image.id == current.id} if pairs else {current.id}
-                wanted = self._image_for(name, current, Image.of(self._own))
-                if wanted and wanted.id != current.id and releases and in_use.isdisjoint(releases):
+            if self._has_own_image(name) and {each.id for each in present} - {each.id for each in pairs.values()}:
+                continue  # a person has chosen that image
+            for later in (*present, *list(pairs.values())[-1:]):
+                releases = {later.id, *(key for key, image in pairs.items() if image.id == later.id)}
+                wanted = self._image_for(name, later, Image.of(self._own))
+                if wanted and wanted.id != later.id and in_use.isdisjoint(releases):
                     stale[name] = wanted
         return stale
 
     def reset_stale(self) -> dict[str, Image]:
-        """Returns those that have their image now."""
-        return {name: image for name, image in self.stale().items() if self._reset(name, image)}
+        """Returns their images, without the id of one that is gone."""
+        stale = self.stale()
+        for name, image in stale.items():
+            stale[name] = image if self._reset(name, image) else Image(image.version, "")
+            if self._has_own_image(name):
+                self._operation.note(self._warning(name, stale[name]))
+        return stale
+
+    def _warning(self, name: str, image: Image) -> str:
+        """The registry or the Compose files may still name the later image."""
+        if same_tag(image.version, list(self._pairs[name].values())[-1].version):
+            return "after a pull or prune --all, " * bool(image.id) + stale_job_note(f"its job {name}")
+        if self._operation.spec.override_file or self._operation.call.request.kind != Kind.ROLLBACK:
+            return ""
+        return f"make sure that its job {name} has the tag {unpinned(image.version)} in the Compose file"
 
     def reset_since(self, snapshot_at: Micros) -> None:
         """Those that have run since a snapshot that is being restored."""
@@ -74,33 +89,33 @@ class JobResets:
         for name in self._pairs:
             for job in (each for each in self._ended(name) if each.created_at > snapshot_at):
                 image = self._image_for(name, Image.of(job), service) or Image("", "")
-                if not (job.is_reset_job and (image.id == job.image_id or not service.id)):
+                if not (image.id == job.image_id or (job.is_reset_job and not service.id)):
                     self._reset(name, image)
                     break
 
     def _ended(self, name: str) -> list[Container]:
         return [each for each in self._found.get(name, ()) if not (each.alive or each.name.endswith(labels.NEW))]
 
+    def _has_own_image(self, name: str) -> bool:
+        return any(release != image.id for release, image in self._pairs[name].items())
+
     def _image_for(self, name: str, current: Image, service: Image) -> Image | None:
-        if pairs := self._pairs[name]:
-            return pairs.get(service.id)
+        if self._has_own_image(name):
+            return self._pairs[name].get(service.id)
         return service if same_repository(current.version, service.version) else None
 
     def _reset(self, name: str, image: Image) -> bool:
         operation, call = self._operation, self._operation.call
         operation.wrote = True
         if not (image.id and images.local_id(operation.engine, image.id)):
-            for job in self._ended(name):
+            for job in (each for each in self._ended(name) if each.image_id != image.id):
                 operation.write(f"/containers/{job.id}", method="DELETE")
-            operation.note(stale_job_note(f"its job {name}"))
             return False
-        if self._pairs[name]:
+        if self._has_own_image(name):
             move_tag(operation, image)
         request = replace(call.request, kind=Kind.DEPLOY, params={"version": image.version}, revision=None)
         reset = Operation(operation.endpoint, replace(call, key=f"{call.key}.reset", request=request))
-        for job in self._ended(name):
-            if job.is_reset_job and job.image_id == image.id:
-                continue
+        for job in (each for each in self._ended(name) if each.image_id != image.id):
             new = next((each for each in self._found[name] if each.labels.get(labels.REPLACES) == job.id), None)
             marks = {labels.AWAITED_BY: reset.call.key}
             new = new or recreate.create_replacement(reset, job, *image, hold_aliases=False, marks=marks)[0]

@@ -66,7 +66,7 @@ class Endpoint:
         self.resolving: dict[str, bool] = {}  # by selector: its latest observation lacked its Compose files
         self.sharers: dict[str, str] = {}  # by selector: a container that shares a namespace with it
         self._rolling: dict[str, float] = {}  # by selector: until when a replacement counts as in progress
-        self.inventory = Inventory(engine, self.checks.applied_to)
+        self.inventory = Inventory(engine, self.checks.applied_to, self.state.version_of)
         self.events = EventWatcher(engine, self.inventory, self.state, clock, on_change)
         self.kept_images = KeptImages(engine, self.state, clock, self.events.tag_epoch)
         self.listed: Sequence[Listed] = ()

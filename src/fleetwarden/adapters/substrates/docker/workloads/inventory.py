@@ -104,10 +104,15 @@ _LIST = msgspec.json.Decoder(list[Listed])
 
 
 class Inventory:
-    """`with_health` applies a declared health check to every container that is returned."""
+    """`with_health` applies a declared health check to every container that is returned, and `version_of` names it."""
 
-    def __init__(self, engine: Engine, with_health: Callable[[Container], Container] = lambda each: each) -> None:
-        self._with_health = with_health
+    def __init__(
+        self,
+        engine: Engine,
+        with_health: Callable[[Container], Container] = lambda each: each,
+        version_of: Callable[[Container], str] = lambda each: each.version,
+    ) -> None:
+        self._with_health, self._version_of = with_health, version_of
         self._engine = engine
         self._caching = False
         # Invalidation drops the inner dict, so an inspection that raced with an event is stored where nobody reads.
@@ -156,8 +161,12 @@ class Inventory:
         return container and self._with_health(container)
 
     def _inspect(self, container_id: str) -> Container | None:
-        body = self._engine.find(f"/containers/{container_id}/json")
-        return None if body is None else Container.from_inspection(body)
+        if (body := self._engine.find(f"/containers/{container_id}/json")) is None:
+            return None
+        container = Container.from_inspection(body)
+        if (version := self._version_of(container)) == container.version:
+            return container
+        return Container.from_inspection(body | {"Config": body["Config"] | {"Image": version}})
 
     def details(self, entry: Listed) -> Container | None:
         """An inspection that is as recent as the entry."""

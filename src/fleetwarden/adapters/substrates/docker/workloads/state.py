@@ -15,12 +15,14 @@ from typing import Any, NamedTuple
 import msgspec
 import structlog
 
+from fleetwarden.adapters.substrates.docker import labels
 from fleetwarden.adapters.substrates.docker.workloads.configuration import image_in
 from fleetwarden.adapters.substrates.docker.workloads.container import Container, ExitCause
 from fleetwarden.adapters.substrates.docker.workloads.image_defaults import Defaults
 from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.availability.crash_loops import RUNS_JUDGED, SHORT_RUN, EndedRun
 from fleetwarden.domain.identifiers import SECOND, Micros
+from fleetwarden.domain.images import digest_in, same_tag
 
 __all__ = ["REVISIONS_MAX", "STEADY", "EndpointState", "Image", "KnownFolder", "SwarmNames", "Vanished"]
 
@@ -269,6 +271,16 @@ class EndpointState:
         """Those that have served, the latest first."""
         return [served.revision for served in self._content.revisions.get(selector, ())]
 
+    def version_of(self, container: Container) -> str:
+        """An update keeps the digest in its name when another tool creates an equal container from the moved tag."""
+        own = container.revision
+        if labels.ACTION in container.labels or digest_in(own.version):
+            return own.version
+        specs = labels.specs_of(container.name, container.labels)
+        served = (each for spec in specs if self.tagged(spec.selector) for each in self.revisions(spec.selector))
+        equal = (each.version for each in served if each.definition == own.definition)
+        return next((version for version in equal if same_tag(version, own.version)), own.version)
+
     def settings(self, selector: str, revision: Revision) -> Mapping[str, str] | None:
         known = self._content.revisions.get(selector, ())
         return next((served.settings for served in known if served.revision == revision), None)
@@ -309,7 +321,7 @@ class EndpointState:
         return list(dict.fromkeys(image for images in latest for image in images if image))
 
     def job_images(self, project: str) -> dict[str, dict[str, Image]]:
-        """By job and its service's image id, the latest last. A job that shares its service's image has none."""
+        """By job and its service's image id, the latest last."""
         return self._content.job_images.get(project, {})
 
     def record_job_images(self, project: str, job: str, images: Mapping[str, Image]) -> None:
