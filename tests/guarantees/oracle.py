@@ -491,6 +491,9 @@ class Oracle:
             if job.own_image and not self._was_warned_after_prune(job):
                 left |= {self.world.tagged(job) or runs[-1]} - kept  # Compose pulls a missing image
             self._require(not left, "wrong_migration", job.name, f"would migrate a restored backup again, as {left}")
+        if [each.kind for each in self.story.events] == ["job_prune", "release"]:
+            notified = any(job.name in each["text"] for _, each in self.world.messages)
+            self._require(own or notified, "unsettled", owner.name, "is not updated, and nobody is notified")
         stopped = any(each.service == job.name for each in self.world.interruptions)
         self._require(not stopped, "wrong_migration", job.name, "was stopped")
 
@@ -737,10 +740,17 @@ class Oracle:
     def _check_recreation(self, shape):
         """Equal containers are no release, so a rollback still leaves the update."""
         kinds = [each.kind for each in self.story.events if each.kind != "rollback"]
+        if kinds[:2] == ["release", "recreate"]:
+            paged = any("cannot be observed" in each["text"] for _, each in self.world.messages)
+            self._require(not paged, "needless_page", shape.name, "counts as unobserved after its return")
         due = any(each.kind == "rollback" or each.value == "late" for each in self.story.events)
         if due and kinds == ["release", "recreate", "vote"]:
             running = {run.build for run in self.world.runs(shape.name)}
-            self._require(running == {Build()}, "wrong_target", shape.name, f"runs {running} after its rollback")
+            sent = " ".join(each["text"] for _, each in self.world.messages)
+            interrupted = "the rollback to 1.0 failed: Compose service" in sent and "Roll back to 1.0" in sent
+            self._require(
+                running == {Build()} or interrupted, "wrong_target", shape.name, f"runs {running} after its rollback"
+            )
 
     def _check_rare_crashes(self, shape):
         """Docker restarts it each time, so it is never down for long."""

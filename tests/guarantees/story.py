@@ -207,7 +207,7 @@ OF_RELEASES = {
     "dangling_prune": _compose("unused images without a tag are removed", 0, like="prune"),
     "job_prune": _compose("the exited container of its job is removed", 0, like="prune"),
     "job_recreate": _compose("Compose replaces the container of its job, without starting it", 0, like="prune"),
-    "recreate": _compose("Compose replaces its containers with equal ones", 0),
+    "recreate": _compose("Compose removes its containers, and then creates equal ones", 0),
     "volume_prune": _compose("unused volumes are removed, and with them its snapshots", 0, like="prune"),
 }
 OF_HOSTS = {
@@ -652,6 +652,9 @@ def generate_withdrawals(seed):
 def generate_job_images(seed):
     """A release with a job is taken back, perhaps after a prune. Below seed 18 the job has its own image."""
     web, job = generate_afterthoughts(5).shapes
+    if seed >= 24:  # or such a job is pruned before the release
+        events = (Event(1, "job_prune", "web"), Event(100, "release", "web", 0, "good"))
+        return Story(COMPOSE, (web, replace(job, own_image=True)), events)
     build, pruned_at = (("good", 400), ("breaks", 720), ("late", 120))[seed // 6 % 3]
     kinds = ("job_prune dangling_prune", "prune", "job_recreate", "dangling_prune", "job_prune prune", "")[seed % 6]
     prunes = (Event(pruned_at, kind, "web" * (kind != "prune")) for kind in kinds.split())
@@ -666,7 +669,10 @@ def generate_recreations(seed):
     shapes = (generate_afterthoughts(0).shapes, generate_afterthoughts(5).shapes, (Shape("web", released_by="follow"),))
     build, at = (("late", 70), ("good", 90), ("good", 500))[seed // 3 % 3]
     back = (*[Event(700, "rollback", "web")] * (build == "good"), Event(740, "vote", "web", 0, "grant"))
-    return Story(COMPOSE, shapes[seed % 3], (Event(3, "release", "web", 0, build), Event(at, "recreate", "web"), *back))
+    story = Story(
+        COMPOSE, shapes[seed % 3], (Event(3, "release", "web", 0, build), Event(at, "recreate", "web", 8), *back)
+    )
+    return replace(story, observation_s=BUILT_IN_INTERVAL_S) if seed % 2 else story
 
 
 def _with_lost_network(shapes, random):

@@ -238,7 +238,7 @@ def test_the_guarantees_hold_when_a_release_ends_between_its_job_and_its_first_r
 
 @pytest.mark.parametrize(
     "seeds",
-    [pytest.param(range(3), marks=pytest.mark.slow), pytest.param(range(3, 24), marks=pytest.mark.deep)],
+    [pytest.param(range(3), marks=pytest.mark.slow), pytest.param(range(3, 25), marks=pytest.mark.deep)],
     ids=str,
 )
 def test_the_guarantees_hold_when_a_job_or_its_image_is_pruned_before_a_rollback(seeds):
@@ -248,7 +248,7 @@ def test_the_guarantees_hold_when_a_job_or_its_image_is_pruned_before_a_rollback
 
 @pytest.mark.parametrize(
     "seeds",
-    [pytest.param(range(1), marks=pytest.mark.slow), pytest.param(range(1, 9), marks=pytest.mark.deep)],
+    [pytest.param(range(3, 4), marks=pytest.mark.slow), pytest.param(range(4, 21), marks=pytest.mark.deep)],
     ids=str,
 )
 def test_the_guarantees_hold_when_compose_recreates_an_updated_service(seeds):
@@ -259,7 +259,7 @@ def test_the_guarantees_hold_when_compose_recreates_an_updated_service(seeds):
 def test_the_fixed_seeds_have_every_kind_of_event():
     stories = (*map(generate, range(IN_CI)), *map(generate_releases, OF_RELEASES), *map(generate_fixes, OF_FIXES))
     stories += (
-        generate_recreations(0),
+        generate_recreations(3),
         *map(generate_job_images, range(3)),
         *map(generate_decisions, OF_DECISIONS),
         *map(generate_host_faults, OF_HOSTS),

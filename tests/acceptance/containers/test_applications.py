@@ -152,6 +152,16 @@ def roll_back(world, *names):
 
 
 @pytest.mark.deep
+def test_a_deploy_by_hand_asks_before_it_skips_the_job_of_its_set(world, shop):
+    shop.up(edit=shop.separate_job)
+    manage(world, hooks=True)
+    shop.images.push("shop", "2", "2")
+    world.run("deploy", "shop-web", f"{shop.images.shop}:2")
+    assert "it does not run shop-migrate" in str(shop.approval())
+    assert shop.log() == []
+
+
+@pytest.mark.deep
 def test_a_rollback_leaves_an_update_that_compose_has_recreated(world, rig, shop):
     shop.up()
     manage(world, hooks=True)

@@ -265,6 +265,9 @@ class Compose(Engine):
         (self._recreate if shape.released_by == "follow" else self.up)(shape, self.declared[shape.name])
 
     def begin_recreate(self, shape):
+        self.begin_remove(shape)
+
+    def end_recreate(self, shape):
         self._recreate(shape, self.declared[shape.name])
 
     def _recreate(self, shape, build):

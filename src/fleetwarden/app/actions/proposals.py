@@ -29,7 +29,7 @@ from fleetwarden.domain.availability.judgement import is_healthy
 from fleetwarden.domain.errors import Conflict, Misconfigured, NotFound, Refused, Retryable
 from fleetwarden.domain.fleet import DesiredState, Mode, ObservedService, Service
 from fleetwarden.domain.identifiers import JsonValue
-from fleetwarden.domain.images import same_tag, with_image_id
+from fleetwarden.domain.images import same_repository, same_tag, with_image_id
 from fleetwarden.domain.policy.difference import IMPLIED_KIND
 from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.reconciliation.impact import summary_of, target_of, with_impact, with_note
@@ -42,6 +42,7 @@ from fleetwarden.domain.rollouts.rollback import NoRollback, Outlook, Restorable
 from fleetwarden.domain.rollouts.snapshots import writes_at_stake
 from fleetwarden.domain.rollouts.versions import SNAPSHOT
 from fleetwarden.domain.sentences import listed
+from fleetwarden.domain.updates.sets import may_be_job, run_by_hand
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.ports.system import IdSource
@@ -278,6 +279,9 @@ class ProposalOperations:
             request = self._store.read(lambda tx: _as_restore(tx, request, service, seen))
         if kind == Kind.ROLLBACK and not request.application:
             request = self._store.read(lambda tx: _with_members_left(tx, _with_kept_data(tx, request, service)))
+        if kind == Kind.DEPLOY and (job := self._job_of_set(service, seen)):
+            why = (f"it does not run {job} of its set ({run_by_hand('that')})", seen.unconfirmed)
+            request = _requiring_approval(request, "; and ".join(filter(None, why)))
         request = caller.attribute(msgspec.structs.replace(request, holds=True, break_glass=break_glass))
         if (refusal := self._refusal(request, service)) is not None:
             raise Refused(f"nothing was proposed: {refusal}", code="not_served")
@@ -290,6 +294,15 @@ class ProposalOperations:
                     f"nothing was proposed: {ruling.reason}", code="other_kind", hint=hint.format(service.name)
                 )
         return request
+
+    def _job_of_set(self, service: Service, seen: ObservedService) -> str:
+        """One with an image of its own. Only an update knows which of its images belongs to a version."""
+        fleet, own = self._configuration.current().fleet, service.follow and service.follow.set
+        for other in (fleet.services[name] for name in fleet.index.followers if own and name != service.name):
+            found = self._observations.look_at(other) if other.follow and other.follow.set == own else None
+            if found is not None and may_be_job(found) and not same_repository(found.version, seen.version):
+                return other.name
+        return ""
 
     def _admitted(self, admission: Admission) -> dict[str, JsonValue]:
         if admission.answer in (AdmissionResult.BUSY, AdmissionResult.STALE):

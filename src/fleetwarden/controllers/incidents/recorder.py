@@ -86,7 +86,7 @@ class FaultRecorder:
         known, escalated = self._store.read(lambda tx: (tx.faults.all(), tx.blocked.all()))
         failing = {name for name, fault in known.items() if fault.healthy_since is None}
         self._captured = {name: failure for name, failure in self._captured.items() if name in failing}
-        statuses = None if self._statuses is None else self._statuses()
+        statuses = None if self._statuses is None else _current(self._statuses(), seen)
         lasting = self._follow_shortages(files, seen, statuses or {})
         self._report_lost_data(seen)
         self._report_crashes(files, seen, known)
@@ -215,6 +215,19 @@ class FaultRecorder:
                 output = Output(service=service.name, replica=failed.id, version=each["version"], lines=lines)
                 return replace(output, ended=each["ended"], restarted=crashes and not each["ended"])
         return None
+
+
+def _current(
+    statuses: Mapping[str, ReconcileStatus], seen: Mapping[str, ObservedService]
+) -> Mapping[str, ReconcileStatus]:
+    """Another controller may have observed a service since the reconciler could not."""
+    outdated = {
+        name: replace(status, block=None)
+        for name, status in statuses.items()
+        if status.block is not None and status.block.cause is Cause.UNOBSERVED
+        if (later := seen.get(name)) and later.observed_at > status.at and later.status is not ServiceStatus.UNKNOWN
+    }
+    return {**statuses, **outdated} if outdated else statuses
 
 
 def _kept_by_rollback(tx: Tx, service: str) -> list[Mapping[str, JsonValue]]:

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from fleetwarden.controllers.state import applications
 from fleetwarden.controllers.updates.candidate import Candidate
 from fleetwarden.domain.actions import ActionRequest
+from fleetwarden.domain.availability.judgement import Availability, judge
 from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.reconciliation.planner import identity
@@ -18,12 +19,13 @@ from fleetwarden.domain.rollouts.releases import AHEAD, APPROVAL
 from fleetwarden.domain.rollouts.versions import JOB_IMAGES
 from fleetwarden.domain.sentences import prose
 from fleetwarden.domain.updates.model import UpdateState
-from fleetwarden.domain.updates.sets import lagging, left_behind, target_of
+from fleetwarden.domain.updates.sets import lagging, left_behind, may_be_job, run_by_hand, target_of
 from fleetwarden.ports.stores import Tx
 
 __all__ = ["application_for", "grouped", "waits_for_set", "with_ahead", "with_jobs", "with_unfollowed"]
 
 SET_PATIENCE: Micros = 86_400 * SECOND  # then people are notified
+JOB_PATIENCE: Micros = 300 * SECOND  # the same, where no push to a registry would end the wait
 
 
 def grouped(offered: Sequence[Candidate], stays_behind: Callable[[Candidate], bool]) -> list[list[Candidate]]:
@@ -105,21 +107,36 @@ def waits_for_set(tx: Tx, fleet: Fleet, members: Sequence[Candidate], known: Map
     """Whether a service of their set lacks the version. Their states then say which."""
     if not (name := next(filter(None, (each.follower.block.set for each in members)), "")):
         return False
-    services, targets, reason = fleet.services, [], ""
+    services, targets, reason, unrun = fleet.services, [], "", ""
     for other in (each for each in fleet.index.followers if (block := services[each].follow) and block.set == name):
-        if (member := known.get(other)) is None or member.update.state is UpdateState.ERROR:
+        if (member := known.get(other)) is None:
+            unrun = f"{other} cannot be checked; {run_by_hand(other)}"
+        elif member.update.state is UpdateState.ERROR:
             reason = f"{other} cannot be checked"
         elif member.update.state is UpdateState.FAILED:
             reason = f"the new image of {other} has failed"
         else:
             ahead = _is_ahead(tx, other, members)
             targets.append(target_of(member.follower, member.update, member.repository, ahead=ahead))
-    if reason := reason or lagging(targets):
+            if _is_skipped_job(member, members):
+                unrun = f"{other} has not completed for this version; {run_by_hand(other)}"
+    if reason := reason or lagging(targets) or unrun:
         for member in members:
-            overdue = tx.now() > (member.update.seen_at or 0) + SET_PATIENCE
+            overdue = tx.now() > (member.update.seen_at or 0) + (JOB_PATIENCE if reason == unrun else SET_PATIENCE)
             state, command = (UpdateState.HELD, member.by_hand) if overdue else (UpdateState.WAITING, "")
             member.set(state, f"it moves with its set {name}, and {reason}", command=command)
     return bool(reason)
+
+
+def _is_skipped_job(job: Candidate, members: Sequence[Candidate]) -> bool:
+    """Whether it has an image of its own, which has not run and which their deploy would not run either."""
+    follower = job.follower
+    shared = any(each.follower.reference.repository == follower.reference.repository for each in members)
+    brought = any(each.name == job.name for member in members for each in member.jobs)
+    if shared or brought or follower.service.mode != "live" or not may_be_job(follower.observed):
+        return False
+    ended = judge(None, follower.observed) in (Availability.COMPLETED, Availability.PRESUMED_JOB)
+    return bool(job.update.available) or not ended
 
 
 def _is_ahead(tx: Tx, name: str, members: Sequence[Candidate]) -> bool:

@@ -754,6 +754,13 @@ def _tag_in_quarantine(service: Service, release: Release | None) -> str:
 
 def _way_out(situation: Situation, current: str) -> list[NextStep]:
     name, remedy = situation.service.name, situation.remedy
+    if (
+        situation.observed is not None
+        and situation.observed.job
+        and (follow := situation.service.follow)
+        and follow.set
+    ):
+        return [remedies.inspect(name)]  # its other image belongs to another release of that set
     if isinstance(remedy, Target):
         return [remedies.roll_back(name, remedy.name, current)]
     if remedy is not None and remedy.outlook is Outlook.UNRESTORABLE:

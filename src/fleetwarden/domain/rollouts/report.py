@@ -70,7 +70,7 @@ def revert_note(replica: str, *, alive: bool) -> str:
 
 
 def stale_job_note(job: str) -> str:
-    return f"Compose may run the later image of {job}: until a fix, use only docker compose up -d --no-deps SERVICE"
+    return f"Compose may run the later image of {job}: until a fix is deployed, avoid docker compose up"
 
 
 def has_caveat(rollout: Rollout | None, outcome: Outcome) -> bool:

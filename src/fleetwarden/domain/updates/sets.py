@@ -6,6 +6,8 @@ import re
 from collections.abc import Sequence
 from itertools import zip_longest
 
+from fleetwarden.domain.availability.judgement import Availability, judge
+from fleetwarden.domain.fleet import ObservedService
 from fleetwarden.domain.images import parse_reference
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.sentences import listed
@@ -13,7 +15,7 @@ from fleetwarden.domain.specs.follow import Track
 from fleetwarden.domain.updates.candidates import Follower
 from fleetwarden.domain.updates.model import Repository, Update
 
-__all__ = ["Target", "lagging", "left_behind", "target_of"]
+__all__ = ["Target", "lagging", "left_behind", "may_be_job", "run_by_hand", "target_of"]
 
 _NUMBERS = re.compile(r"\d+(\.\d+)+|^v?\d+$")
 
@@ -46,6 +48,15 @@ def lagging(targets: Sequence[Target]) -> str:
         behind = (each for each in targets if any(a != b for a, b in zip_longest(each.version, newest, fillvalue=0)))
         return next((f"{each.service} has no version {version} yet" for each in behind), "")
     return next((f"{each.service} has no new image yet" for each in targets if not each.new), "")
+
+
+def may_be_job(observed: ObservedService) -> bool:
+    """A prune removes a job's container."""
+    return observed.job or judge(None, observed) in (Availability.REMOVED, Availability.PRESUMED_JOB)
+
+
+def run_by_hand(name: str) -> str:
+    return f"if {name} is a migration, back up its data and run its new image first"
 
 
 def left_behind(selectors: Sequence[str]) -> str:

@@ -76,7 +76,7 @@ class JobResets:
     def _warning(self, name: str, image: Image) -> str:
         """The registry or the Compose files may still name the later image."""
         if same_tag(image.version, list(self._pairs[name].values())[-1].version):
-            return "after a pull or prune --all, " * bool(image.id) + stale_job_note(f"its job {name}")
+            return "once prune --all has run, " * bool(image.id) + stale_job_note(f"its job {name}")
         if self._operation.spec.override_file or self._operation.call.request.kind != Kind.ROLLBACK:
             return ""
         return f"make sure that its job {name} has the tag {unpinned(image.version)} in the Compose file"
