@@ -494,6 +494,8 @@ class Oracle:
         if [each.kind for each in self.story.events] == ["job_prune", "release"]:
             notified = any(job.name in each["text"] for _, each in self.world.messages)
             self._require(own or notified, "unsettled", owner.name, "is not updated, and nobody is notified")
+        if [each.kind for each in self.story.events] == ["job_prune", "release", "job_create"]:
+            self._require(own, "unsettled", owner.name, "is not updated, although its job has a container again")
         stopped = any(each.service == job.name for each in self.world.interruptions)
         self._require(not stopped, "wrong_migration", job.name, "was stopped")
 

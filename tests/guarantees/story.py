@@ -208,6 +208,7 @@ OF_RELEASES = {
     "job_prune": _compose("the exited container of its job is removed", 0, like="prune"),
     "job_recreate": _compose("Compose replaces the container of its job, without starting it", 0, like="prune"),
     "recreate": _compose("Compose removes its containers, and then creates equal ones", 0),
+    "job_create": _compose("Compose pulls and creates its job, without starting it", 0, like="prune"),
     "volume_prune": _compose("unused volumes are removed, and with them its snapshots", 0, like="prune"),
 }
 OF_HOSTS = {
@@ -654,6 +655,7 @@ def generate_job_images(seed):
     web, job = generate_afterthoughts(5).shapes
     if seed >= 24:  # or such a job is pruned before the release
         events = (Event(1, "job_prune", "web"), Event(100, "release", "web", 0, "good"))
+        events += (Event(600, "job_create", "web"),) * (seed % 2)
         return Story(COMPOSE, (web, replace(job, own_image=True)), events)
     build, pruned_at = (("good", 400), ("breaks", 720), ("late", 120))[seed // 6 % 3]
     kinds = ("job_prune dangling_prune", "prune", "job_recreate", "dangling_prune", "job_prune prune", "")[seed % 6]

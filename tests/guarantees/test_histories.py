@@ -238,7 +238,7 @@ def test_the_guarantees_hold_when_a_release_ends_between_its_job_and_its_first_r
 
 @pytest.mark.parametrize(
     "seeds",
-    [pytest.param(range(3), marks=pytest.mark.slow), pytest.param(range(3, 25), marks=pytest.mark.deep)],
+    [pytest.param((0, 2, 25), marks=pytest.mark.slow), pytest.param(range(1, 25), marks=pytest.mark.deep)],
     ids=str,
 )
 def test_the_guarantees_hold_when_a_job_or_its_image_is_pruned_before_a_rollback(seeds):
@@ -260,7 +260,7 @@ def test_the_fixed_seeds_have_every_kind_of_event():
     stories = (*map(generate, range(IN_CI)), *map(generate_releases, OF_RELEASES), *map(generate_fixes, OF_FIXES))
     stories += (
         generate_recreations(3),
-        *map(generate_job_images, range(3)),
+        *map(generate_job_images, (0, 2, 25)),
         *map(generate_decisions, OF_DECISIONS),
         *map(generate_host_faults, OF_HOSTS),
     )

@@ -152,6 +152,17 @@ def roll_back(world, *names):
 
 
 @pytest.mark.deep
+def test_an_update_runs_a_job_that_compose_has_created_from_its_new_image(world, shop):
+    shop.up(edit=shop.separate_job)
+    manage(world, hooks=True)
+    shop.images.push("migrations", "latest", "2.0")
+    shop.compose("create", "--pull=always", "migrate")
+    shop.push("2")
+    assert shop.ended(2) == ["succeeded"] * 2
+    assert shop.log() == ["migrate 2.0", "web 2", "worker 2"]
+
+
+@pytest.mark.deep
 def test_a_deploy_by_hand_asks_before_it_skips_the_job_of_its_set(world, shop):
     shop.up(edit=shop.separate_job)
     manage(world, hooks=True)
@@ -171,8 +182,8 @@ def test_a_rollback_leaves_an_update_that_compose_has_recreated(world, rig, shop
     eventually(lambda: len(world.ask("/watches?state=success")["items"]) >= 2)
     shop.compose("down")
     shop.compose("up", "-d")
-    for name in ("shop-web", "shop-worker"):
-        world.wait_until_up(name)
+    eventually(lambda: all(world.run("status", name).code == 0 for name in ("shop-web", "shop-worker")))
+    world.wait_until_up("shop-web", "shop-worker")
     roll_back(world, "shop-web", "shop-worker")
     assert (rig.version("shop-web-1"), rig.version("shop-worker-1")) == ("1", "1")
 

@@ -270,7 +270,7 @@ class Compose(Engine):
     def end_recreate(self, shape):
         self._recreate(shape, self.declared[shape.name])
 
-    def _recreate(self, shape, build):
+    def _recreate(self, shape, build, *, start=True):
         image, self.declared[shape.name] = reference_of(shape, build), build
         self.begin_remove(shape)
         shapes = (each.shape for each in self.applications.values() if not shape.job)
@@ -313,7 +313,8 @@ class Compose(Engine):
                 body["Labels"] = {f"{LABEL}service": shape.name, label: "true"}
             name = shape.name if shape.selected else f"shop-{shape.name}-{number}"
             self.post_containers_create(None, body, {"name": name})
-            self.containers[-1].start()
+            if start:
+                self.containers[-1].start()
 
     def _add_networks(self, body, shape):
         endpoints = {name: {} for name in list(NETWORKS)[: 2 if shape.reached_by else 1]}
@@ -453,6 +454,11 @@ class Compose(Engine):
     def begin_job_prune(self, shape):
         for container in self._ended_jobs(shape):
             self.delete_containers(container.id, None, {})
+
+    def begin_job_create(self, shape):
+        for job in (each.shape for each in self.applications.values() if each.shape.image_of == shape.name):
+            self.pull(reference_of(job, self.declared[job.name]))
+            self._recreate(job, self.declared[job.name], start=False)
 
     def begin_job_recreate(self, shape):
         for container in self._ended_jobs(shape):

@@ -163,6 +163,8 @@ class Engine:
         image = self.image_id(name)
         digests = [f"{HOST}/{self.registry.images[image][0]}@{image}"]
         config = {"Volumes": {"/srv/data": {}}} if self.registry.images[image][1].behaviour == "moves" else {}
+        if self.applications[self.registry.images[image][0]].shape.own_image:
+            config["Labels"] = {"org.opencontainers.image.version": self.registry.image(None, image).version}
         return {"Id": image, "RepoDigests": digests, "Os": "linux", "Architecture": "amd64", "Config": config}
 
     def post_images_tag(self, name, _body, query):

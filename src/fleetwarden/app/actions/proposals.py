@@ -42,7 +42,7 @@ from fleetwarden.domain.rollouts.rollback import NoRollback, Outlook, Restorable
 from fleetwarden.domain.rollouts.snapshots import writes_at_stake
 from fleetwarden.domain.rollouts.versions import SNAPSHOT
 from fleetwarden.domain.sentences import listed
-from fleetwarden.domain.updates.sets import may_be_job, run_by_hand
+from fleetwarden.domain.updates.sets import may_be_job
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.ports.system import IdSource
@@ -280,7 +280,7 @@ class ProposalOperations:
         if kind == Kind.ROLLBACK and not request.application:
             request = self._store.read(lambda tx: _with_members_left(tx, _with_kept_data(tx, request, service)))
         if kind == Kind.DEPLOY and (job := self._job_of_set(service, seen)):
-            why = (f"it does not run {job} of its set ({run_by_hand('that')})", seen.unconfirmed)
+            why = (f"it does not run {job} of its set as an update does, so it may skip a migration", seen.unconfirmed)
             request = _requiring_approval(request, "; and ".join(filter(None, why)))
         request = caller.attribute(msgspec.structs.replace(request, holds=True, break_glass=break_glass))
         if (refusal := self._refusal(request, service)) is not None:

@@ -44,6 +44,12 @@ class Candidate:
         return digest_in(self.update.available)
 
     @property
+    def image(self) -> str:
+        """The new one, or else the one that it has."""
+        reference = self.follower.reference
+        return self.update.available or reference.pinned(reference.tag, self.follower.image.digests[0])
+
+    @property
     def project(self) -> object:
         """Equal for the services of one project or stack that are offered one image."""
         return self.follower.observed.application, self.digest

@@ -19,10 +19,10 @@ from fleetwarden.domain.rollouts.releases import AHEAD, APPROVAL
 from fleetwarden.domain.rollouts.versions import JOB_IMAGES
 from fleetwarden.domain.sentences import prose
 from fleetwarden.domain.updates.model import UpdateState
-from fleetwarden.domain.updates.sets import lagging, left_behind, may_be_job, run_by_hand, target_of
+from fleetwarden.domain.updates.sets import lagging, left_behind, may_be_job, target_of
 from fleetwarden.ports.stores import Tx
 
-__all__ = ["application_for", "grouped", "waits_for_set", "with_ahead", "with_jobs", "with_unfollowed"]
+__all__ = ["application_for", "grouped", "unrun_jobs", "waits_for_set", "with_ahead", "with_jobs", "with_unfollowed"]
 
 SET_PATIENCE: Micros = 86_400 * SECOND  # then people are notified
 JOB_PATIENCE: Micros = 300 * SECOND  # the same, where no push to a registry would end the wait
@@ -57,7 +57,7 @@ def with_jobs(request: ActionRequest, member: Candidate) -> ActionRequest:
     """The observation of a service knows only the jobs that have its own image."""
     if not member.jobs:
         return request
-    images = {str(identity(each.follower.service)["selector"]): each.update.available for each in member.jobs}
+    images = {str(identity(each.follower.service)["selector"]): each.image for each in member.jobs}
     facts = {**request.evidence.facts, JOB_IMAGES: images}
     if not member.follower.service.rollout.runs_jobs:
         runs = f"it runs its job {member.jobs[0].name} (to do that unasked, set rollout.jobs: run)"
@@ -110,7 +110,7 @@ def waits_for_set(tx: Tx, fleet: Fleet, members: Sequence[Candidate], known: Map
     services, targets, reason, unrun = fleet.services, [], "", ""
     for other in (each for each in fleet.index.followers if (block := services[each].follow) and block.set == name):
         if (member := known.get(other)) is None:
-            unrun = f"{other} cannot be checked; {run_by_hand(other)}"
+            unrun = f"{other} cannot be checked; if it is a pruned job, restore it with docker compose create JOB"
         elif member.update.state is UpdateState.ERROR:
             reason = f"{other} cannot be checked"
         elif member.update.state is UpdateState.FAILED:
@@ -119,13 +119,28 @@ def waits_for_set(tx: Tx, fleet: Fleet, members: Sequence[Candidate], known: Map
             ahead = _is_ahead(tx, other, members)
             targets.append(target_of(member.follower, member.update, member.repository, ahead=ahead))
             if _is_skipped_job(member, members):
-                unrun = f"{other} has not completed for this version; {run_by_hand(other)}"
+                unrun = f"{other} has not completed for this version"
     if reason := reason or lagging(targets) or unrun:
+        uncertain = any(not job.update.available for member in members for job in member.jobs)  # it may be the new one
         for member in members:
-            overdue = tx.now() > (member.update.seen_at or 0) + (JOB_PATIENCE if reason == unrun else SET_PATIENCE)
-            state, command = (UpdateState.HELD, member.by_hand) if overdue else (UpdateState.WAITING, "")
+            overdue = tx.now() > (member.update.seen_at or 0) + (JOB_PATIENCE if unrun or uncertain else SET_PATIENCE)
+            state, command = (UpdateState.HELD, member.by_hand * (not unrun)) if overdue else (UpdateState.WAITING, "")
             member.set(state, f"it moves with its set {name}, and {reason}", command=command)
     return bool(reason)
+
+
+def unrun_jobs(
+    member: Candidate, members: Sequence[Candidate], known: Mapping[str, Candidate]
+) -> tuple[Candidate, ...]:
+    """The jobs of its set and project that have the latest image already, as after `docker compose create`."""
+    own = member.follower
+    jobs = (
+        (each for each in known.values() if each.follower.observed.job and each.follower.block.set == own.block.set)
+        if own.block.set
+        else ()
+    )
+    near = (each for each in jobs if each.follower.observed.application == own.observed.application)
+    return tuple(each for each in near if each.update.state is UpdateState.CURRENT and _is_skipped_job(each, members))
 
 
 def _is_skipped_job(job: Candidate, members: Sequence[Candidate]) -> bool:

@@ -23,6 +23,7 @@ from fleetwarden.controllers.updates.candidate import RETRIED, Candidate
 from fleetwarden.controllers.updates.grouping import (
     application_for,
     grouped,
+    unrun_jobs,
     waits_for_set,
     with_ahead,
     with_jobs,
@@ -217,6 +218,8 @@ class UpdatePlanner:
 
     def _may_go(self, members: list[Candidate]) -> bool:
         """Whether nothing holds any of them. The first is then the one to propose, and has its request."""
+        for member, jobs in [(each, unrun_jobs(each, members, self._members)) for each in members]:
+            member.jobs += jobs
         application = application_for(members, self._fleet, self._request(members[0], None).key)
         members.sort(key=lambda each: 0 if application is None else application.names.index(each.name))
         first, fix = members[0], any(map(self._needs_fix, members))

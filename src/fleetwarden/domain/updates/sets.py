@@ -15,7 +15,7 @@ from fleetwarden.domain.specs.follow import Track
 from fleetwarden.domain.updates.candidates import Follower
 from fleetwarden.domain.updates.model import Repository, Update
 
-__all__ = ["Target", "lagging", "left_behind", "may_be_job", "run_by_hand", "target_of"]
+__all__ = ["Target", "lagging", "left_behind", "may_be_job", "target_of"]
 
 _NUMBERS = re.compile(r"\d+(\.\d+)+|^v?\d+$")
 
@@ -34,7 +34,7 @@ def target_of(follower: Follower, update: Update, repository: Repository | None,
     if follower.block.track is Track.DIGEST:
         offer = None if repository is None else repository.offers.get(follower.key)
         image = None if repository is None or offer is None else repository.images.get(offer.digest)
-        text = "" if image is None else image.version
+        text = update.running_label if image is None else image.version
     found = _NUMBERS.search(text)
     numbers = () if found is None else tuple(map(int, found[0].removeprefix("v").split(".")))
     return Target(service=update.service, version=numbers, new=ahead or bool(update.available))
@@ -53,10 +53,6 @@ def lagging(targets: Sequence[Target]) -> str:
 def may_be_job(observed: ObservedService) -> bool:
     """A prune removes a job's container."""
     return observed.job or judge(None, observed) in (Availability.REMOVED, Availability.PRESUMED_JOB)
-
-
-def run_by_hand(name: str) -> str:
-    return f"if {name} is a migration, back up its data and run its new image first"
 
 
 def left_behind(selectors: Sequence[str]) -> str:

@@ -44,7 +44,7 @@ class JobResets:
         pairs = {key: image for key, image in self._pairs.get(name, {}).items() if key != release_id}
         of_a_release = old.image_id in (new.id, *(each.id for each in pairs.values()))
         if self._own.image_id not in pairs or not of_a_release:
-            pairs[self._own.image_id] = Image.of(old)
+            pairs[self._own.image_id] = Image(old.version, "" if old.image_id == new.id else old.image_id)
         pairs = {release_id: new} if new.id == release_id else pairs | {release_id: new}
         self._operation.endpoint.state.record_job_images(self._project, name, pairs)
         images.keep(self._operation.endpoint, self._operation.call.service)

@@ -51,7 +51,7 @@ class KeptImages:
         images = [definition(each) for each in self._state.needed_images(selector, image_of)]
         for pairs in self._state.job_images(spec_of(service).project).values():
             images += [definition(image.id) for release, image in pairs.items() if definition(release) in images]
-        wanted = {f"{prefix}-{image.removeprefix('sha256:')}": image for image in images}
+        wanted = {f"{prefix}-{image.removeprefix('sha256:')}": image for image in images if image}
         checked, until = self._checked.get(selector, ((), now))
         epoch = self._tag_epoch(selector)
         current = checked == list(wanted) and (now < until or self._confirmed.get(selector) == epoch)
