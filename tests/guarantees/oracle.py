@@ -14,7 +14,7 @@ from datetime import datetime
 from itertools import combinations, pairwise
 
 from tests.guarantees.configuration import JOBS_PER_REPLICA
-from tests.guarantees.story import COMPOSE, DATABASES, KUBERNETES, MIGRATION_S, PROCESS, SWARM
+from tests.guarantees.story import COMPOSE, DATABASES, KINDS, KUBERNETES, MIGRATION_S, PROCESS, SWARM
 from tests.guarantees.world import Build
 
 PAGE_S, FROZEN_PAGE_S, ALLOWANCE_S, WATCH_S = 60, 300, 900, 300
@@ -322,6 +322,7 @@ class Oracle:
         self._check_snapshots(actions, incidents)
         self._check_messages()
         self._check_causes()
+        self._check_observability()
         self._check_attribution()
         self._check_failed_returns(actions)
         self._check_requests()
@@ -491,11 +492,12 @@ class Oracle:
             if job.own_image and not self._was_warned_after_prune(job):
                 left |= {self.world.tagged(job) or runs[-1]} - kept  # Compose pulls a missing image
             self._require(not left, "wrong_migration", job.name, f"would migrate a restored backup again, as {left}")
-        if [each.kind for each in self.story.events] == ["job_prune", "release"]:
+        kinds = {each.kind for each in self.story.events}
+        if kinds - {"job_create", "vote"} == {"job_prune", "release"}:
             notified = any(job.name in each["text"] for _, each in self.world.messages)
             self._require(own or notified, "unsettled", owner.name, "is not updated, and nobody is notified")
-        if [each.kind for each in self.story.events] == ["job_prune", "release", "job_create"]:
-            self._require(own, "unsettled", owner.name, "is not updated, although its job has a container again")
+            waits = "job_create" not in kinds
+            self._require(own or waits, "unsettled", owner.name, "is not updated, although its job has a container")
         stopped = any(each.service == job.name for each in self.world.interruptions)
         self._require(not stopped, "wrong_migration", job.name, "was stopped")
 
@@ -739,12 +741,16 @@ class Oracle:
                 approved or not migrated, "damaged_data", shape.name, "went back onto a later schema unwarned"
             )
 
+    def _check_observability(self):
+        """No release, prune or recreation hides a container from the plane."""
+        kinds = {KINDS[each.kind].like or each.kind for each in self.story.events}
+        if self.story.platform == COMPOSE and kinds <= {"release", "rollback", "vote", "prune", "recreate"}:
+            paged = [each["text"] for _, each in self.world.messages if "cannot be observed" in each["text"]]
+            self._require(not paged, "needless_page", "", str(paged))
+
     def _check_recreation(self, shape):
         """Equal containers are no release, so a rollback still leaves the update."""
         kinds = [each.kind for each in self.story.events if each.kind != "rollback"]
-        if kinds[:2] == ["release", "recreate"]:
-            paged = any("cannot be observed" in each["text"] for _, each in self.world.messages)
-            self._require(not paged, "needless_page", shape.name, "counts as unobserved after its return")
         due = any(each.kind == "rollback" or each.value == "late" for each in self.story.events)
         if due and kinds == ["release", "recreate", "vote"]:
             running = {run.build for run in self.world.runs(shape.name)}

@@ -70,6 +70,7 @@ class Shape:
     rollout: tuple[tuple[str, object], ...] = ()  # further keys of its block
     image_of: str = ""  # it runs the image of that service, on its data; as a job it migrates, and that one awaits it
     own_image: bool = False  # such a job has another image, which is released in one set with that service's
+    own_tag: str = ""  # that image has this tag, in the service's repository
 
     __repr__ = _brief
 
@@ -653,10 +654,13 @@ def generate_withdrawals(seed):
 def generate_job_images(seed):
     """A release with a job is taken back, perhaps after a prune. Below seed 18 the job has its own image."""
     web, job = generate_afterthoughts(5).shapes
-    if seed >= 24:  # or such a job is pruned before the release
-        events = (Event(1, "job_prune", "web"), Event(100, "release", "web", 0, "good"))
-        events += (Event(600, "job_create", "web"),) * (seed % 2)
-        return Story(COMPOSE, (web, replace(job, own_image=True)), events)
+    if seed >= 24:  # or such a job is pruned before the release, and created again before or after that
+        created_at, released_at = (600, 100) if seed < 26 else Random(seed).sample(range(10, 700, 30), 2)
+        events = (Event(1, "job_prune", "web"), Event(released_at, "release", "web", 0, "good"))
+        events += (Event(created_at, "job_create", "web"),) * (seed > 24)
+        job = replace(job, own_image=True, own_tag="migrations" * (seed >= 32))
+        events += (Event(900, "vote", "web", 0, "grant"),) * bool(job.own_tag)
+        return Story(COMPOSE, (web, job), tuple(sorted(events, key=lambda each: each.at)))
     build, pruned_at = (("good", 400), ("breaks", 720), ("late", 120))[seed // 6 % 3]
     kinds = ("job_prune dangling_prune", "prune", "job_recreate", "dangling_prune", "job_prune prune", "")[seed % 6]
     prunes = (Event(pruned_at, kind, "web" * (kind != "prune")) for kind in kinds.split())

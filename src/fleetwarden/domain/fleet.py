@@ -451,6 +451,7 @@ class Inactive(StrEnum):
 
     COMPLETED = "completed"  # a declared job
     PRESUMED_JOB = "presumed_job"  # it exited with 0, and is configured like a job
+    CREATED_JOB = "created_job"  # a declared job that has not been started
     STANDBY = "standby"
     STOPPED = "stopped"  # or paused, by a person
     STOPPING = "stopping"  # at a person's request, and within its timeout
@@ -559,6 +560,7 @@ class ObservedService(Record, gc=False):
     image: RunningImage | None = None  # always reported for a service that follows a registry
     application: str = ""  # identifies its Compose project or Swarm stack
     siblings: tuple[str, ...] = ()  # the selectors of the other workloads there that run its image
+    unrun_jobs: tuple[str, ...] = ()  # in a set: those of the awaited jobs of other images that are only created
     job: bool = False  # it is meant to end
     released_with_other: bool = False  # the deploy of a service that awaits this job has brought its revision
     has_volume: bool = False  # its replicas can write to a volume or bind mount

@@ -56,12 +56,12 @@ class Shop:
         eventually(lambda: "worker 1" in self.log())
         self.in_db("rm /data/log")
 
-    def separate_job(self, services):
-        self.images.push("migrations", "latest", "1.0")
+    def separate_job(self, services, image="migrations:latest"):
+        self.images.push(*image.split(":"), "1.0")
         for name in ("web", "worker", "migrate"):
             follow = {"fleetwarden.follow": json.dumps({"track": "digest", "set": "shop"})}
             services[name] = services[name] | {"labels": services[name]["labels"] | follow}
-        services["migrate"]["image"] = f"{self.images.host}/migrations"
+        services["migrate"]["image"] = f"{self.images.host}/{image.removesuffix(':latest')}"
 
     def compose(self, *words):
         return self.rig.docker("compose", "-p", "shop", "-f", str(self.file), *words)
@@ -79,6 +79,14 @@ class Shop:
     def ended(self, count):
         wait_for(lambda: len(finished(self.world, "deploy_service")) >= count, lambda: self.world.run("updates").out)
         return finished(self.world, "deploy_service")
+
+    def approve_update(self):
+        def has_ended():
+            for approval in self.world.ask("/approvals?state=pending")["items"]:
+                self.world.run("approvals", "grant", approval["id"])
+            return finished(self.world, "deploy_service").count("succeeded") == 2
+
+        wait_for(has_ended, lambda: self.world.run("updates").out)
 
     def approval(self):
         [found] = wait_for(lambda: self.world.ask("/approvals")["items"], lambda: self.world.run("updates").out)
@@ -152,13 +160,43 @@ def roll_back(world, *names):
 
 
 @pytest.mark.deep
-def test_an_update_runs_a_job_that_compose_has_created_from_its_new_image(world, shop):
-    shop.up(edit=shop.separate_job)
+@pytest.mark.parametrize("image", ["migrations:latest", "shop:migrations"])
+def test_an_update_runs_a_job_that_compose_has_created_from_its_new_image(world, shop, image):
+    shop.up(edit=lambda services: shop.separate_job(services, image))
     manage(world, hooks=True)
-    shop.images.push("migrations", "latest", "2.0")
+    shop.images.push(*image.split(":"), "2.0")
     shop.compose("create", "--pull=always", "migrate")
     shop.push("2")
+    if image.startswith("shop:"):  # another tag of the service's image
+        shop.approve_update()
     assert shop.ended(2) == ["succeeded"] * 2
+    assert shop.log() == ["migrate 2.0", "web 2", "worker 2"]
+
+
+@pytest.mark.deep
+def test_a_job_with_another_tag_has_not_run_if_compose_has_only_created_it(world, shop):
+    shop.images.push("shop", "migrations", "1.0")
+    job = {"image": f"{shop.images.host}/shop:migrations", "labels": {}}
+    shop.up(edit=lambda services: services["migrate"].update(job))
+    manage(world, hooks=True)
+    shop.compose("create", "--force-recreate", "migrate")
+    shop.push("2")
+    wait_for(lambda: shop.log() or world.ask("/approvals")["items"], lambda: world.run("updates").out)
+    assert shop.log() == []
+    assert "its job migrate has another tag" in str(shop.approval())
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize("jobs", ["run", "ask"])
+def test_an_update_that_waits_for_a_pruned_job_runs_it_once_compose_has_created_it(world, rig, shop, jobs):
+    shop.up(edit=shop.separate_job, jobs=jobs)
+    rig.docker("container", "prune", "--force")
+    manage(world, hooks=True)
+    shop.images.push("migrations", "latest", "2.0")
+    shop.push("2")
+    assert "first run docker compose create migrate" in str(shop.approval())
+    shop.compose("create", "migrate")
+    shop.approve_update()
     assert shop.log() == ["migrate 2.0", "web 2", "worker 2"]
 
 

@@ -35,6 +35,8 @@ def _repository_of(shape):
 
 
 def reference_of(shape, build):
+    if shape.own_tag:
+        return f"{HOST}/{shape.image_of}:{shape.own_tag}"
     return f"{HOST}/{_repository_of(shape)}:{'latest' if shape.released_by == 'follow' else build.tag}"
 
 
@@ -161,9 +163,10 @@ class Engine:
         if name is None:
             return [{"RepoTags": [tag]} for tag in self.tags]
         image = self.image_id(name)
-        digests = [f"{HOST}/{self.registry.images[image][0]}@{image}"]
+        shape = self.applications[self.registry.images[image][0]].shape
+        digests = [f"{HOST}/{shape.image_of if shape.own_tag else shape.name}@{image}"]
         config = {"Volumes": {"/srv/data": {}}} if self.registry.images[image][1].behaviour == "moves" else {}
-        if self.applications[self.registry.images[image][0]].shape.own_image:
+        if shape.own_image:
             config["Labels"] = {"org.opencontainers.image.version": self.registry.image(None, image).version}
         return {"Id": image, "RepoDigests": digests, "Os": "linux", "Architecture": "amd64", "Config": config}
 

@@ -13,6 +13,7 @@ from fleetwarden.domain.actions import ActionRequest
 from fleetwarden.domain.availability.judgement import Availability, judge
 from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.identifiers import SECOND, Micros
+from fleetwarden.domain.images import same_tag
 from fleetwarden.domain.reconciliation.planner import identity
 from fleetwarden.domain.rollouts.applications import Application, Member, application_of, in_order
 from fleetwarden.domain.rollouts.releases import AHEAD, APPROVAL
@@ -22,42 +23,63 @@ from fleetwarden.domain.updates.model import UpdateState
 from fleetwarden.domain.updates.sets import lagging, left_behind, may_be_job, target_of
 from fleetwarden.ports.stores import Tx
 
-__all__ = ["application_for", "grouped", "unrun_jobs", "waits_for_set", "with_ahead", "with_jobs", "with_unfollowed"]
+__all__ = ["application_for", "grouped", "waits_for_set", "with_ahead", "with_jobs", "with_unfollowed"]
 
 SET_PATIENCE: Micros = 86_400 * SECOND  # then people are notified
 JOB_PATIENCE: Micros = 300 * SECOND  # the same, where no push to a registry would end the wait
 
 
-def grouped(offered: Sequence[Candidate], stays_behind: Callable[[Candidate], bool]) -> list[list[Candidate]]:
+def grouped(
+    offered: Sequence[Candidate], known: Collection[Candidate], stays_behind: Callable[[Candidate], bool]
+) -> list[list[Candidate]]:
     """A service without a set moves with the others of its project or stack that are offered its image."""
     sets = {each.project: each.follower.block.set for each in reversed(offered) if each.follower.block.set}
-    found: dict[object, list[Candidate]] = defaultdict(list)
-    for member in offered:
+
+    def group_of(member: Candidate) -> object:
         own = member.project if member.follower.observed.application else member.name
-        found[("set", name) if (name := member.follower.block.set or sets.get(own)) else own].append(member)
+        return ("set", name) if (name := member.follower.block.set or sets.get(own)) else own
+
+    found: dict[object, list[Candidate]] = defaultdict(list)
+    jobs: dict[object, list[Candidate]] = defaultdict(list)
+    for member in offered:
+        found[group_of(member)].append(member)
+    current = (each for each in known if each.update.state is UpdateState.CURRENT)
+    for job in (each for each in (*offered, *current) if each.follower.observed.job):
+        jobs[group_of(job), job.follower.observed.application].append(job)
     separate = []
-    for members in (each for each in found.values() if len(each) > 1):
-        jobs = []
-        for member in list(filter(stays_behind, members)):
+    for group, members in found.items():
+        for member in list(filter(stays_behind, members)) if len(members) > 1 else ():
             members.remove(member)
             if member.follower.observed.job and members:
                 member.set(UpdateState.WAITING, f"it is a job, which the update of {members[0].name} may run")
             else:
                 separate.append([member])
-            if member.follower.observed.job:
-                jobs.append(member)
         for member in members:
-            project, shared = member.follower.observed.application, {each.digest for each in members}
-            own = (each for each in jobs if each.follower.observed.application == project and each.digest not in shared)
-            member.jobs = tuple(each for each in own if each.follower.service.mode == "live")
+            own = jobs[group, member.follower.observed.application]
+            member.jobs = tuple(each for each in own if _is_due(each, members))
     return [*filter(None, found.values()), *separate]
+
+
+def _is_due(job: Candidate, members: Sequence[Candidate]) -> bool:
+    """Whether it is a job with an image of its own that has not run. Any deploy runs a job of the service's image."""
+    seen = job.follower.observed
+    shared = any(
+        each.digest == job.digest or same_tag(each.follower.observed.version, seen.version) for each in members
+    )
+    if shared or job.follower.service.mode != "live" or not may_be_job(seen):
+        return False
+    return bool(job.update.available) or judge(None, seen) not in (Availability.COMPLETED, Availability.PRESUMED_JOB)
+
+
+def _selector(member: Candidate) -> str:
+    return str(identity(member.follower.service).get("selector", ""))
 
 
 def with_jobs(request: ActionRequest, member: Candidate) -> ActionRequest:
     """The observation of a service knows only the jobs that have its own image."""
     if not member.jobs:
         return request
-    images = {str(identity(each.follower.service)["selector"]): each.image for each in member.jobs}
+    images = {_selector(each): each.image for each in member.jobs}
     facts = {**request.evidence.facts, JOB_IMAGES: images}
     if not member.follower.service.rollout.runs_jobs:
         runs = f"it runs its job {member.jobs[0].name} (to do that unasked, set rollout.jobs: run)"
@@ -89,7 +111,7 @@ def application_for(members: Sequence[Candidate], fleet: Fleet, key: str) -> App
         Member(
             name=each.name,
             version=each.update.available,
-            workload=str(identity(each.follower.service).get("selector", "")),
+            workload=_selector(each),
             stepped=each.follower.service.capabilities.stepped,
             unconfirmed=each.follower.observed.unconfirmed,
         )
@@ -107,7 +129,11 @@ def waits_for_set(tx: Tx, fleet: Fleet, members: Sequence[Candidate], known: Map
     """Whether a service of their set lacks the version. Their states then say which."""
     if not (name := next(filter(None, (each.follower.block.set for each in members)), "")):
         return False
-    services, targets, reason, unrun = fleet.services, [], "", ""
+    brought = {_selector(job) for each in members for job in each.jobs}
+    created = (job for each in members for job in each.follower.observed.unrun_jobs if job not in brought)
+    skipped = next(created, "").rpartition("/")[2]
+    unrun = skipped and f"its job {skipped} has not run; add that to the set, or run docker compose up {skipped}"
+    services, targets, reason = fleet.services, [], ""
     for other in (each for each in fleet.index.followers if (block := services[each].follow) and block.set == name):
         if (member := known.get(other)) is None:
             unrun = f"{other} cannot be checked; if it is a pruned job, restore it with docker compose create JOB"
@@ -118,7 +144,7 @@ def waits_for_set(tx: Tx, fleet: Fleet, members: Sequence[Candidate], known: Map
         else:
             ahead = _is_ahead(tx, other, members)
             targets.append(target_of(member.follower, member.update, member.repository, ahead=ahead))
-            if _is_skipped_job(member, members):
+            if _is_due(member, members) and _selector(member) not in brought:
                 unrun = f"{other} has not completed for this version"
     if reason := reason or lagging(targets) or unrun:
         uncertain = any(not job.update.available for member in members for job in member.jobs)  # it may be the new one
@@ -127,31 +153,6 @@ def waits_for_set(tx: Tx, fleet: Fleet, members: Sequence[Candidate], known: Map
             state, command = (UpdateState.HELD, member.by_hand * (not unrun)) if overdue else (UpdateState.WAITING, "")
             member.set(state, f"it moves with its set {name}, and {reason}", command=command)
     return bool(reason)
-
-
-def unrun_jobs(
-    member: Candidate, members: Sequence[Candidate], known: Mapping[str, Candidate]
-) -> tuple[Candidate, ...]:
-    """The jobs of its set and project that have the latest image already, as after `docker compose create`."""
-    own = member.follower
-    jobs = (
-        (each for each in known.values() if each.follower.observed.job and each.follower.block.set == own.block.set)
-        if own.block.set
-        else ()
-    )
-    near = (each for each in jobs if each.follower.observed.application == own.observed.application)
-    return tuple(each for each in near if each.update.state is UpdateState.CURRENT and _is_skipped_job(each, members))
-
-
-def _is_skipped_job(job: Candidate, members: Sequence[Candidate]) -> bool:
-    """Whether it has an image of its own, which has not run and which their deploy would not run either."""
-    follower = job.follower
-    shared = any(each.follower.reference.repository == follower.reference.repository for each in members)
-    brought = any(each.name == job.name for member in members for each in member.jobs)
-    if shared or brought or follower.service.mode != "live" or not may_be_job(follower.observed):
-        return False
-    ended = judge(None, follower.observed) in (Availability.COMPLETED, Availability.PRESUMED_JOB)
-    return bool(job.update.available) or not ended
 
 
 def _is_ahead(tx: Tx, name: str, members: Sequence[Candidate]) -> bool:

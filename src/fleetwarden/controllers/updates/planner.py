@@ -23,7 +23,6 @@ from fleetwarden.controllers.updates.candidate import RETRIED, Candidate
 from fleetwarden.controllers.updates.grouping import (
     application_for,
     grouped,
-    unrun_jobs,
     waits_for_set,
     with_ahead,
     with_jobs,
@@ -129,11 +128,8 @@ class UpdatePlanner:
             for member in (*cohort, *self._running.get(digest, ())):
                 member.attempt = attempt_of(self._tx, member.follower, {digest}, self._checked_for(member))
         joining = self._join_running_releases()
-        ready = [
-            each
-            for each in grouped([each for each in offered if each.name not in joining], self._stays_behind)
-            if self._may_go(each)
-        ]
+        moving = [each for each in offered if each.name not in joining]
+        ready = [each for each in grouped(moving, self._members.values(), self._stays_behind) if self._may_go(each)]
         for application in sorted(ready, key=self._rank):
             if not self._waits_for_others(application):
                 self._choose(application)
@@ -218,8 +214,6 @@ class UpdatePlanner:
 
     def _may_go(self, members: list[Candidate]) -> bool:
         """Whether nothing holds any of them. The first is then the one to propose, and has its request."""
-        for member, jobs in [(each, unrun_jobs(each, members, self._members)) for each in members]:
-            member.jobs += jobs
         application = application_for(members, self._fleet, self._request(members[0], None).key)
         members.sort(key=lambda each: 0 if application is None else application.names.index(each.name))
         first, fix = members[0], any(map(self._needs_fix, members))

@@ -41,6 +41,7 @@ class Availability(StrEnum):
     SCALED_TO_ZERO = auto()
     COMPLETED = auto()
     PRESUMED_JOB = auto()
+    CREATED_JOB = auto()
     SERVING = auto()
     DEGRADED = auto()  # it serves, and a replica has failed
     INCOMPLETE = auto()  # it serves, and a replica is starting, missing or unaccounted for
@@ -73,7 +74,13 @@ class Availability(StrEnum):
         return _EXEMPTIONS.get(self, "")
 
 
-_UNKNOWN = (Availability.REMOVED, Availability.PRESUMED_JOB, Availability.EXITED, Availability.UNOBSERVED)
+_UNKNOWN = (
+    Availability.REMOVED,
+    Availability.PRESUMED_JOB,
+    Availability.CREATED_JOB,
+    Availability.EXITED,
+    Availability.UNOBSERVED,
+)
 _EXEMPTIONS = {
     Availability.STOPPED: "is now meant to be stopped",
     Availability.REMOVED: "was removed outside fleetwarden",
@@ -81,6 +88,7 @@ _EXEMPTIONS = {
     Availability.SCALED_TO_ZERO: "is now scaled to 0",
     Availability.COMPLETED: "has completed",
     Availability.PRESUMED_JOB: "has exited with code 0 and may be a job",
+    Availability.CREATED_JOB: "is a job that has yet to be started",
 }
 
 
@@ -146,6 +154,7 @@ RULES: tuple[tuple[Availability, Callable[[Service | None, ObservedService], obj
     (Availability.COMPLETED, lambda _, seen: _all(seen, Inactive.COMPLETED)),
     (Availability.SERVING, lambda _, seen: seen.status is ServiceStatus.UP and seen.presence is Presence.STARTED),
     (Availability.PRESUMED_JOB, lambda _, seen: _all(seen, Inactive.PRESUMED_JOB)),
+    (Availability.CREATED_JOB, lambda _, seen: _all(seen, Inactive.CREATED_JOB)),
     (Availability.EXITED, lambda _, seen: _all(seen, Inactive.UNEXPLAINED_EXIT)),
     (Availability.UNOBSERVED, lambda _, seen: seen.status is ServiceStatus.UNKNOWN),
     (Availability.NOT_STARTED, lambda _, seen: seen.presence is not Presence.STARTED),

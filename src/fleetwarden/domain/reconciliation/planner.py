@@ -32,6 +32,7 @@ from fleetwarden.domain.reconciliation import impact
 from fleetwarden.domain.reconciliation.ownership import not_ours
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts import releases, revisions, versions
+from fleetwarden.domain.rollouts.applications import application_of
 from fleetwarden.domain.rollouts.revisions import AS_BEFORE, DEFINITION
 
 __all__ = [
@@ -456,6 +457,9 @@ def _update_still_needed(request: ActionRequest, service: Service, observed: Obs
         return f"{service.name} no longer takes updates from its registry"
     if observed.version != request.evidence.facts.get(releases.REPLACES):
         return f"{service.name} runs another version now"
+    leads = (application := application_of(request)) is None or application.names[0] == service.name
+    if leads and set(observed.unrun_jobs).difference(request.evidence.facts.get(versions.JOB_IMAGES, ())):
+        return f"{service.name} now has a job that this update would skip"
     return None
 
 

@@ -24,7 +24,7 @@ from fleetwarden.adapters.substrates.docker.actions.order import starts_first
 from fleetwarden.adapters.substrates.docker.actions.restore_points import HEALTHY_AGE_S, UNHEALTHY_AGE_S, RestorePoints
 from fleetwarden.adapters.substrates.docker.client.engine import Engine, EngineError
 from fleetwarden.adapters.substrates.docker.compose.compose_files import Declared
-from fleetwarden.adapters.substrates.docker.data.awaited_jobs import siblings
+from fleetwarden.adapters.substrates.docker.data.awaited_jobs import siblings, unrun_jobs
 from fleetwarden.adapters.substrates.docker.data.snapshot_volumes import snapshots
 from fleetwarden.adapters.substrates.docker.labels import COMPOSE, STACK
 from fleetwarden.adapters.substrates.docker.observation.bind_sources import with_missing_source
@@ -216,7 +216,8 @@ class DockerFleetObserver:
                 project = replicas[0].container.labels.get(f"{COMPOSE}project", "")
                 observed = replace(observed, image=image_of_containers(endpoint, replicas))
                 observed = replace(observed, application=_application(spec, project))
-                observed = replace(observed, siblings=siblings(replicas[0].container, endpoint))
+                unrun = unrun_jobs(replicas[0].container, endpoint) if service.follow.set else ()
+                observed = replace(observed, siblings=siblings(replicas[0].container, endpoint), unrun_jobs=unrun)
             containers, age_s = [each.container for each in replicas], _age_s(observed, services)
             points = self._restore_points[endpoint].of_containers(spec, containers, age_s)
             observed = replace(observed, restore_points=points, snapshots=_snapshots(endpoint, service))

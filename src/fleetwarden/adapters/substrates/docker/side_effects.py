@@ -43,7 +43,7 @@ def side_effects(
     spec, first = spec_of(service), replicas[0].container
     deploy = [_LOST, *[BACKS_UP] * (before_of(service, first) is not None)]
     has_jobs = service.rollout.runs_jobs or (declared is not None and (declared.jobs or declared.pre_start))
-    if has_jobs and (jobs := _jobs(first, declared, endpoint)[0]):
+    if has_jobs and (jobs := _jobs(service, first, declared, endpoint)[0]):
         deploy.append(f"it runs {jobs} {BEFORE_REPLICAS}")
     if service.rollout.snapshot is not None:
         deploy.append("every replica stops while its data is copied")
@@ -80,7 +80,7 @@ def side_effects(
 def unconfirmed(service: Service, replicas: Sequence[Replica], declared: Declared | None, endpoint: Endpoint) -> str:
     """Why a deploy needs approval, or "": it runs a job, or might miss what `docker compose up` would do."""
     first, kept = replicas[0].container, _KEPT if _keeps_old_defaults(replicas, declared, endpoint) else ""
-    jobs, other_job = _jobs(first, declared, endpoint)
+    jobs, other_job = _jobs(service, first, declared, endpoint)
     unasked = (
         "" if service.rollout.runs_jobs else jobs and f"it runs {jobs} (to do that unasked, set rollout.jobs: run)"
     )
@@ -116,9 +116,9 @@ def outdated_pin(service: Service, left: Container, restored: Container) -> str:
     return f"make sure that {files} names the tag {unpinned(restored.version)} again, or docker compose up undoes it"
 
 
-def _jobs(container: Container, declared: Declared | None, endpoint: Endpoint) -> tuple[str, str]:
+def _jobs(service: Service, container: Container, declared: Declared | None, endpoint: Endpoint) -> tuple[str, str]:
     """Those that a deploy would run, in words, and why it would skip another."""
-    found = awaited_jobs(container, declared, endpoint)
+    found = awaited_jobs(container, declared, endpoint, follow=service.follow)
     names = [
         *(f"its job {name}" for name in found.runnable[:3]),
         *["its pre_start hook"] * bool(declared and declared.pre_start),

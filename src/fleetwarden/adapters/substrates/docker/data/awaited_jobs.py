@@ -10,8 +10,9 @@ from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.workloads.container import JOB_RUN_MAX, Container, ExitCause
 from fleetwarden.domain.images import same_repository, same_tag
 from fleetwarden.domain.records import Record
+from fleetwarden.domain.specs.follow import FollowBlock
 
-__all__ = ["AwaitedJobs", "awaited_jobs", "is_one_shot", "siblings"]
+__all__ = ["AwaitedJobs", "awaited_jobs", "is_one_shot", "siblings", "unrun_jobs"]
 
 _Project = Mapping[str, Sequence[Container]]  # by service
 _BY_HAND = "first run docker compose pull, and docker compose up with the job's service"
@@ -26,7 +27,11 @@ class AwaitedJobs(Record):
 
 
 def awaited_jobs(
-    own: Container, declared: Declared | None, endpoint: Endpoint, brought: Collection[str] = ()
+    own: Container,
+    declared: Declared | None,
+    endpoint: Endpoint,
+    brought: Collection[str] = (),
+    follow: FollowBlock | None = None,
 ) -> AwaitedJobs:
     """`brought` are those for which the release has an image of their own.
 
@@ -36,7 +41,9 @@ def awaited_jobs(
     waiters = _waiters(own, project, endpoint)
     names = dict.fromkeys((*files.jobs, *waiters, *brought))
     names.pop(own.labels.get(f"{labels.COMPOSE}service", ""), None)
-    runnable, skipped = [], []
+    in_set = follow is not None and bool(follow.set)
+    followed = names if in_set and follow and follow.of_selector else files.followed
+    runnable, skipped, restorable = [], [], []
     for name in names:
         containers, image = project.get(name, ()), files.jobs.get(name, "")
         later = (each for each in containers if each.created_at > own.created_at and labels.ACTION not in each.labels)
@@ -51,13 +58,15 @@ def awaited_jobs(
             not containers and same_repository(own.version, image)
         ):
             skipped.append(f"its job {name} has another tag of its image")
-        elif not containers and name in files.followed:
+        elif not containers and name in followed and in_set:
+            restorable.append(f"its job {name} was removed, and would not run (first run docker compose create {name})")
+        elif not containers and name in followed:
             skipped.append(f"its job {name} was removed, so no new image is known for it")
         elif not containers and name not in files.jobs and any(_has_image_of(own, each) for each in waiters[name]):
             skipped.append(f"its job {name} was removed, and may have the same image")
     if files.problem and files.has_pre_start:
         skipped.append(f"its pre_start hook cannot run, because {files.problem}")
-    skipped = [f"{each} ({_BY_HAND})" for each in skipped]
+    skipped = [f"{each} ({_BY_HAND})" for each in skipped] + restorable
     unawaited = (name for name in _one_shots(own, files, project, endpoint) if name not in names)
     skipped += (f"{name} has its image and may be a migration, which is not run ({_AWAIT})" for name in unawaited)
 
@@ -74,8 +83,19 @@ def siblings(own: Container, endpoint: Endpoint) -> tuple[str, ...]:
     project = endpoint.project_of(own)
     others = project.keys() - {own.labels.get(f"{labels.COMPOSE}service"), *_waiters(own, project, endpoint)}
     running = (each for name in others for each in project[name] if each.alive and not is_one_shot(each, endpoint))
-    same = (each for each in running if _has_image_of(own, each))
-    return tuple(sorted({labels.specs_of(each.name, each.labels)[-1].selector for each in same}))
+    return _selectors(each for each in running if _has_image_of(own, each))
+
+
+def unrun_jobs(own: Container, endpoint: Endpoint) -> tuple[str, ...]:
+    """The selectors of the awaited jobs of other images that Compose has created, and not started."""
+    project = endpoint.project_of(own)
+    jobs = (project.get(name, ()) for name in _waiters(own, project, endpoint))
+    unrun = (each for found in jobs if all(map(_is_unused, found)) for each in found)
+    return _selectors(each for each in unrun if not (each.is_reset_job or _has_image_of(own, each)))
+
+
+def _selectors(containers: Iterator[Container]) -> tuple[str, ...]:
+    return tuple(sorted({labels.specs_of(each.name, each.labels)[-1].selector for each in containers}))
 
 
 def _waiters(own: Container, project: _Project, endpoint: Endpoint) -> dict[str, list[Container]]:
@@ -124,4 +144,4 @@ def _has_image_of(own: Container, other: Container) -> bool:
 
 def _has_other_tag(own: Container, job: Container) -> bool:
     """Unless it was run since the service's container was created, as for the next release."""
-    return job.created_at < own.created_at and same_repository(own.version, job.version)
+    return (job.state == "created" or job.created_at < own.created_at) and same_repository(own.version, job.version)

@@ -312,6 +312,8 @@ class Container(Record):
         """Why its status is unknown. None if it is in transition or out of reach."""
         if self.is_reset_job:
             return Inactive.COMPLETED
+        if declared and self.state == "created":
+            return Inactive.CREATED_JOB
         if self.state != "exited":
             return Inactive.STOPPED if self.state == "paused" else None
         if job and cause in (ExitCause.EXITED, ExitCause.UNKNOWN):
