@@ -493,7 +493,7 @@ class Oracle:
                 left |= {self.world.tagged(job) or runs[-1]} - kept  # Compose pulls a missing image
             self._require(not left, "wrong_migration", job.name, f"would migrate a restored backup again, as {left}")
         kinds = {each.kind for each in self.story.events}
-        if kinds - {"job_create", "vote"} == {"job_prune", "release"}:
+        if kinds - {"job_create"} == {"job_prune", "release"}:
             notified = any(job.name in each["text"] for _, each in self.world.messages)
             self._require(own or notified, "unsettled", owner.name, "is not updated, and nobody is notified")
             waits = "job_create" not in kinds

@@ -654,12 +654,13 @@ def generate_withdrawals(seed):
 def generate_job_images(seed):
     """A release with a job is taken back, perhaps after a prune. Below seed 18 the job has its own image."""
     web, job = generate_afterthoughts(5).shapes
+    if seed >= 40:  # the same, with another tag of the service's repository
+        return replace(generate_job_images(seed % 18), shapes=(web, replace(job, own_image=True, own_tag="migrations")))
     if seed >= 24:  # or such a job is pruned before the release, and created again before or after that
         created_at, released_at = (600, 100) if seed < 26 else Random(seed).sample(range(10, 700, 30), 2)
         events = (Event(1, "job_prune", "web"), Event(released_at, "release", "web", 0, "good"))
         events += (Event(created_at, "job_create", "web"),) * (seed > 24)
         job = replace(job, own_image=True, own_tag="migrations" * (seed >= 32))
-        events += (Event(900, "vote", "web", 0, "grant"),) * bool(job.own_tag)
         return Story(COMPOSE, (web, job), tuple(sorted(events, key=lambda each: each.at)))
     build, pruned_at = (("good", 400), ("breaks", 720), ("late", 120))[seed // 6 % 3]
     kinds = ("job_prune dangling_prune", "prune", "job_recreate", "dangling_prune", "job_prune prune", "")[seed % 6]

@@ -238,7 +238,7 @@ def test_the_guarantees_hold_when_a_release_ends_between_its_job_and_its_first_r
 
 @pytest.mark.parametrize(
     "seeds",
-    [pytest.param((0, 2, 25), marks=pytest.mark.slow), pytest.param(range(1, 40), marks=pytest.mark.deep)],
+    [pytest.param((0, 2, 25), marks=pytest.mark.slow), pytest.param(range(1, 58), marks=pytest.mark.deep)],
     ids=str,
 )
 def test_the_guarantees_hold_when_a_job_or_its_image_is_pruned_before_a_rollback(seeds):

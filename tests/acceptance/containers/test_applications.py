@@ -167,8 +167,6 @@ def test_an_update_runs_a_job_that_compose_has_created_from_its_new_image(world,
     shop.images.push(*image.split(":"), "2.0")
     shop.compose("create", "--pull=always", "migrate")
     shop.push("2")
-    if image.startswith("shop:"):  # another tag of the service's image
-        shop.approve_update()
     assert shop.ended(2) == ["succeeded"] * 2
     assert shop.log() == ["migrate 2.0", "web 2", "worker 2"]
 
@@ -198,6 +196,25 @@ def test_an_update_that_waits_for_a_pruned_job_runs_it_once_compose_has_created_
     shop.compose("create", "migrate")
     shop.approve_update()
     assert shop.log() == ["migrate 2.0", "web 2", "worker 2"]
+
+
+@pytest.mark.deep
+def test_a_job_with_version_tags_of_its_own_runs_unasked_and_is_named_for_the_file(world, shop):
+    def edit(services):
+        for name, tag in (("web", "1.0.0"), ("worker", "1.0.0"), ("migrate", "1.0.0-migrate")):
+            follow = {"fleetwarden.follow": json.dumps({"track": "minor", "set": "shop"})}
+            services[name] |= {"image": f"{repository}:{tag}", "labels": services[name]["labels"] | follow}
+
+    repository = f"{shop.images.host}/shop"
+    shop.images.push("shop", "1.0.0", "1")
+    shop.images.push("shop", "1.0.0-migrate", "1.0")
+    shop.up(edit=edit)
+    manage(world, hooks=True)
+    shop.images.push("shop", "1.1.0", "2")
+    shop.images.push("shop", "1.1.0-migrate", "2.0")
+    check(world)
+    assert (shop.ended(2), shop.log()) == (["succeeded"] * 2, ["migrate 2.0", "web 2", "worker 2"])
+    assert f"put {repository}:1.1.0 and {repository}:1.1.0-migrate into" in str(world.ask("/journal?kind=notice"))
 
 
 @pytest.mark.deep

@@ -40,7 +40,7 @@ from fleetwarden.domain.rollouts.releases import APPROVAL, History, Origin, Rele
 from fleetwarden.domain.rollouts.revisions import AS_BEFORE
 from fleetwarden.domain.rollouts.rollback import NoRollback, Outlook, Restorable, Target, as_observed, checked, stable
 from fleetwarden.domain.rollouts.snapshots import writes_at_stake
-from fleetwarden.domain.rollouts.versions import SNAPSHOT
+from fleetwarden.domain.rollouts.versions import RUN_JOB_BY_HAND, SNAPSHOT
 from fleetwarden.domain.sentences import listed
 from fleetwarden.domain.updates.sets import may_be_job
 from fleetwarden.ports.configuration import ConfigurationSource
@@ -280,7 +280,7 @@ class ProposalOperations:
         if kind == Kind.ROLLBACK and not request.application:
             request = self._store.read(lambda tx: _with_members_left(tx, _with_kept_data(tx, request, service)))
         if kind == Kind.DEPLOY and (job := self._job_of_set(service, seen)):
-            why = (f"it does not run {job} of its set as an update does, so it may skip a migration", seen.unconfirmed)
+            why = (f"it does not run {job} of its set as an update does ({RUN_JOB_BY_HAND})", seen.unconfirmed)
             request = _requiring_approval(request, "; and ".join(filter(None, why)))
         request = caller.attribute(msgspec.structs.replace(request, holds=True, break_glass=break_glass))
         if (refusal := self._refusal(request, service)) is not None:
@@ -302,7 +302,7 @@ class ProposalOperations:
             found = self._observations.look_at(other) if other.follow and other.follow.set == own else None
             if found is not None and may_be_job(found) and not same_repository(found.version, seen.version):
                 return other.name
-        return ""
+        return next(iter(seen.unrun_jobs), "").rpartition("/")[2]
 
     def _admitted(self, admission: Admission) -> dict[str, JsonValue]:
         if admission.answer in (AdmissionResult.BUSY, AdmissionResult.STALE):

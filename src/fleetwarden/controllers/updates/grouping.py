@@ -17,7 +17,7 @@ from fleetwarden.domain.images import same_tag
 from fleetwarden.domain.reconciliation.planner import identity
 from fleetwarden.domain.rollouts.applications import Application, Member, application_of, in_order
 from fleetwarden.domain.rollouts.releases import AHEAD, APPROVAL
-from fleetwarden.domain.rollouts.versions import JOB_IMAGES
+from fleetwarden.domain.rollouts.versions import JOB_IMAGES, RUN_JOB_BY_HAND
 from fleetwarden.domain.sentences import prose
 from fleetwarden.domain.updates.model import UpdateState
 from fleetwarden.domain.updates.sets import lagging, left_behind, may_be_job, target_of
@@ -66,9 +66,9 @@ def _is_due(job: Candidate, members: Sequence[Candidate]) -> bool:
     shared = any(
         each.digest == job.digest or same_tag(each.follower.observed.version, seen.version) for each in members
     )
-    if shared or job.follower.service.mode != "live" or not may_be_job(seen):
-        return False
-    return bool(job.update.available) or judge(None, seen) not in (Availability.COMPLETED, Availability.PRESUMED_JOB)
+    ran = not job.update.available and judge(None, seen) in (Availability.COMPLETED, Availability.PRESUMED_JOB)
+    awaited = any(_selector(job) in each.follower.observed.unrun_jobs for each in members)
+    return job.follower.service.mode == "live" and (awaited or (may_be_job(seen) and not (shared or ran)))
 
 
 def _selector(member: Candidate) -> str:
@@ -132,7 +132,7 @@ def waits_for_set(tx: Tx, fleet: Fleet, members: Sequence[Candidate], known: Map
     brought = {_selector(job) for each in members for job in each.jobs}
     created = (job for each in members for job in each.follower.observed.unrun_jobs if job not in brought)
     skipped = next(created, "").rpartition("/")[2]
-    unrun = skipped and f"its job {skipped} has not run; add that to the set, or run docker compose up {skipped}"
+    unrun = skipped and f"its job {skipped} would not run (add that to the set, or {RUN_JOB_BY_HAND})"
     services, targets, reason = fleet.services, [], ""
     for other in (each for each in fleet.index.followers if (block := services[each].follow) and block.set == name):
         if (member := known.get(other)) is None:
@@ -147,7 +147,8 @@ def waits_for_set(tx: Tx, fleet: Fleet, members: Sequence[Candidate], known: Map
             if _is_due(member, members) and _selector(member) not in brought:
                 unrun = f"{other} has not completed for this version"
     if reason := reason or lagging(targets) or unrun:
-        uncertain = any(not job.update.available for member in members for job in member.jobs)  # it may be the new one
+        jobs = (job.follower.observed for member in members for job in member.jobs if not job.update.available)
+        uncertain = any(judge(None, each) is not Availability.COMPLETED for each in jobs)  # it may be the new one
         for member in members:
             overdue = tx.now() > (member.update.seen_at or 0) + (JOB_PATIENCE if unrun or uncertain else SET_PATIENCE)
             state, command = (UpdateState.HELD, member.by_hand * (not unrun)) if overdue else (UpdateState.WAITING, "")

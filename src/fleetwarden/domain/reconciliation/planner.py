@@ -459,7 +459,7 @@ def _update_still_needed(request: ActionRequest, service: Service, observed: Obs
         return f"{service.name} runs another version now"
     leads = (application := application_of(request)) is None or application.names[0] == service.name
     if leads and set(observed.unrun_jobs).difference(request.evidence.facts.get(versions.JOB_IMAGES, ())):
-        return f"{service.name} now has a job that this update would skip"
+        return f"{service.name} now has a job that this update would skip, so the update is planned again"
     return None
 
 

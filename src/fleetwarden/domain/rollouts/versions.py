@@ -28,6 +28,7 @@ __all__ = [
     "MEMBER_FAILED",
     "NOT_UP",
     "ROLLOUTS",
+    "RUN_JOB_BY_HAND",
     "SHARED_OUTAGE",
     "SIDE_EFFECT",
     "SNAPSHOT",
@@ -55,6 +56,10 @@ NOT_UP, CHECK_FAILED, ABORTED, JOB_FAILED = "not_up", "check_failed", "aborted",
 MEMBER_FAILED = "member_failed"  # another service of its application
 SUPERSEDED, SHARED_OUTAGE, FORBIDDEN = "superseded", "shared_outage", "forbidden"
 JOB_IMAGES = "job_images"  # in the evidence of an update: the new images of the jobs of its set, by workload
+RUN_JOB_BY_HAND = (
+    "first back up its data, put its new tag into each Compose file that names it, "
+    "and run docker compose up --pull always --no-deps --force-recreate JOB"
+)
 UNSAVED = "unsaved"  # in a deploy's evidence: a replica with data did not stop in time
 SIDE_EFFECT = "side_effect"  # in an action's evidence: unforeseen harm to others, which no health check may show
 UNRESTORED = "unrestored"  # in a rollback's evidence: a part of the release that a person has to take back

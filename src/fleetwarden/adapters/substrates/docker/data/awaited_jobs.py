@@ -10,12 +10,12 @@ from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.workloads.container import JOB_RUN_MAX, Container, ExitCause
 from fleetwarden.domain.images import same_repository, same_tag
 from fleetwarden.domain.records import Record
+from fleetwarden.domain.rollouts.versions import RUN_JOB_BY_HAND
 from fleetwarden.domain.specs.follow import FollowBlock
 
 __all__ = ["AwaitedJobs", "awaited_jobs", "is_one_shot", "siblings", "unrun_jobs"]
 
 _Project = Mapping[str, Sequence[Container]]  # by service
-_BY_HAND = "first run docker compose pull, and docker compose up with the job's service"
 _AWAIT = f"to run it, let the service depend on it with the condition {labels.COMPLETED}; else give it a profile"
 
 
@@ -54,19 +54,21 @@ def awaited_jobs(
             runnable.append(name)
         elif same:
             skipped.append(f"its job {name} was removed, and {files.problem}")
+        elif in_set and containers:
+            continue  # see `unrun_jobs`
+        elif in_set and name in followed:
+            restorable.append(f"its job {name} was removed, and would not run (first run docker compose create {name})")
         elif any(_has_other_tag(own, each) for each in containers) or (
             not containers and same_repository(own.version, image)
         ):
             skipped.append(f"its job {name} has another tag of its image")
-        elif not containers and name in followed and in_set:
-            restorable.append(f"its job {name} was removed, and would not run (first run docker compose create {name})")
         elif not containers and name in followed:
             skipped.append(f"its job {name} was removed, so no new image is known for it")
         elif not containers and name not in files.jobs and any(_has_image_of(own, each) for each in waiters[name]):
             skipped.append(f"its job {name} was removed, and may have the same image")
     if files.problem and files.has_pre_start:
         skipped.append(f"its pre_start hook cannot run, because {files.problem}")
-    skipped = [f"{each} ({_BY_HAND})" for each in skipped] + restorable
+    skipped = [f"{each} ({RUN_JOB_BY_HAND})" for each in skipped] + restorable
     unawaited = (name for name in _one_shots(own, files, project, endpoint) if name not in names)
     skipped += (f"{name} has its image and may be a migration, which is not run ({_AWAIT})" for name in unawaited)
 
@@ -87,11 +89,17 @@ def siblings(own: Container, endpoint: Endpoint) -> tuple[str, ...]:
 
 
 def unrun_jobs(own: Container, endpoint: Endpoint) -> tuple[str, ...]:
-    """The selectors of the awaited jobs of other images that Compose has created, and not started."""
+    """The selectors of the awaited jobs of other images that an update of its set must bring, or else wait for.
+
+    They are only created, or have another tag of its image.
+    """
     project = endpoint.project_of(own)
     jobs = (project.get(name, ()) for name in _waiters(own, project, endpoint))
-    unrun = (each for found in jobs if all(map(_is_unused, found)) for each in found)
-    return _selectors(each for each in unrun if not (each.is_reset_job or _has_image_of(own, each)))
+
+    def is_unrun(job: Container) -> bool:
+        return not _has_image_of(own, job) and (_has_other_tag(own, job) or (_is_unused(job) and not job.is_reset_job))
+
+    return _selectors(each for found in jobs if all(map(is_unrun, found)) for each in found)
 
 
 def _selectors(containers: Iterator[Container]) -> tuple[str, ...]:
