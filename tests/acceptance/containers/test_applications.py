@@ -218,6 +218,21 @@ def test_a_job_with_version_tags_of_its_own_runs_unasked_and_is_named_for_the_fi
 
 
 @pytest.mark.deep
+def test_a_pruned_job_is_missed_also_if_only_the_selector_names_the_set(world, rig, shop):
+    def edit(services):
+        shop.separate_job(services)
+        for name in ("web", "worker", "migrate"):
+            services[name]["labels"] = {"shop": "true"}
+
+    shop.up(edit=edit)
+    rig.docker("container", "prune", "--force")
+    manage(world, selector="shop", follow={"track": "digest", "set": "shop"})
+    shop.push("2")
+    assert "first run docker compose create migrate" in str(shop.approval())
+    assert shop.log() == []
+
+
+@pytest.mark.deep
 def test_a_deploy_by_hand_asks_before_it_skips_the_job_of_its_set(world, shop):
     shop.up(edit=shop.separate_job)
     manage(world, hooks=True)
