@@ -114,7 +114,9 @@ def test_an_expired_token_leaves_services_unobserved_until_it_is_renewed(proxy, 
     credential = tmp_path / "credential"
 
     def issue(token):
-        credential.write_text(token if source == "tokenFile" else json.dumps({"status": {"token": token}}))
+        staged = tmp_path / "staged"
+        staged.write_text(token if source == "tokenFile" else json.dumps({"status": {"token": token}}))
+        staged.replace(credential)  # atomically: the watches read it at any moment
 
     issue(kube.token)
     plugin = {"apiVersion": "client.authentication.k8s.io/v1", "command": "cat", "args": [str(credential)]}
