@@ -1,10 +1,15 @@
 """Scaling and recreating containers, checked with the docker CLI and Compose."""
 
 import json
+import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 
 import pytest
+from docker import APIClient
 
+from fleetwarden.adapters.substrates.docker.client.engine import Engine
+from fleetwarden.adapters.substrates.docker.compose.copied_files import read_files
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.fleet import Presence
 from fleetwarden.domain.reconciliation.planner import converge
@@ -106,6 +111,27 @@ def test_new_containers_get_the_secrets_that_compose_copied_and_those_that_it_mo
     for name in ("web-web-1", "web-web-2"):
         found = rig.docker("exec", name, "sh", "-c", "cd /run/secrets; stat -c %u:%a copied; cat mounted copied")
         assert found.split() == [f"{0 if PODMAN else 7}:444", "from-file", "from-environment"]
+
+
+@pytest.mark.deep
+def test_copied_secrets_are_accepted_over_a_slow_connection(bench, rig):
+    container(bench)
+    rig.docker("create", "--name=clone", "--network=none", IMAGE)
+    write = "mkdir -p /run/secrets; cd /run/secrets; echo secret >token; head -c 1500 /dev/zero >zeros"
+    rig.docker("exec", "app", "sh", "-c", write)
+    with closing(Engine({"DOCKER_HOST": rig.address})) as engine:
+        archive = read_files(engine, "app", engine.get("/containers/clone/json"), ())
+
+    def blocks():
+        for offset in range(0, len(archive), 512):
+            time.sleep(0.2)
+            yield archive[offset : offset + 512]
+
+    with closing(APIClient(rig.address)) as client:
+        client.put_archive("clone", "/", blocks())
+    rig.docker("start", "clone")
+    found = rig.docker("exec", "clone", "sh", "-c", "cd /run/secrets; cat token; wc -c <zeros")
+    assert found.split() == ["secret", "1500"]
 
 
 @pytest.mark.deep

@@ -13,6 +13,8 @@ from fleetwarden.domain.errors import Refused
 __all__ = ["SECRETS", "read_files"]
 
 SECRETS = "/run/secrets"  # their usual place, which is known without the Compose files
+# Without the padding that tarfile adds: Podman stops reading here, and may fail the upload if more follows.
+_END_OF_ARCHIVE = bytes(2 * tarfile.BLOCKSIZE)
 
 
 def read_files(engine: Engine, container_id: str, into: Json, paths: Iterable[str]) -> bytes:
@@ -33,8 +35,8 @@ def read_files(engine: Engine, container_id: str, into: Json, paths: Iterable[st
                     if member.isfile() and not any(map(path.is_relative_to, mounts)):
                         member.name, member.pax_headers = str(path)[1:], {}
                         target.addfile(member, source.extractfile(member))
-        needed = bool(target.getmembers())
-    return archive.getvalue() if needed else b""
+        members = archive.getvalue()
+    return members + _END_OF_ARCHIVE if members else b""
 
 
 def _read(engine: Engine, container_id: str, path: PurePosixPath) -> bytes:
