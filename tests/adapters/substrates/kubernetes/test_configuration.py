@@ -97,8 +97,9 @@ def test_exec_plugins_may_issue_certificates_and_their_failures_are_reported(kub
     assert request('test -n "$KUBERNETES_EXEC_INFO" && printenv ISSUED')["kind"] == "NodeList"
     with pytest.raises(FleetError, match="exited with code 1: log in first"):
         request("echo log in first >&2; exit 1")
-    with pytest.raises(FleetError, match="cannot use context"):
-        request("echo {}")
+    for output in ("", "{}", "[]", '{"status": null}', '{"status": {}}'):
+        with pytest.raises(FleetError, match="cannot use context 'test': its credential plugin sh printed no valid"):
+            request(f"echo '{output}'")
 
 
 @pytest.mark.skipif(not shutil.which("openssl"), reason="needs openssl")

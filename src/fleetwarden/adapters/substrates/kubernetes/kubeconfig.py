@@ -107,13 +107,16 @@ class Context:
             raise Retryable(f"{failed} timed out after {EXEC_TIMEOUT_S} s") from None
         if done.returncode:
             raise Retryable(f"{failed} exited with code {done.returncode}: {done.stderr.strip()[-300:]}")
-        status = json.loads(done.stdout)["status"]
-        if status.get("token"):
-            return {"token": status["token"]}
-        return {
-            "client-certificate-data": base64.b64encode(status["clientCertificateData"].encode()).decode(),
-            "client-key-data": base64.b64encode(status["clientKeyData"].encode()).decode(),
-        }
+        try:
+            status = json.loads(done.stdout)["status"]
+            if status.get("token"):
+                return {"token": status["token"]}
+            return {
+                "client-certificate-data": base64.b64encode(status["clientCertificateData"].encode()).decode(),
+                "client-key-data": base64.b64encode(status["clientKeyData"].encode()).decode(),
+            }
+        except (ValueError, LookupError, TypeError, AttributeError):
+            raise ValueError(f"its credential plugin {plugin['command']} printed no valid ExecCredential") from None
 
 
 class Kubeconfig:
