@@ -20,7 +20,7 @@ from fleetwarden.domain.fleet import ServiceStatus
 from tests.acceptance.cli.world import eventually
 from tests.adapters.substrates.docker.test_containers import succeeds
 from tests.adapters.substrates.docker.test_revisions import act
-from tests.docker_rig import IMAGE, NEXT_IMAGE, PODMAN, PROBE, not_on_podman
+from tests.docker_rig import CONFIGURATION, IMAGE, NEXT_IMAGE, PODMAN, PROBE, not_on_podman
 from tests.trial.waiting import wait_for
 
 pytestmark = pytest.mark.needs("docker")
@@ -82,6 +82,39 @@ def test_a_failing_start_hook_keeps_the_old_container(bench, rig, tmp_path):
     outcome = bench.act(Kind.DEPLOY, bench.service(), version=NEXT_IMAGE)
     assert (outcome.ok, "post_start" in outcome.detail) == (False, True)
     assert (rig.names(), rig.inspect(".Id", "web-web-1"), rig.version("web-web-1")) == (["web-web-1"], before, "1")
+
+
+@pytest.mark.deep
+@pytest.mark.skipif(CONFIGURATION.compose.startswith("2"), reason="Compose 2 has no pre_start")
+def test_the_advice_for_a_skipped_pre_start_hook_runs_it(bench, rig, tmp_path):
+    web = {"pre_start": [{"command": ["sh", "-c", "echo $$VERSION >>/data/runs"]}], "volumes": ["data:/data"]}
+    file = up(rig, tmp_path, web | {"environment": {"EDITED": "never"}}, volumes={"data": {}})
+    file.write_text(file.read_text().replace("never", "once"))
+    eventually(lambda: "pre_start hook cannot run" in bench.see(bench.service()).unconfirmed, "the hold")
+    reason = bench.see(bench.service()).unconfirmed
+    assert ("docker compose up instead" in reason, "JOB" in reason) == (True, False)
+    up(rig, tmp_path, web | {"image": NEXT_IMAGE}, volumes={"data": {}})
+    assert read(rig, "web-web-1", "/data/runs") == ["1", "2"]
+
+
+@pytest.mark.deep
+@pytest.mark.needs("registry")
+def test_a_job_with_another_tag_holds_a_deploy_and_the_advised_command_runs_it_alone(bench, rig, tmp_path):
+    with rig.registry() as host:
+        old, new = (rig.publish(f"{host}/shop:migrate-{tag}", f"ENV VERSION={tag}") for tag in "78")
+        job = {"image": old, "network_mode": "none", "command": ["sh", "-c", "echo $$VERSION >>/data/runs"]}
+        web = {"image": rig.build(f"{host}/shop:7", ""), "volumes": ["data:/data"]}
+        web |= {"depends_on": {"migrate": {"condition": "service_completed_successfully"}}}
+        file = up(rig, tmp_path, web, services={"migrate": job | {"volumes": web["volumes"]}}, volumes={"data": {}})
+        eventually(lambda: "migrate has another tag" in bench.see(bench.service()).unconfirmed, "the hold")
+        advised = re.search(r"run docker compose (.*) JOB", bench.see(bench.service()).unconfirmed)[1]
+        started = rig.started("web-web-1")
+        rig.docker("rmi", new)
+        file.write_text(file.read_text().replace(old, new))
+        # Detached, because on Podman an attached Compose can miss the end of so short a job.
+        rig.docker("compose", "-p", "web", "-f", str(file), *advised.split(), "--detach", "migrate")
+    assert rig.docker("wait", "web-migrate-1") == "0"
+    assert (read(rig, "web-web-1", "/data/runs"), rig.started("web-web-1")) == (["7", "8"], started)
 
 
 @pytest.mark.deep

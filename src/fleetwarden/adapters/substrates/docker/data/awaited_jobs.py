@@ -16,6 +16,7 @@ from fleetwarden.domain.specs.follow import FollowBlock
 __all__ = ["AwaitedJobs", "awaited_jobs", "is_one_shot", "siblings", "unrun_jobs"]
 
 _Project = Mapping[str, Sequence[Container]]  # by service
+_BY_COMPOSE = "to run it, back up the service's data and update it with docker compose up instead"
 _AWAIT = f"to run it, let the service depend on it with the condition {labels.COMPLETED}; else give it a profile"
 
 
@@ -66,9 +67,10 @@ def awaited_jobs(
             skipped.append(f"its job {name} was removed, so no new image is known for it")
         elif not containers and name not in files.jobs and any(_has_image_of(own, each) for each in waiters[name]):
             skipped.append(f"its job {name} was removed, and may have the same image")
+    skipped = [f"{each} ({RUN_JOB_BY_HAND})" for each in skipped]
     if files.problem and files.has_pre_start:
-        skipped.append(f"its pre_start hook cannot run, because {files.problem}")
-    skipped = [f"{each} ({RUN_JOB_BY_HAND})" for each in skipped] + restorable
+        skipped.append(f"its pre_start hook cannot run, because {files.problem} ({_BY_COMPOSE})")
+    skipped += restorable
     unawaited = (name for name in _one_shots(own, files, project, endpoint) if name not in names)
     skipped += (f"{name} has its image and may be a migration, which is not run ({_AWAIT})" for name in unawaited)
 
