@@ -34,8 +34,8 @@ class NewerEngine(BaseHTTPRequestHandler):
 
 
 @contextmanager
-def engine_with(oldest, newest):
-    with HTTPServer(("127.0.0.1", 0), NewerEngine) as server:
+def engine_with(oldest, newest, handler=NewerEngine):
+    with HTTPServer(("127.0.0.1", 0), handler) as server:
         server.versions = {"MinAPIVersion": oldest, "ApiVersion": newest}
         threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
         try:

@@ -34,6 +34,7 @@ __all__ = ["READ_TIMEOUT_S", "STREAM_IDLE_S", "Engine", "EngineError", "Json", "
 
 Json = dict[str, Any]
 READ_TIMEOUT_S = 8  # below the observer port's bound of 10 s
+READ_REPEATS = 4
 API_MAX = "1.51"  # later versions cannot tell a declared MAC address from a generated one
 OUTPUT_MAX = 131_072  # bytes
 STREAM_IDLE_S = 300  # a silent stream may be a dead connection
@@ -54,7 +55,7 @@ def require_sdk() -> None:
 
 
 class Engine:
-    """One engine, whose address is resolved once.  Every call may raise EngineError; none is retried."""
+    """One engine, whose address is resolved once.  Every call may raise EngineError; no write is retried."""
 
     def __init__(self, environment: Mapping[str, str], endpoint: str = LOCAL, tls: str = "") -> None:
         self._environment = environment
@@ -66,6 +67,16 @@ class Engine:
         self._last_event_s = 0
 
     def read(self, path: str, /, **query: object) -> bytes:
+        """It is repeated if a container was removed while Podman prepared the response."""
+        for _ in range(READ_REPEATS):
+            try:
+                return self._read_once(path, query)
+            except EngineError as error:
+                if not (self.is_podman and podman.raced_with_removal(error.status, str(error))):
+                    raise
+        return self._read_once(path, query)
+
+    def _read_once(self, path: str, query: Mapping[str, object]) -> bytes:
         with self._client() as client:
             path = podman.path(path) if self.is_podman else path
             return _request(client, "GET", path, params=query, timeout=READ_TIMEOUT_S).content

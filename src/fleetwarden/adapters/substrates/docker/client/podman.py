@@ -9,7 +9,17 @@ from typing import Any
 
 from fleetwarden.domain.images import parse_reference
 
-__all__ = ["IMPLIED", "OWN_EVENTS", "cannot_execute", "events", "image", "inspection", "is_podman", "path"]
+__all__ = [
+    "IMPLIED",
+    "OWN_EVENTS",
+    "cannot_execute",
+    "events",
+    "image",
+    "inspection",
+    "is_podman",
+    "path",
+    "raced_with_removal",
+]
 
 CLEANUP, RESTART = OWN_EVENTS = "cleanup", "restart"
 IMPLIED = {"StopSignal": "SIGTERM", "WorkingDir": "/"}  # shown where neither the image nor the request sets them
@@ -70,6 +80,11 @@ def _status(body: Mapping[str, Any]) -> str:
 def cannot_execute(start_error: str) -> bool:
     """It sets no exit code if an image's command cannot be run."""
     return bool(re.search("executable file .* not found|open executable: ", start_error))
+
+
+def raced_with_removal(status: int | None, error: str) -> bool:
+    """It looks containers up before it reads them, and reports one that has gone since as an internal error."""
+    return status == 500 and error.endswith(("no such container", "container has already been removed"))
 
 
 def events(
