@@ -9,9 +9,10 @@ import subprocess
 import sys
 import time
 from pathlib import Path
+from typing import Any
 
 ROOT = Path(__file__).resolve().parents[1]
-RESULTS = ROOT / "build" / "deep"  # one file for each part
+RESULTS = ROOT / "tests" / "deep-results"  # one file for each part; committed, since a whole run takes many hours
 HISTORIES, GENERAL = "tests/guarantees/test_histories.py", "test_the_guarantees_hold["
 _BY_PATH = {  # a test without an engine belongs to the first that names it
     "crash": ("tests/acceptance/crash",),
@@ -51,16 +52,30 @@ def selection(part: str) -> list[str]:
     ]
 
 
+def git(*words: str) -> subprocess.CompletedProcess[str]:
+    return subprocess.run(["git", *words], cwd=ROOT, capture_output=True, text=True, check=False)
+
+
 def commit() -> str:
-    """With `+` if tracked files differ from it."""
-    command = ["git", "describe", "--always", "--dirty=+", "--exclude=*"]
-    return subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False).stdout.strip() or "unknown"
+    """With `+` if tracked files other than the results differ from it."""
+    name = git("rev-parse", "--short", "HEAD").stdout.strip()
+    changed = git("diff", "--quiet", "HEAD", "--", ".", f":(exclude){RESULTS}").returncode != 0
+    return name + "+" * changed if name else "unknown"
 
 
 def has_this_source(recorded: str) -> bool:
     """False also for a commit with uncommitted changes, which git cannot resolve."""
-    command = ["git", "diff", "--quiet", recorded, "--", "src", "requirements.lock"]
-    return subprocess.run(command, cwd=ROOT, capture_output=True, check=False).returncode == 0
+    return git("diff", "--quiet", recorded, "--", "src", "requirements.lock").returncode == 0
+
+
+def passed_on_this_source(part: str) -> bool:
+    last = last_result(part)
+    return last is not None and last["result"] == "passed" and has_this_source(last["commit"])
+
+
+def last_result(part: str) -> dict[str, Any] | None:
+    file = RESULTS / f"{part}.json"
+    return dict(json.loads(file.read_text())) if file.exists() else None
 
 
 def run(part: str, more: list[str]) -> bool:
@@ -72,19 +87,18 @@ def run(part: str, more: list[str]) -> bool:
     command = [sys.executable, "-m", "pytest", *workers, *selection(part), *more]
     code = subprocess.run(command, cwd=ROOT, env=environment, check=False).returncode
     if not more and code in (0, 1):
-        result = {"result": "failed" if code else "passed", "commit": at, "minutes": (time.monotonic() - began) / 60}
+        minutes = round((time.monotonic() - began) / 60, 1)
+        result = {"result": "failed" if code else "passed", "commit": at, "minutes": minutes}
         RESULTS.mkdir(parents=True, exist_ok=True)
-        (RESULTS / f"{part}.json").write_text(json.dumps(result))
+        (RESULTS / f"{part}.json").write_text(json.dumps(result) + "\n")
     return code == 0 or (bool(more) and code == 5)  # 5: no test was selected
 
 
 def summary() -> str:
     lines = [f"The deep tier; this checkout is at {commit()}."]
     for part in PARTS:
-        file = RESULTS / f"{part}.json"
         text = "not run"
-        if file.exists():
-            last = json.loads(file.read_text())
+        if last := last_result(part):
             text = "{result} at {commit}, in {minutes:.0f} min".format_map(last)
             text += "" if has_this_source(last["commit"]) else " (another source)"
         lines.append(f"  {part:<21}{text}")
@@ -95,11 +109,13 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, epilog="Arguments after -- go to pytest.")
     parser.add_argument("parts", nargs="*", metavar="PART", help=f"{', '.join(GROUPS)}, or a shard such as crash.1")
     parser.add_argument("--summary", action="store_true")
+    parser.add_argument("--remaining", action="store_true", help="skip the parts that have passed on this source")
     words = [*sys.argv[1:], "--"]
     options, more = parser.parse_args(words[: words.index("--")]), words[words.index("--") + 1 : -1]
     if unknown := set(options.parts) - {*GROUPS, *PARTS}:
         parser.error(f"unknown part {min(unknown)}; expected one of {', '.join(PARTS)}")
     chosen = [part for name in options.parts or GROUPS for part in parts_of(name)]
+    chosen = [part for part in chosen if not (options.remaining and passed_on_this_source(part))]
     passed = [] if options.summary else [run(part, more) for part in chosen]
     print(summary())
     return 0 if all(passed) else 1

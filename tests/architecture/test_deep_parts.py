@@ -38,16 +38,36 @@ def test_each_docker_configuration_is_a_part():
     assert set(deep.DOCKER) == set(CONFIGURATIONS)
 
 
-@pytest.mark.parametrize(("changed", "outdated"), [("src/a.py", True), ("README.md", False)])
-def test_the_summary_marks_a_result_of_another_source(tmp_path, monkeypatch, changed, outdated):
+@pytest.fixture
+def checkout(tmp_path, monkeypatch):
+    """At its commit, `kills` has passed and `units` has failed."""
     monkeypatch.setattr(deep, "ROOT", tmp_path)
-    monkeypatch.setattr(deep, "RESULTS", tmp_path)
-    (tmp_path / "src").mkdir()
-    (tmp_path / changed).touch()
+    monkeypatch.setattr(deep, "RESULTS", tmp_path / "results")
+    for name in ("src/a.py", "README.md", "results/kills.json"):
+        (tmp_path / name).parent.mkdir(exist_ok=True)
+        (tmp_path / name).touch()
     git = ["git", "-c", "user.name=test", "-c", "user.email=test@localhost", "-c", "commit.gpgsign=false"]
     for words in (["init"], ["add", "."], ["commit", "--message=first"]):
         subprocess.run([*git, *words], cwd=tmp_path, check=True)
-    (tmp_path / "kills.json").write_text(json.dumps({"result": "passed", "commit": deep.commit(), "minutes": 3}))
-    (tmp_path / changed).write_text("changed")
+    for part, result in (("kills", "passed"), ("units", "failed")):
+        recorded = {"result": result, "commit": deep.commit(), "minutes": 3}
+        (deep.RESULTS / f"{part}.json").write_text(json.dumps(recorded))
+    return tmp_path
+
+
+def test_a_new_result_is_no_uncommitted_change(checkout):
+    assert not deep.commit().endswith("+")
+    (checkout / "README.md").write_text("changed")
+    assert deep.commit().endswith("+")
+
+
+@pytest.mark.parametrize(("changed", "outdated"), [("src/a.py", True), ("README.md", False)])
+def test_a_result_of_another_source_is_marked_and_its_part_remains(checkout, monkeypatch, changed, outdated):
+    (checkout / changed).write_text("changed")
     [line] = (each for each in deep.summary().splitlines() if "kills" in each)
     assert line.endswith("3 min (another source)" if outdated else "3 min")
+    started = []
+    monkeypatch.setattr(deep, "run", lambda part, _: started.append(part))
+    monkeypatch.setattr(sys, "argv", ["deep.py", "--remaining", "kills", "units", "kubernetes"])
+    deep.main()
+    assert started == [*["kills"] * outdated, "units", "kubernetes"]
