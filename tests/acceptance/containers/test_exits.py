@@ -68,10 +68,8 @@ def test_a_restart_by_hand_whose_start_fails_is_an_incident(world, rig, tmp_path
     file.unlink()
     with pytest.raises(AssertionError):
         rig.docker("restart", "web")
-    if PODMAN:  # it keeps no error of a start, so only the plane's own attempt can show one
-        eventually(lambda: "web" in causes(world) and "cannot stat" in str(world.ask("/journal?kind=notice")))
-    else:
-        eventually(lambda: "cannot start" in causes(world).get("web", ""))
+    cause = f"{file} went missing" if PODMAN else "cannot start"  # Podman keeps no error of a start
+    eventually(lambda: cause in causes(world).get("web", "") and cause in str(world.ask("/journal?kind=notice")))
 
 
 @not_on_podman("cannot tell a stop from a crash under --rm")
