@@ -293,17 +293,25 @@ def test_the_data_of_a_failed_release_is_restored_only_with_that_release(world, 
 
 def test_a_plane_that_is_killed_after_each_step_completes_the_restore(world, rig, notes):
     def progress():
-        return rig.docker("ps", "--all", "--format={{.Names}} {{.State}}")
+        return rig.docker("ps", "--all", "--format={{.Names}}"), rig.inspect(".State.Running", old)
+
+    def kill_until_it_runs(version):
+        while rig.version("shop-web-1") != version:
+            seen = progress()
+            eventually(lambda: progress() != seen or rig.version("shop-web-1") == version, seen)  # noqa: B023
+            world.planes[-1].ends(signal.SIGKILL)
+            world.up(until="")  # it would first wait for the rollout
 
     before = notes.up()
-    seen = progress()
-    notes.push(f"{CONVERTS}; exit 3")
-    while not finished(world, "deploy_service"):
-        eventually(lambda: progress() != seen or finished(world, "deploy_service"))  # noqa: B023
-        world.planes[-1].ends(signal.SIGKILL)
-        seen = progress()
-        world.up()
-    assert (notes.on_data(FILES), notes.running()) == (before, {"shop-web-1": "1"})
+    [old] = rig.inspect(".Id", "shop-web-1")
+    notes.push(f"{CONVERTS}; until test -e /tmp/crash; do sleep 0.2; done; exit 3")
+    kill_until_it_runs("2")
+    eventually(lambda: "Console " in world.planes[-1].text)  # after an unwatched crash, the restore requires approval
+    rig.docker("exec", "--detach", "shop-web-1", "touch", "/tmp/crash")
+    kill_until_it_runs("1")
+    eventually(lambda: "Console " in world.planes[-1].text)
+    assert notes.ended("deploy") == ["failed"]
+    assert (notes.on_data(FILES), notes.running()) == (before, {"shop-web-1": "1"}), world.ask("/actions")
 
 
 @pytest.mark.parametrize(
