@@ -105,6 +105,7 @@ class SwarmArm(DockerArm):
         if not service.job:
             flags |= {f"health-{key.replace('_', '-')}": value for key, value in CHECK.items()}
             flags |= {"health-cmd": check_command(service), "replicas-max-per-node": service.replicas + 1}
+            flags["update-delay"] = "5s"  # or Swarm may stop the next task before it has noticed a failed one
         return [
             *(f"--{flag}={value}" for flag, value in (flags | service.options).items()),
             *(f"--container-label={name}={value}" for name, value in self.labels(service).items()),
