@@ -34,7 +34,7 @@ __all__ = ["READ_TIMEOUT_S", "STREAM_IDLE_S", "Engine", "EngineError", "Json", "
 
 Json = dict[str, Any]
 READ_TIMEOUT_S = 8  # below the observer port's bound of 10 s
-READ_REPEATS = 4
+RACE_REPEATS = 9
 API_MAX = "1.51"  # later versions cannot tell a declared MAC address from a generated one
 OUTPUT_MAX = 131_072  # bytes
 STREAM_IDLE_S = 300  # a silent stream may be a dead connection
@@ -55,7 +55,7 @@ def require_sdk() -> None:
 
 
 class Engine:
-    """One engine, whose address is resolved once.  Every call may raise EngineError; no write is retried."""
+    """One engine, whose address is resolved once.  Every call may raise EngineError; see `_send` for retries."""
 
     def __init__(self, environment: Mapping[str, str], endpoint: str = LOCAL, tls: str = "") -> None:
         self._environment = environment
@@ -67,19 +67,21 @@ class Engine:
         self._last_event_s = 0
 
     def read(self, path: str, /, **query: object) -> bytes:
-        """It is repeated if a container was removed while Podman prepared the response."""
-        for _ in range(READ_REPEATS):
-            try:
-                return self._read_once(path, query)
-            except EngineError as error:
-                if not (self.is_podman and podman.raced_with_removal(error.status, str(error))):
-                    raise
-        return self._read_once(path, query)
-
-    def _read_once(self, path: str, query: Mapping[str, object]) -> bytes:
         with self._client() as client:
             path = podman.path(path) if self.is_podman else path
-            return _request(client, "GET", path, params=query, timeout=READ_TIMEOUT_S).content
+            return self._send(client, "GET", path, params=query, timeout=READ_TIMEOUT_S).content
+
+    def _send(self, client: APIClient, method: str, path: str, **options: Any) -> Response:
+        """Repeat a request that Podman has rejected only because of a race of its own."""
+        from docker.errors import APIError
+
+        for _ in range(RACE_REPEATS * self.is_podman):
+            try:
+                return _request(client, method, path, **options)
+            except APIError as error:
+                if not podman.has_raced(method, error.status_code, str(error.explanation)):
+                    raise
+        return _request(client, method, path, **options)
 
     def read_start(self, path: str, bytes_max: int, /, **query: object) -> bytes:
         """The beginning of a body of any size."""
@@ -141,7 +143,7 @@ class Engine:
     ) -> Json:
         content = {"data" if isinstance(body, bytes) else "json": body}
         with self._client() as client:
-            response = _request(client, method, path, params=query, timeout=timeout_s, headers=headers, **content)
+            response = self._send(client, method, path, params=query, timeout=timeout_s, headers=headers, **content)
             reply = {} if response.content.strip() in (b"", b"OK") else response.json()  # Podman may send that word
             return reply if isinstance(reply, dict) else {}  # the removal of an image returns a list
 

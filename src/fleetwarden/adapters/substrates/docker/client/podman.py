@@ -9,17 +9,7 @@ from typing import Any
 
 from fleetwarden.domain.images import parse_reference
 
-__all__ = [
-    "IMPLIED",
-    "OWN_EVENTS",
-    "cannot_execute",
-    "events",
-    "image",
-    "inspection",
-    "is_podman",
-    "path",
-    "raced_with_removal",
-]
+__all__ = ["IMPLIED", "OWN_EVENTS", "cannot_execute", "events", "has_raced", "image", "inspection", "is_podman", "path"]
 
 CLEANUP, RESTART = OWN_EVENTS = "cleanup", "restart"
 IMPLIED = {"StopSignal": "SIGTERM", "WorkingDir": "/"}  # shown where neither the image nor the request sets them
@@ -82,9 +72,13 @@ def cannot_execute(start_error: str) -> bool:
     return bool(re.search("executable file .* not found|open executable: ", start_error))
 
 
-def raced_with_removal(status: int | None, error: str) -> bool:
-    """It looks containers up before it reads them, and reports one that has gone since as an internal error."""
-    return status == 500 and error.endswith(("no such container", "container has already been removed"))
+def has_raced(method: str, status: int | None, error: str) -> bool:
+    """It looks a container up first, and reports an internal error if that has gone or exited since.
+
+    That happens in reads, and in the update of a restart policy. Both can be repeated.
+    """
+    race = "(no such container|container has already been removed)$" if method == "GET" else r"`\S+ update --resources="
+    return status == 500 and bool(re.search(race, error))
 
 
 def events(

@@ -1,4 +1,4 @@
-"""Reads that race with the removal of a container, against a stand-in with Podman's replies."""
+"""Requests that race with a container's exit or removal, against a stand-in with Podman's replies."""
 
 import json
 from contextlib import contextmanager
@@ -11,6 +11,7 @@ from tests.adapters.substrates.docker.test_api_version import engine_with
 
 GONE = (500, {"message": f"no container with ID {'a' * 64} found in database: no such container"})
 REMOVED = (500, {"message": f"container {'a' * 64} is not valid: container has already been removed"})
+EXITED = (500, {"message": "updating container: `/usr/bin/crun update --resources=/var/tmp/a b` failed: exit status 1"})
 
 
 class Podman(BaseHTTPRequestHandler):
@@ -20,6 +21,9 @@ class Podman(BaseHTTPRequestHandler):
         self.send_response(status)
         self.end_headers()
         self.wfile.write(json.dumps(body).encode())
+
+    def do_POST(self):
+        self.do_GET()
 
 
 @contextmanager
@@ -39,7 +43,14 @@ def test_a_list_is_read_again():
         assert engine.get("/containers/json") == [{"Id": "b"}]
 
 
-@pytest.mark.parametrize("failures", [[(500, {"message": "database is locked"})], [GONE] * 5], ids=["other", "lasting"])
+@pytest.mark.parametrize("failures", [[(500, {"message": "disk I/O error"})], [GONE] * 10], ids=["other", "lasting"])
 def test_another_or_a_lasting_failure_is_raised(failures):
     with replying(*failures, (200, [])) as engine, pytest.raises(EngineError, match=failures[0][1]["message"]):
         engine.get("/containers/json")
+
+
+def test_an_update_is_repeated_and_no_other_write():
+    with replying(EXITED, (200, {"Warnings": []}), GONE, (200, {})) as engine:
+        assert engine.write("POST", "/containers/app/update", None, {}, 60) == {"Warnings": []}
+        with pytest.raises(EngineError, match="no such container"):
+            engine.write("POST", "/containers/app/start", None, {}, 60)
