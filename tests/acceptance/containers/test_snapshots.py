@@ -13,6 +13,7 @@ from tests.acceptance.containers.test_updates import (
     manage,
     registry,  # noqa: F401 (a fixture)
 )
+from tests.docker_proxy import proxy_to
 from tests.docker_rig import IMAGE, not_on_podman
 from tests.registries import SERVES
 from tests.trial.waiting import wait_for
@@ -167,6 +168,18 @@ def test_a_restore_is_repeated_if_somebody_starts_a_replica_meanwhile(world, rig
     assert (notes.ended("deploy"), notes.on_data(FILES), notes.running()) == (["failed"], before, {"shop-web-1": "1"})
     assert notes.on_data("cat /data/1/db/rows /data/repeat-1.1/stray", aside).split() == ["new", "stray"]
     assert "shop-web-1 ran during the restore" in str(world.ask("/actions"))
+
+
+def test_a_release_whose_revert_is_refused_does_not_start_on_the_restored_data(world, rig, notes):
+    with proxy_to(rig) as proxy:
+        world.env["DOCKER_HOST"], faults = proxy.address, iter(["deny"])
+        before = notes.up()
+        proxy.fault = lambda _, path: next(faults, None) if "/rename?name=shop-web-1_fleetwarden-new" in path else None
+        notes.push(f"{CONVERTS}; exit 3")
+        assert (notes.ended("deploy"), list(faults)) == (["failed"], [])
+        assert notes.on_data(FILES) == before
+        assert notes.running() == {"shop-web-1": "1"}
+        eventually(lambda: rig.answers("shop-web-1"))
 
 
 def test_a_prune_of_the_stopped_replicas_pages_with_the_state_of_the_data(world, rig, notes):

@@ -84,7 +84,8 @@ class Snapshots:
     ) -> None:
         self._operation, self._background, self._rollout = operation, background, rollout
         self._endpoint, self._key, request = operation.endpoint, operation.call.key, operation.call.request
-        self._old = [each.container for each in replicas if each.name not in rollout.replaced]
+        self._unreplaced = [each for each in replicas if each.name not in rollout.replaced]
+        self._old = [each.container for each in self._unreplaced]
         self._own, self._application = replicas[0].settled, application_of(request)
         self._block = operation.call.service.rollout.snapshot or SnapshotBlock(paths=())
         self._deploys = request.kind == Kind.DEPLOY
@@ -241,12 +242,17 @@ class Snapshots:
                 recreate.set_restart_policy(operation, container, "no")
 
     def _start(self) -> None:
-        stopped = [each for each in self._old if labels.replica_name(each.name) in self._rollout.stopped]
+        """A failed revert has left a new container, which must not run on the restored data."""
+        replicas = [each for each in self._unreplaced if each.name in self._rollout.stopped]
+        unreverted = [each for each in replicas if each.leftover and each.newest.labels.get(labels.ACTION) == self._key]
+        stopped = [each.container for each in replicas if each not in unreverted]
         for container in stopped:
             recreate.reinstate(self._operation, container)
         for container in (each for each in stopped if not each.alive):
             recreate.start(self._operation, container.id, addresses.before_stop(self._rollout, container.id))
             self._operation.note(hooks.post_start(self._operation, container))
+        for replica in unreverted:
+            recreate.revert(self._operation, replica.settled.id, replica.newest.id, restart=True)
 
     @property
     def _unfinished(self) -> str:
