@@ -42,7 +42,7 @@ from fleetwarden.domain.rollouts import versions
 from fleetwarden.domain.rollouts.database_errors import DATABASE_UNAVAILABLE
 from fleetwarden.domain.rollouts.releases import APPROVAL, FailureCause, Origin, Release, running_revisions
 from fleetwarden.domain.rollouts.rollback import NoRollback, Outlook, Target
-from fleetwarden.domain.sentences import clipped, listed
+from fleetwarden.domain.sentences import clipped, listed, prose
 
 __all__ = [
     "RELAPSE",
@@ -625,7 +625,7 @@ def _plan(fault: Fault, situation: Situation, observed: ObservedService, release
     progress, steps = _against_rollback(situation, observed, release, steps) or (progress, steps)
     progress, steps = _of_rollout(situation, observed) or _reconnection(name, failed, release) or (progress, steps)
     progress, steps = _without_data(situation, failed) or (progress, steps)
-    progress = progress or _tag_in_quarantine(situation.service, release)
+    progress = prose(progress, _tag_in_quarantine(situation.service, release))
     steps = _past_denial(steps, situation.denial)
     if situation.simulated or situation.service.mode is Mode.OBSERVE:
         how = "observes" if situation.service.mode is Mode.OBSERVE else "simulates actions on"
