@@ -21,6 +21,7 @@ from tests.guarantees.story import (
     generate_outages,
     generate_rare_passes,
     generate_recreations,
+    generate_rejections,
     generate_relapses,
     generate_releases,
     generate_sequels,
@@ -78,6 +79,7 @@ if __name__ == "__main__":
         ("--withdrawals", generate_withdrawals, "a release that ends between its job and its first replica"),
         ("--job-images", generate_job_images, "a rollback after a prune of a job or its image"),
         ("--recreations", generate_recreations, "a rollback after Compose has recreated an updated service"),
+        ("--rejections", generate_rejections, "an update or rollback of which the engine rejects a write"),
         ("--afterthoughts", generate_afterthoughts, "a rollback, an edit or rare crashes after a release's verdict"),
         ("--rare-passes", generate_rare_passes, "the general histories under the reconciler's built-in interval"),
     ):

@@ -83,7 +83,7 @@ class Event:
     kind: str
     service: str = ""
     lasts_s: float = 0
-    value: int | str = 0
+    value: int | str | tuple[int, int] = 0
 
     __repr__ = _brief
 
@@ -211,6 +211,12 @@ OF_RELEASES = {
     "recreate": _compose("Compose removes its containers, and then creates equal ones", 0),
     "job_create": _compose("Compose pulls and creates its job, without starting it", 0, like="prune"),
     "volume_prune": _compose("unused volumes are removed, and with them its snapshots", 0, like="prune"),
+    "rejected_write": _compose(
+        "the value is (n, seconds): the engine rejects the plane's nth write, and its repeats for so long",
+        0,
+        fleet_wide=True,
+        like="prune",
+    ),
 }
 OF_HOSTS = {
     "disconnect": _compose("its containers lose their first network, and their own checks still pass", 0),
@@ -233,6 +239,23 @@ OF_HOSTS = {
     "namesake": _compose("a person runs another container under its name, without its label", 0, like="remove"),
 }
 KINDS = COMMON | RARE | OF_RELEASES | OF_HOSTS
+UPDATES = (  # what the service has, the build, and whether a person takes it back
+    ("snapshot queue", "crash"),
+    ("snapshot job queue", "crash"),
+    ("snapshot job queue", "good"),
+    ("snapshot job", "breaks"),
+    ("snapshot job queue", "late"),
+    ("snapshot replicas", "late"),
+    ("job queue", "migrates"),
+    ("job", "crash"),
+    ("job", "good", "rollback"),
+    ("", "good"),
+    ("", "crash"),
+    ("replicas", "late"),
+    ("start-first", "good"),
+    ("start-first replicas", "crash"),
+)
+REJECTED_FOR_S = (0, 20, 300)
 RARE_SHARE = 0.12  # of the common events, which a rare one follows
 
 
@@ -669,6 +692,23 @@ def generate_job_images(seed):
     return Story(
         COMPOSE, (web, replace(job, own_image=seed < 18)), (Event(3, "release", "web", 0, build), *prunes, *back)
     )
+
+
+def generate_rejections(seed):
+    """The engine rejects a write of an update or its rollback. A seed is 1000 * case + 100 * duration + write."""
+    case, duration, number = seed // 1000, seed // 100 % 10, seed % 100
+    rejection = "rejected_write", "", 0, (number, REJECTED_FOR_S[duration])
+    keys, build, *back = UPDATES[case]
+    rollout = (("jobs", "run"),) * ("job" in keys)
+    web = Shape("web", 1 + ("replicas" in keys), "snapshot" in keys, "db", released_by="follow")
+    own = (("snapshot", ("/data",)),) * web.volume + (("order", "start-first"),) * ("start-first" in keys)
+    queue = replace(web, name="queue", replicas=1, probed_by="", image_of="web", rollout=rollout)
+    job = replace(queue, name="migrate", job=True, restart_policy=False, rollout=())
+    shapes = Shape("db", volume=True), replace(web, rollout=rollout + own), *[job] * bool(rollout)
+    events = [Event(3, "release", "web", 0, build), *(Event(700, kind, "web") for kind in back)]
+    events += [Event(at, "restore", "web") for at in (740, 1100) if back or build == "late"]
+    events.insert(bool(back), Event(699 * bool(back), *rejection))
+    return Story(COMPOSE, (*shapes, *[queue] * ("queue" in keys)), tuple(events))
 
 
 def generate_recreations(seed):

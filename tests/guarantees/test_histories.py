@@ -23,6 +23,7 @@ from tests.guarantees.story import (
     generate_outages,
     generate_rare_passes,
     generate_recreations,
+    generate_rejections,
     generate_relapses,
     generate_releases,
     generate_sequels,
@@ -54,6 +55,7 @@ OF_FIXES = (5, 16)
 OF_DECISIONS = (1, 46, 54)
 OF_HOSTS = (0, 2, 4, 8, 9, 19, 24, 27, 38, 44, 49, 146)
 OF_FOLDERS = (3, 16, 20, 61, 74)
+OF_REJECTIONS = (5, 230, 1015, 2016)
 OF_OUTAGES = (8, 11, 34, 36, 188, 336)
 
 
@@ -256,10 +258,17 @@ def test_the_guarantees_hold_when_compose_recreates_an_updated_service(seeds):
         check(generate_recreations(seed), f"--recreations {seed}")
 
 
+@pytest.mark.slow
+def test_the_guarantees_hold_when_the_engine_rejects_a_write():
+    for seed in OF_REJECTIONS:
+        check(generate_rejections(seed), f"--rejections {seed}")
+
+
 def test_the_fixed_seeds_have_every_kind_of_event():
     stories = (*map(generate, range(IN_CI)), *map(generate_releases, OF_RELEASES), *map(generate_fixes, OF_FIXES))
     stories += (
         generate_recreations(3),
+        *map(generate_rejections, OF_REJECTIONS),
         *map(generate_job_images, (0, 2, 25)),
         *map(generate_decisions, OF_DECISIONS),
         *map(generate_host_faults, OF_HOSTS),

@@ -135,6 +135,8 @@ class Rollout(Record):
     step: Step | None = None  # fenced, and not settled yet
     steps: int = 0  # how many were fenced
     unanswered: int = 0  # consecutive steps with an unknown outcome
+    rejections: int = 0  # consecutive cleanups of a job that have failed
+    rejected_at: Micros = 0
     replaced: Mapping[str, str] = {}  # the identity of each new copy that was seen ready, else ""
     replaced_at: Micros = 0
     updated: int = 0
@@ -162,6 +164,11 @@ class Rollout(Record):
     def has_served(self) -> bool:
         """Whether a replica may have written to its data since its snapshot."""
         return bool(self.replaced) or self.resumed
+
+    @property
+    def restore_stalled(self) -> bool:
+        """Whether its restore, or the stop before it, waits for a person."""
+        return self.needs_person and (self.restoring or bool(self.refused))
 
     @property
     def runs_job(self) -> bool:

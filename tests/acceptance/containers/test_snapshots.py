@@ -182,6 +182,38 @@ def test_a_release_whose_revert_is_refused_does_not_start_on_the_restored_data(w
         eventually(lambda: rig.answers("shop-web-1"))
 
 
+def test_a_refused_stop_before_the_restore_is_retried(world, rig, notes):
+    with proxy_to(rig) as proxy:
+        world.env["DOCKER_HOST"], faults = proxy.address, iter(["deny"])
+        before = notes.up()
+
+        def after_the_revert(_, path):
+            removed = any(
+                method == "DELETE" and "v=1" in each and "force" not in each for method, each in proxy.requests
+            )
+            return next(faults, None) if removed and path.endswith("/update") else None
+
+        proxy.fault = after_the_revert
+        notes.push(f"{CONVERTS}; exit 3")
+        assert (notes.ended("deploy"), list(faults)) == (["failed"], [])
+        assert "the stop before its restore has failed" in str(world.ask("/journal?kind=notice"))
+        assert (notes.on_data(FILES), notes.running()) == (before, {"shop-web-1": "1"})
+        eventually(lambda: rig.answers("shop-web-1"))
+
+
+def test_a_refused_removal_of_a_failed_job_is_retried(world, rig, notes):
+    with proxy_to(rig) as proxy:
+        world.env["DOCKER_HOST"], faults = proxy.address, iter(["deny"] * 2)
+        before = notes.up(job=f"test $$VERSION = 1 || {{ {CONVERTS}; exit 3; }}")
+        proxy.fault = lambda method, path: next(faults, None) if method == "DELETE" and "v=1" not in path else None
+        notes.push(SERVES)
+        assert (notes.ended("deploy"), list(faults)) == (["failed"], [])
+        rig.docker("compose", "-p", "shop", "-f", str(notes.file), "restart")
+        eventually(lambda: rig.answers("shop-web-1"))
+        assert notes.on_data(FILES) == before
+        assert rig.docker("ps", "--all", "--format={{.Names}}", "--filter=name=migrate") == "shop-migrate-1"
+
+
 def test_a_prune_of_the_stopped_replicas_pages_with_the_state_of_the_data(world, rig, notes):
     notes.up(job=AWAITS_GO)
     notes.push(SERVES)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import math
+
 from tests.guarantees.simulated.application import DAMAGED
 from tests.guarantees.simulated.engine import refusal, sha, timestamp
 from tests.guarantees.story import DATABASES
@@ -25,6 +27,8 @@ class Task:
 
     def start(self):
         self.state, self.started_at = "running", self.engine.now()
+        if self.kind == "restore":
+            self.engine.snapshots.restored_at = self.started_at
         if self.kind == "restore" and self._holds_schema:
             self.target.setdefault("schema", self.data.schema)
             self.data.schema, self.data.spoilt = DAMAGED, False
@@ -59,7 +63,7 @@ class Snapshots:
     """The part of the engine's API for them."""
 
     def __init__(self, engine):
-        self.engine, self.tasks = engine, []
+        self.engine, self.tasks, self.restored_at = engine, [], math.inf
 
     def handles(self, path, query):
         name = query.get("name", "") if path == "/containers/create" else "".join(path.split("/")[2:3])

@@ -16,6 +16,7 @@ from fleetwarden.adapters.substrates.docker.observation.events import EventWatch
 from fleetwarden.adapters.substrates.docker.workloads import folder_listing
 from fleetwarden.adapters.substrates.health import probes
 from fleetwarden.adapters.substrates.health.history import ProbeResult
+from tests.guarantees.simulated.engine import refusal
 
 REPLAYED_S = 200  # the engine keeps 256 events, and each probe makes three
 
@@ -51,6 +52,7 @@ class Client(Engine):
 
     def write(self, method, path, body, query, *_):
         self._transport.at_write(path)
+        self._transport.rejection.check(f"{method} {path} {query.get('name', '')}", self._engine.now())
         response = self._engine.request(method, path, msgspec.json.decode(msgspec.json.encode(body)), query)
         self._transport.at_write(path)
         self._transport.deliver()
@@ -90,9 +92,24 @@ class Stream(EventWatcher):
             self._handle(engine.events[self.position - 1])
 
 
+class Rejection:
+    """Of the write with this number, and of its repeats for some seconds."""
+
+    def __init__(self, number=0, lasts_s=0):
+        self._writes_left, self._lasts_s, self._until, self.write = number, lasts_s, 0, ""
+
+    def check(self, write, now):
+        counts = "/tag " not in write  # any observation may renew a tag
+        self._writes_left -= counts
+        if first := counts and self._writes_left == 0:
+            self.write, self._until = write, now + self._lasts_s
+        if first or (write == self.write and now < self._until):
+            raise refusal(500, "internal error")
+
+
 class Transport:
     def __init__(self, engine):
-        self.engine, self._stream = engine, None
+        self.engine, self._stream, self.rejection = engine, None, Rejection()
         self.at_write = lambda path: None  # before a write reaches the engine, and before its response returns
 
     def patches(self):

@@ -43,7 +43,7 @@ from tests.guarantees.simulated.compose import Compose
 from tests.guarantees.simulated.engine import Registry, reference_of
 from tests.guarantees.simulated.processes import Processes
 from tests.guarantees.simulated.swarm import Swarm
-from tests.guarantees.simulated.transport import Transport
+from tests.guarantees.simulated.transport import Rejection, Transport
 from tests.guarantees.story import COMPOSE, PROCESS
 from tests.guarantees.world import Build
 from tests.simulation.stepped_site import CoarseClock
@@ -224,6 +224,8 @@ class SimulatedWorld(ExitStack):
             self._release(shape, build, outside=event.kind == "outside_release")
         elif event.kind == "load":
             self.signals.set(shape.name, "jobs", event.value)
+        elif event.kind == "rejected_write":
+            self._transport.rejection = self.rejection = Rejection(*event.value)
         for platform in (self.managed, self.twin) if shape else ():
             platform.applications[shape.name].begin(event)
         self._stage("begin", event, shape)

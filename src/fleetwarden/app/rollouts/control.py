@@ -173,7 +173,7 @@ def _action_ids(tx: Tx, name: str) -> list[str]:
 
 def _stuck_in_restore(tx: Tx, name: str) -> OutboxRecord | None:
     record = tx.outbox.get(running.seq) if (running := tx.outbox.rollout_of(name)) else None
-    return record if record and record.rollout and record.rollout.restoring and record.rollout.needs_person else None
+    return record if record and record.rollout and record.rollout.restore_stalled else None
 
 
 def _accept_rollback(tx: Tx, name: str) -> str:

@@ -357,7 +357,7 @@ def _notify_stalled(tx: Tx, record: OutboxRecord, rollout: Rollout) -> None:
     held_after_job = rollout.jobs and not (rollout.is_at_work or rollout.unapproved or rollout.replaced)
     if held_after_job:
         way_out = f"to see what holds it: fleetwarden explain {name}"
-    elif rollout.restoring:
+    elif rollout.restore_stalled:
         way_out = f"to go on, remove the cause, or restore the data by hand and run: fleetwarden rollout accept {name}"
     tx.journal.write(
         topic="notice",

@@ -23,6 +23,7 @@ __all__ = [
     "failure_cause",
     "failure_report",
     "has_caveat",
+    "leftover_job_note",
     "revert_note",
     "stale_job_note",
     "success_report",
@@ -71,6 +72,12 @@ def revert_note(replica: str, *, alive: bool) -> str:
 
 def stale_job_note(job: str) -> str:
     return f"Compose may run the later image of {job}: until a fix is deployed, avoid docker compose up"
+
+
+def leftover_job_note(job: str) -> str:
+    return (
+        f"its job {job} has left a container with another image: before docker compose up, run docker compose rm {job}"
+    )
 
 
 def has_caveat(rollout: Rollout | None, outcome: Outcome) -> bool:

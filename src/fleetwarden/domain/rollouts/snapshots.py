@@ -108,10 +108,11 @@ def writes_at_stake(copied: Release, now: Micros) -> str:
 
 
 def restore_accepted(rollout: Rollout, why: str) -> Rollout:
-    """A person has dealt with a restore that keeps failing."""
+    """A person has dealt with a restore that has stalled."""
     note = f"its restore was left to {why}"
     done = replace(rollout, tasks=(*rollout.tasks, Task.RESTORE), notes=(*rollout.notes, note))
-    return replace(done, restoring=False, waiting="", needs_person=False)
+    stage = rollout.stage if rollout.restoring else Stage.RESUME  # past the stop that keeps failing
+    return replace(done, stage=stage, restoring=False, refused="", waiting="", needs_person=False)
 
 
 def left_removed(rollout: Rollout) -> str:
@@ -143,7 +144,7 @@ def before_jobs(rollout: Rollout, data: Data, others: Others, now: Micros) -> _N
     if task not in rollout.tasks and data.writer and copying:
         return _halted(rollout, f"{data.writer} was started during the copy")
     if task not in rollout.tasks and (data.active or not rollout.stopped):
-        return _held(rollout, Stage.STOP, others) or _stop(replace(rollout, stage=Stage.STOP), data)
+        return _held(rollout, Stage.STOP, others) or _stop(replace(rollout, stage=Stage.STOP), data, now)
     if data.runs and task not in rollout.tasks:
         return _held(rollout, Stage.COPY, others) or _run(replace(rollout, stage=Stage.COPY), task, data, now)
     return _tidied(rollout, data)
@@ -155,14 +156,14 @@ def after_halt(rollout: Rollout, data: Data, others: Others, now: Micros) -> _Ne
     undoes = rollout.release and rollout.stopped and touched and not (rollout.has_served or others.served)
     if (undoes and rollout.stage < Stage.RESUME) or rollout.restoring:
         if data.active:
-            return _stop(rollout, data)
+            return _stop(rollout, data, now)
         if rollout.restoring or (Task.COPY in rollout.tasks and Task.RESTORE not in rollout.tasks):
             held = None if rollout.restoring else _held(rollout, Stage.UNDO, others)
             return held or _run(replace(rollout, stage=Stage.UNDO), Task.RESTORE, data, now)
     if (tidied := _tidied(rollout, data)) or not rollout.stopped:
         return tidied or (rollout, None)
     if data.stopping:
-        return _stop(rollout, data)
+        return _stop(rollout, data, now)
     resuming = replace(rollout, stage=Stage.RESUME, done_at={**rollout.done_at, Verb.START_ALL: now})
     return _held(rollout, Stage.RESUME, others) or (resuming, Step(verb=Verb.START_ALL))
 
@@ -180,12 +181,15 @@ def _halted(rollout: Rollout, reason: str, code: str = SNAPSHOT_FAILED) -> _Next
     return replace(rollout, halt=rollout.halt or halt), Step(verb=Verb.TIDY)
 
 
-def _stop(rollout: Rollout, data: Data) -> _Next:
+def _stop(rollout: Rollout, data: Data, now: Micros) -> _Next:
+    """Only the stop before a restore gets here after a failure. It stays stalled, so that people are notified once."""
+    refusal = data.refusal or rollout.refused
+    rollout = replace(rollout, refused=refusal[:300], needs_person=bool(refusal))
     if data.stopping and rollout.stopped:
         return replace(rollout, waiting="waiting for its replicas to exit"), None
-    if refusal := data.refusal or rollout.refused:
-        return replace(rollout, waiting=f"its data cannot be restored: {refusal}", needs_person=True), None
-    return rollout, Step(verb=Verb.STOP_ALL)
+    if refusal and now - rollout.done_at.get(Verb.STOP_ALL, 0) < RETRY_AFTER:
+        return replace(rollout, waiting=f"the stop before its restore has failed, and is retried; {refusal}"), None
+    return replace(rollout, done_at={**rollout.done_at, Verb.STOP_ALL: now}), Step(verb=Verb.STOP_ALL)
 
 
 def _run(rollout: Rollout, task: Task, data: Data, now: Micros) -> _Next:

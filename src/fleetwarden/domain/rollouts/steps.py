@@ -25,7 +25,7 @@ from fleetwarden.domain.rollout_state import SNAPSHOT_VERBS, Halt, JobProgress, 
 from fleetwarden.domain.rollouts.backup import WITHOUT_BACKUP, Backup, next_of_backup
 from fleetwarden.domain.rollouts.jobs import Job, next_of_job, open_job
 from fleetwarden.domain.rollouts.members import Others
-from fleetwarden.domain.rollouts.report import stale_job_note
+from fleetwarden.domain.rollouts.report import leftover_job_note, stale_job_note
 from fleetwarden.domain.rollouts.revisions import releases_edit
 from fleetwarden.domain.rollouts.snapshots import Data, after_halt, before_jobs, with_writes
 from fleetwarden.domain.rollouts.versions import (
@@ -67,10 +67,12 @@ RETRIES_MAX = 2  # the release itself may be what causes the outage
 RETRY_AFTER: Micros = 300 * SECOND
 UNWATCHED: Micros = 30 * SECOND  # between two views of a rollout, as in an outage of the plane
 UNANSWERED_MAX = 3
+CLEANUP_PAUSES_S = (1, 2, 4)  # short, since its replicas may be stopped meanwhile
 NOTES_MAX, NAMED_MAX = 10, 6
 TARGET_CHANGED = "target_changed"
 RECOVERING = "recovering"  # in `done_at`: when the wait for an old replica began
 RETRYING = "retrying"  # likewise, for the stable replicas
+_CLEANUPS = (Verb.END_JOB, Verb.RESET_JOBS)  # no repair completes them, and Compose would run what they leave
 
 
 class Life(StrEnum):
@@ -187,7 +189,10 @@ def next_step(kind: str, rollout: Rollout, view: View, situation: Situation) -> 
     """The rollout's new state and its next step. Without a step it is `waiting`, or else it has finished."""
     rollout, step = _advanced(kind, rollout, view, situation)
     if step is None and not rollout.waiting and view.stale_jobs and _takes_jobs_back(kind, rollout, situation):
-        return rollout, Step(verb=Verb.RESET_JOBS)
+        step = Step(verb=Verb.RESET_JOBS)
+    pause_s = CLEANUP_PAUSES_S[rollout.rejections - 1] if rollout.rejections else 0
+    if step is not None and step.verb in _CLEANUPS and situation.now < rollout.rejected_at + pause_s * SECOND:
+        return replace(rollout, waiting="the cleanup of its job has failed, and is retried"), None
     return rollout, step
 
 
@@ -681,7 +686,9 @@ def settled(rollout: Rollout, outcome: Outcome | None, now: Micros) -> Rollout:
         return rollout
     if outcome.unknown_outcome and rollout.unanswered + 1 < UNANSWERED_MAX:
         return replace(rollout, unanswered=rollout.unanswered + 1)
-    rollout = replace(rollout, unanswered=0, evidence=_merged(rollout.evidence, outcome.evidence))
+    if not outcome.ok and step.verb in _CLEANUPS and rollout.rejections < len(CLEANUP_PAUSES_S):
+        return replace(rollout, rejections=rollout.rejections + 1, rejected_at=now)
+    rollout = replace(rollout, unanswered=0, rejections=0, evidence=_merged(rollout.evidence, outcome.evidence))
     if step.job or step.verb in (*SNAPSHOT_VERBS, Verb.RESET_JOBS):
         return _settled_aside(rollout, step, outcome)
     if not outcome.ok and rollout.halt is None and step.verb not in (Verb.COMMIT, Verb.RESTORE):
@@ -697,7 +704,7 @@ def settled(rollout: Rollout, outcome: Outcome | None, now: Micros) -> Rollout:
 
 
 def _settled_aside(rollout: Rollout, step: Step, outcome: Outcome) -> Rollout:
-    """A step of a job or snapshot. What a failed cleanup leaves harms nobody, and a repair follows a failed start."""
+    """A step of a job or snapshot. What a task leaves harms nobody, and a repair follows a failed start."""
     if step.verb is Verb.START_ALL:
         note = outcome.detail or "its old replicas run again" * bool(set(rollout.stopped) - set(rollout.replaced))
         return noted(replace(rollout, stopped=()), note)
@@ -707,7 +714,7 @@ def _settled_aside(rollout: Rollout, step: Step, outcome: Outcome) -> Rollout:
     if outcome.ok:
         return rollout
     if step.verb in (Verb.END_JOB, Verb.TIDY):
-        return replace(rollout, untidy=(*rollout.untidy, step.job))
+        return noted(replace(rollout, untidy=(*rollout.untidy, step.job)), step.job and leftover_job_note(step.job))
     return replace(halted(rollout, outcome.code, outcome.detail), refused=outcome.detail[:300])
 
 

@@ -9,7 +9,6 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import suppress
 from functools import cached_property
 from pathlib import PurePosixPath
 
@@ -221,7 +220,7 @@ class Snapshots:
         except NotCalled:
             raise
         except Refused as error:
-            raise Refused(f"a step of its snapshot has failed; {error}", code=SNAPSHOT_FAILED) from error
+            raise Refused(f"a step of its snapshot has failed: {error}", code=SNAPSHOT_FAILED) from error
 
     def _addresses(self) -> Json:
         """The engine forgets them with the stop."""
@@ -294,8 +293,11 @@ class Snapshots:
             "HostConfig": {"NetworkMode": "none", "Mounts": mounts},
         }
         created = operation.write("/containers/create", body, name=self._name(task))["Id"]
-        with suppress(Refused):  # the container shows why
+        try:
             operation.write(f"/containers/{created}/start")
+        except Refused:
+            if self._run_of(self._helper(task)).state is JobState.ABSENT:  # else the container shows why
+                raise
 
     def _last_writer(self) -> Revision:
         """The revision whose data a restore sets aside. A deploy has removed its containers by then."""

@@ -1,0 +1,45 @@
+"""The engine rejects one write of an update or of its rollback, each write in turn."""
+
+from dataclasses import replace
+from itertools import count
+
+import pytest
+
+from tests.guarantees import messages
+from tests.guarantees.history import History
+from tests.guarantees.simulated.world import SimulatedWorld
+from tests.guarantees.story import UPDATES, Event, generate_rejections
+
+pytestmark = pytest.mark.deep
+
+
+@pytest.mark.parametrize("case", range(len(UPDATES)), ids=[" ".join(each).strip() for each in UPDATES])
+def test_a_rejected_write_leaves_the_application_serving(case):
+    for seed in count(1000 * case + 1):
+        story = generate_rejections(seed)
+        with SimulatedWorld(story) as world:
+            history = History(story, world.start())
+            assert (history.play(), messages.flaws(trace := history.oracle.trace())) == ([], []), (seed, trace)
+            serving = [[run for run in world.runs(each.name) if run.ready] for each in story.shapes if not each.job]
+            assert all(serving), (seed, trace)
+            restored_at = world.managed.snapshots.restored_at
+            assert [at for _, at in world.managed.applications["web"].crashes if at > restored_at] == [], (seed, trace)
+        if not world.rejection.write:
+            break
+    assert seed % 1000 > 3
+
+
+STOP_BEFORE_RESTORE = 230  # is rejected for five minutes
+
+
+@pytest.mark.parametrize(("accepted", "note"), [(False, "It restored its data"), (True, "Its restore was left to")])
+def test_a_stop_that_keeps_failing_pages_and_is_retried_until_a_person_accepts(accepted, note):
+    story = generate_rejections(STOP_BEFORE_RESTORE)
+    story = replace(story, events=(*story.events, *[Event(200, "rollout", "web", 0, "accept")] * accepted))
+    with SimulatedWorld(story) as world:
+        History(story, world.start()).play()
+        texts = [each["text"] for _, each in world.messages]
+        assert [run.build.number for name in ("web", "queue") for run in world.runs(name) if run.ready] == [1, 1]
+    for expected in ("The stop before its restore has failed", "0 of 1 ready. The restore of its data has stalled"):
+        assert sum(expected in each for each in texts) == 1, texts
+    assert any(note in each for each in texts), texts
