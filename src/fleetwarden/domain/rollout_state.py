@@ -8,7 +8,18 @@ from enum import IntEnum, StrEnum, auto
 from fleetwarden.domain.identifiers import JsonValue, Micros
 from fleetwarden.domain.records import Record
 
-__all__ = ["SNAPSHOT_VERBS", "CheckState", "Halt", "JobProgress", "Rollout", "Stage", "Step", "Task", "Verb"]
+__all__ = [
+    "SNAPSHOT_VERBS",
+    "CheckState",
+    "Halt",
+    "JobProgress",
+    "Rejection",
+    "Rollout",
+    "Stage",
+    "Step",
+    "Task",
+    "Verb",
+]
 
 
 class Verb(StrEnum):
@@ -84,6 +95,15 @@ class Halt(Record):
     reason: str
 
 
+class Rejection(Record):
+    """The failures in a row of one step. `at` and `reason` are those of the last."""
+
+    step: Step
+    count: int
+    at: Micros
+    reason: str
+
+
 class CheckState(Record):
     """What one signal check has found. Its times are those of samples."""
 
@@ -128,6 +148,7 @@ class Rollout(Record):
     replacing: bool = False  # it has begun its first replica
     replica: str = ""  # the one that is being replaced
     start_first: bool = False  # of that replica
+    one_way: bool = False  # its stopped replicas no longer fit its data
     done_at: Mapping[str, Micros] = {}  # its steps, by name
     drained_old: bool = False  # a step may have drained its old copy
     stopped_old: bool = False  # a step may have stopped its old copy
@@ -135,8 +156,7 @@ class Rollout(Record):
     step: Step | None = None  # fenced, and not settled yet
     steps: int = 0  # how many were fenced
     unanswered: int = 0  # consecutive steps with an unknown outcome
-    rejections: int = 0  # consecutive cleanups of a job that have failed
-    rejected_at: Micros = 0
+    rejection: Rejection | None = None  # of its last step, which is retried
     replaced: Mapping[str, str] = {}  # the identity of each new copy that was seen ready, else ""
     replaced_at: Micros = 0
     updated: int = 0

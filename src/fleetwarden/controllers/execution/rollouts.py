@@ -359,6 +359,8 @@ def _notify_stalled(tx: Tx, record: OutboxRecord, rollout: Rollout) -> None:
         way_out = f"to see what holds it: fleetwarden explain {name}"
     elif rollout.restore_stalled:
         way_out = f"to go on, remove the cause, or restore the data by hand and run: fleetwarden rollout accept {name}"
+    elif rollout.rejection is not None:
+        way_out = "its old replicas no longer fit its data: to go on, remove the cause"
     tx.journal.write(
         topic="notice",
         actor=record.request.asked_by,

@@ -99,6 +99,7 @@ def situations(
             scale_failed_at=last.at if last is not None and last.kind == Kind.SCALE and not last.ok else 0,
             unconfirmed=() if rollout is None else rollout.unconfirmed,
             stopped_for=rollout.waiting if rollout and rollout.release and rollout.stopped and not rollout.halt else "",
+            rejected=rollout.rejection.reason if rollout and rollout.rejection and rollout.needs_person else "",
             restore_stalled=rollout is not None and rollout.restore_stalled,
             watched=_watched(history, observed) if watched and observed is not None else None,
             verified_at=_verified_at(tx, name) if fault is not None and fault.healthy_since is not None else 0,

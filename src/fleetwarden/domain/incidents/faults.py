@@ -110,6 +110,7 @@ class Situation(Record):
     - `undeployed`: a deploy of its declared version has ended without running it.
     - `unconfirmed`: the risks for which its deploy waits for a person.
     - `stopped_for`: what its deploy waits for, while that keeps it stopped for a snapshot.
+    - `rejected`: why its rollout, which cannot go back, fails to start a replica.
     - `watched`: the version of a release that is still being judged, or None.
     - `verified_at`: when a watch last succeeded with every replica ready.
     - `recurs`: it had an incident a short while ago.
@@ -141,6 +142,7 @@ class Situation(Record):
     scale_failed_at: Micros = 0  # if that was its last action
     unconfirmed: tuple[str, ...] = ()
     stopped_for: str = ""
+    rejected: str = ""
     restore_stalled: bool = False
     watched: str | None = None
     verified_at: Micros = 0
@@ -714,6 +716,8 @@ def _of_rollout(situation: Situation, observed: ObservedService) -> tuple[str, l
     name, rollback = situation.service.name, situation.rollback
     if situation.restore_stalled:
         return "The restore of its data has stalled", [remedies.unblock(name), remedies.restore_by_hand(name)]
+    if situation.rejected:
+        return f"Its rollout retries the start of a replica: {situation.rejected}", [remedies.unblock(name)]
     if situation.unconfirmed:
         return f"Its deploy waits, because {situation.unconfirmed[0]}", [remedies.promote(name), remedies.inspect(name)]
     if situation.stopped_for and situation.running is None:

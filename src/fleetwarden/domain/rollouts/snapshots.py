@@ -136,7 +136,7 @@ def left_removed(rollout: Rollout) -> str:
 def before_jobs(rollout: Rollout, data: Data, others: Others, now: Micros) -> _Next | None:
     """None once the data is copied or, in a rollback, restored."""
     task = Task.COPY if rollout.release else Task.RESTORE
-    if obstacle := data.refusal or (not rollout.stopped and data.obstacle):
+    if obstacle := (not rollout.restoring and data.refusal) or (not rollout.stopped and data.obstacle):
         return _halted(rollout, obstacle)
     if data.runs and Task.CHECK not in rollout.tasks:
         return _held(rollout, Stage.CHECK, others) or _run(replace(rollout, stage=Stage.CHECK), Task.CHECK, data, now)

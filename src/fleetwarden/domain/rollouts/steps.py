@@ -26,6 +26,7 @@ from fleetwarden.domain.rollouts.backup import WITHOUT_BACKUP, Backup, next_of_b
 from fleetwarden.domain.rollouts.jobs import Job, next_of_job, open_job
 from fleetwarden.domain.rollouts.members import Others
 from fleetwarden.domain.rollouts.report import leftover_job_note, stale_job_note
+from fleetwarden.domain.rollouts.retries import paced, rejection_to_retry
 from fleetwarden.domain.rollouts.revisions import releases_edit
 from fleetwarden.domain.rollouts.snapshots import Data, after_halt, before_jobs, with_writes
 from fleetwarden.domain.rollouts.versions import (
@@ -67,12 +68,10 @@ RETRIES_MAX = 2  # the release itself may be what causes the outage
 RETRY_AFTER: Micros = 300 * SECOND
 UNWATCHED: Micros = 30 * SECOND  # between two views of a rollout, as in an outage of the plane
 UNANSWERED_MAX = 3
-CLEANUP_PAUSES_S = (1, 2, 4)  # short, since its replicas may be stopped meanwhile
 NOTES_MAX, NAMED_MAX = 10, 6
 TARGET_CHANGED = "target_changed"
 RECOVERING = "recovering"  # in `done_at`: when the wait for an old replica began
 RETRYING = "retrying"  # likewise, for the stable replicas
-_CLEANUPS = (Verb.END_JOB, Verb.RESET_JOBS)  # no repair completes them, and Compose would run what they leave
 
 
 class Life(StrEnum):
@@ -190,10 +189,7 @@ def next_step(kind: str, rollout: Rollout, view: View, situation: Situation) -> 
     rollout, step = _advanced(kind, rollout, view, situation)
     if step is None and not rollout.waiting and view.stale_jobs and _takes_jobs_back(kind, rollout, situation):
         step = Step(verb=Verb.RESET_JOBS)
-    pause_s = CLEANUP_PAUSES_S[rollout.rejections - 1] if rollout.rejections else 0
-    if step is not None and step.verb in _CLEANUPS and situation.now < rollout.rejected_at + pause_s * SECOND:
-        return replace(rollout, waiting="the cleanup of its job has failed, and is retried"), None
-    return rollout, step
+    return paced(rollout, step, situation.now)
 
 
 def _takes_jobs_back(kind: str, rollout: Rollout, situation: Situation) -> bool:
@@ -506,6 +502,7 @@ class _Replacement:
         gated = situation.block.reversible is False or (situation.rollback_forbidden and bool(self._allowance_s))
         # So does one whose data a replica has served from, or a rollback has restored.
         served = rollout.stopped and (rollout.has_served or situation.others.served or not rollout.release)
+        self._rollout = replace(self._rollout, one_way=bool(served))
         self._irreversible = bool(served) or (gated and rollout.release and not rollout.start_first)
         others = (each for each in view.replicas if each is not replica and _is_pending(rollout, each))
         # A restart is done once its last replica is started. The watch judges that one.
@@ -686,15 +683,21 @@ def settled(rollout: Rollout, outcome: Outcome | None, now: Micros) -> Rollout:
         return rollout
     if outcome.unknown_outcome and rollout.unanswered + 1 < UNANSWERED_MAX:
         return replace(rollout, unanswered=rollout.unanswered + 1)
-    if not outcome.ok and step.verb in _CLEANUPS and rollout.rejections < len(CLEANUP_PAUSES_S):
-        return replace(rollout, rejections=rollout.rejections + 1, rejected_at=now)
-    rollout = replace(rollout, unanswered=0, rejections=0, evidence=_merged(rollout.evidence, outcome.evidence))
+    rollout = replace(rollout, rejection=rejection_to_retry(rollout, step, outcome, now))
+    if rollout.rejection is not None:
+        return rollout
+    rollout = replace(rollout, unanswered=0, evidence=_merged(rollout.evidence, outcome.evidence))
+    return _concluded(rollout, step, outcome, now)
+
+
+def _concluded(rollout: Rollout, step: Step, outcome: Outcome, now: Micros) -> Rollout:
     if step.job or step.verb in (*SNAPSHOT_VERBS, Verb.RESET_JOBS):
         return _settled_aside(rollout, step, outcome)
     if not outcome.ok and rollout.halt is None and step.verb not in (Verb.COMMIT, Verb.RESTORE):
         return halted(rollout, outcome.code, outcome.detail)
-    rollout = noted(rollout, outcome.detail)
-    if not outcome.ok:  # it cannot be tidied up either, so it is left to a repair
+    goes_on = not outcome.ok and step.verb is Verb.COMMIT and rollout.one_way
+    rollout = noted(rollout, "its old container is left to a repair: " * goes_on + outcome.detail)
+    if not (outcome.ok or goes_on):  # a repair tidies up what is left
         return _released(halted(rollout, outcome.code, f"{show_replica(rollout.replica)} could not be completed"))
     if step.verb is Verb.COMMIT:
         return _released(replace(rollout, replaced_at=now, approvers={}, skippers=()))
@@ -715,7 +718,8 @@ def _settled_aside(rollout: Rollout, step: Step, outcome: Outcome) -> Rollout:
         return rollout
     if step.verb in (Verb.END_JOB, Verb.TIDY):
         return noted(replace(rollout, untidy=(*rollout.untidy, step.job)), step.job and leftover_job_note(step.job))
-    return replace(halted(rollout, outcome.code, outcome.detail), refused=outcome.detail[:300])
+    rollout = replace(rollout, refused=outcome.detail[:300])
+    return rollout if rollout.restoring else halted(rollout, outcome.code, outcome.detail)
 
 
 def _without_effect(rollout: Rollout, step: Step) -> Rollout:

@@ -554,6 +554,7 @@ class _Steps:
             if old is not None and self._was_killed(old):
                 self.operation.note(_WAS_KILLED)
                 self.operation.evidence[UNSAVED] = True
+            self._endpoint.state.update(new.id, committed=True)
             recreate.complete(self.operation, new, old)
             if self._rollout.start_first:
                 recreate.note_takeover(self.operation, new)

@@ -240,7 +240,7 @@ def complete(operation: Operation, new: Container, old: Container | None) -> Non
 
 
 def resolve(operation: Operation, replica: Replica, *, replaced_next: bool = False) -> None:
-    """Complete an interrupted replacement if the new container is healthy; otherwise revert it.
+    """Complete an interrupted replacement if the new container is healthy or was committed; otherwise revert it.
 
     An old container that is `replaced_next` is not started, since it would be stopped in the middle of its start.
     """
@@ -248,7 +248,8 @@ def resolve(operation: Operation, replica: Replica, *, replaced_next: bool = Fal
     new, old = replica.container, replica.leftover
     if new.labels.get(labels.REPLACES) != old.id:
         new, old = old, new
-    if healthy := new.serving and not (new.restart_count or old.serving):
+    proven = operation.endpoint.state.history(new.id).committed or (new.serving and not new.restart_count)
+    if healthy := proven and not old.serving:
         complete(operation, new, old)
     else:
         wanted = replica.status is not InstanceStatus.UNKNOWN

@@ -60,6 +60,7 @@ class History(msgspec.Struct, frozen=True, omit_defaults=True):
     auto_removed_as: tuple[str, str] = ("", "")  # its selector and name, for then
     missing_source: tuple[Micros, str] = (-1, "")  # the start time of a run, and a bind source that vanished in it
     held_deploy: tuple[str, Micros, str, str] = ("", -1, "", "")  # its key, the run, a bind source, and the reason
+    committed: bool = False  # it has taken the place of an old container, even if that could not be removed
     replaced_image: str = ""  # the id of the one that its rollback has left
 
     @property
