@@ -148,6 +148,7 @@ class Rollout(Record):
     replacing: bool = False  # it has begun its first replica
     replica: str = ""  # the one that is being replaced
     start_first: bool = False  # of that replica
+    persists: bool = False  # it is a rollback, or a job has run, so a halt leaves replicas that may not work
     one_way: bool = False  # its stopped replicas no longer fit its data
     done_at: Mapping[str, Micros] = {}  # its steps, by name
     drained_old: bool = False  # a step may have drained its old copy

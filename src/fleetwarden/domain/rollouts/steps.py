@@ -204,7 +204,7 @@ def _takes_jobs_back(kind: str, rollout: Rollout, situation: Situation) -> bool:
 
 def _advanced(kind: str, rollout: Rollout, view: View, situation: Situation) -> tuple[Rollout, Step | None]:
     rollout = replace(rollout, waiting="", until=None, needs_person=False, protected=False)
-    rollout = replace(rollout, unapproved=False, unconfirmed=())
+    rollout = replace(rollout, unapproved=False, unconfirmed=(), persists=kind == Kind.ROLLBACK or bool(rollout.jobs))
     if not rollout.total:
         restarts = tuple(
             each.id for each in view.replicas if kind == Kind.RESTART or (view.data and kind == Kind.ROLLBACK)
