@@ -13,20 +13,28 @@ from tests.guarantees.story import UPDATES, Event, generate_rejections
 pytestmark = pytest.mark.deep
 
 
+def played(seed):
+    """Its world, once every service serves and none has crashed on restored data."""
+    story = generate_rejections(seed)
+    with SimulatedWorld(story) as world:
+        history = History(story, world.start())
+        assert (history.play(), messages.flaws(trace := history.oracle.trace())) == ([], []), (seed, trace)
+        serving = [[run for run in world.runs(each.name) if run.ready] for each in story.shapes if not each.job]
+        assert all(serving), (seed, trace)
+        restored_at = world.managed.snapshots.restored_at
+        assert [at for _, at in world.managed.applications["web"].crashes if at > restored_at] == [], (seed, trace)
+    return world
+
+
 @pytest.mark.parametrize("case", range(len(UPDATES)), ids=[" ".join(each).strip() for each in UPDATES])
 def test_a_rejected_write_leaves_the_application_serving(case):
-    for seed in count(1000 * case + 1):
-        story = generate_rejections(seed)
-        with SimulatedWorld(story) as world:
-            history = History(story, world.start())
-            assert (history.play(), messages.flaws(trace := history.oracle.trace())) == ([], []), (seed, trace)
-            serving = [[run for run in world.runs(each.name) if run.ready] for each in story.shapes if not each.job]
-            assert all(serving), (seed, trace)
-            restored_at = world.managed.snapshots.restored_at
-            assert [at for _, at in world.managed.applications["web"].crashes if at > restored_at] == [], (seed, trace)
-        if not world.rejection.write:
-            break
-    assert seed % 1000 > 3
+    writes = next(number for number in count(1) if not played(1000 * case + number).rejection.write)
+    assert writes > 3
+
+
+@pytest.mark.parametrize("seed", [4231, 4241, 4250, 4258, 5262])
+def test_an_update_or_rollback_that_cannot_go_back_outlasts_five_minutes_of_rejections(seed):
+    assert played(seed).rejection.write
 
 
 STOP_BEFORE_RESTORE = 230  # is rejected for five minutes

@@ -61,7 +61,6 @@ def situations(
         granted = next((each.request for each in approvals.get(name, ()) if _is_granted(each)), None)
         record, last, block = records.get(name), executions.get(name), blocks[name]
         running = record.request if record is not None and _in_progress(record, observed) else None
-        rollout = None if record is None else record.rollout
         outdated = observed is not None and last is not None and last.ok and last.at > observed.observed_at
         if outdated and last is not None and last.kind == Kind.ROLLBACK and not (running or last.dry_run):
             running = tx.outbox.get(last.action_seq).request  # its effect has not been observed yet
@@ -97,10 +96,7 @@ def situations(
             beside_job=release is not None and _runs_job(release, records),
             undeployed=judged and _was_attempted(history, service.version),
             scale_failed_at=last.at if last is not None and last.kind == Kind.SCALE and not last.ok else 0,
-            unconfirmed=() if rollout is None else rollout.unconfirmed,
-            stopped_for=rollout.waiting if rollout and rollout.release and rollout.stopped and not rollout.halt else "",
-            rejected=rollout.rejection.reason if rollout and rollout.rejection and rollout.needs_person else "",
-            restore_stalled=rollout is not None and rollout.restore_stalled,
+            rollout=None if record is None else record.rollout,
             watched=_watched(history, observed) if watched and observed is not None else None,
             verified_at=_verified_at(tx, name) if fault is not None and fault.healthy_since is not None else 0,
             recurs=name in troubled,

@@ -38,6 +38,7 @@ from fleetwarden.domain.incidents.wording import action_phrase
 from fleetwarden.domain.lifecycles import Phase
 from fleetwarden.domain.reconciliation.planner import still_needed
 from fleetwarden.domain.records import Record
+from fleetwarden.domain.rollout_state import Rollout
 from fleetwarden.domain.rollouts import versions
 from fleetwarden.domain.rollouts.database_errors import DATABASE_UNAVAILABLE
 from fleetwarden.domain.rollouts.releases import APPROVAL, FailureCause, Origin, Release, running_revisions
@@ -108,9 +109,6 @@ class Situation(Record):
     - `split`: another member of its application, which is left on a different release.
     - `beside_job`: another member of its failed release still runs a job, whose end decides what is left.
     - `undeployed`: a deploy of its declared version has ended without running it.
-    - `unconfirmed`: the risks for which its deploy waits for a person.
-    - `stopped_for`: what its deploy waits for, while that keeps it stopped for a snapshot.
-    - `rejected`: why its rollout, which cannot go back, fails to start a replica.
     - `watched`: the version of a release that is still being judged, or None.
     - `verified_at`: when a watch last succeeded with every replica ready.
     - `recurs`: it had an incident a short while ago.
@@ -140,10 +138,7 @@ class Situation(Record):
     beside_job: bool = False
     undeployed: bool = False
     scale_failed_at: Micros = 0  # if that was its last action
-    unconfirmed: tuple[str, ...] = ()
-    stopped_for: str = ""
-    rejected: str = ""
-    restore_stalled: bool = False
+    rollout: Rollout | None = None
     watched: str | None = None
     verified_at: Micros = 0
     recurs: bool = False
@@ -646,7 +641,7 @@ def _plan(fault: Fault, situation: Situation, observed: ObservedService, release
 
 def _without_data(situation: Situation, failed: list[ObservedInstance]) -> tuple[str, list[NextStep]] | None:
     """No step that starts it is safe yet."""
-    then = "promote its rollout" if situation.unconfirmed else "restart it"
+    then = "promote its rollout" if situation.rollout and situation.rollout.unconfirmed else "restart it"
     step = remedies.explained(situation.service.name, f"Move its data folder back, and then {then}")
     return ("", [step]) if any(each.lacks_data for each in failed) else None
 
@@ -713,15 +708,15 @@ def _against_rollback(
 
 
 def _of_rollout(situation: Situation, observed: ObservedService) -> tuple[str, list[NextStep]] | None:
-    name, rollback = situation.service.name, situation.rollback
-    if situation.restore_stalled:
+    name, rollback, rollout = situation.service.name, situation.rollback, situation.rollout or Rollout()
+    if rollout.restore_stalled:
         return "The restore of its data has stalled", [remedies.unblock(name), remedies.restore_by_hand(name)]
-    if situation.rejected:
-        return f"Its rollout retries the start of a replica: {situation.rejected}", [remedies.unblock(name)]
-    if situation.unconfirmed:
-        return f"Its deploy waits, because {situation.unconfirmed[0]}", [remedies.promote(name), remedies.inspect(name)]
-    if situation.stopped_for and situation.running is None:
-        return f"It is stopped for its update, and {situation.stopped_for}", [
+    if rollout.rejection is not None and rollout.needs_person:
+        return f"Its rollout retries the start of a replica: {rollout.rejection.reason}", [remedies.unblock(name)]
+    if rollout.unconfirmed:
+        return f"Its deploy waits, because {rollout.unconfirmed[0]}", [remedies.promote(name), remedies.inspect(name)]
+    if rollout.release and rollout.stopped and rollout.waiting and not (rollout.halt or situation.running):
+        return f"It is stopped for its update, and {rollout.waiting}", [
             remedies.abort(name),
             remedies.inspect(name),
         ]
