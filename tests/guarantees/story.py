@@ -50,7 +50,7 @@ class Shape:
     database: str = ""  # one of `DATABASES`
     probed_by: str = "platform"  # or "plane", or "" without a health check
     start_period_s: int = 30
-    restart_policy: bool = True
+    restart_policy: bool | str = True  # or "always"
     released_by: str = "file"  # or "hand" (by command or by the platform's tool), or "follow"
     pause_s: int = 0  # of a release, after its first replica
     autoscaled: bool = False  # one replica for ten jobs, up to six
@@ -254,6 +254,7 @@ UPDATES = (  # what the service has, the build, and whether a person takes it ba
     ("replicas", "late"),
     ("start-first", "good"),
     ("start-first replicas", "crash"),
+    ("snapshot always", "late"),  # the engine restarts during its rollback
 )
 REJECTED_FOR_S = (0, 20, 300)
 RARE_SHARE = 0.12  # of the common events, which a rare one follows
@@ -701,12 +702,14 @@ def generate_rejections(seed):
     keys, build, *back = UPDATES[case]
     rollout = (("jobs", "run"),) * ("job" in keys)
     web = Shape("web", 1 + ("replicas" in keys), "snapshot" in keys, "db", released_by="follow")
+    web = replace(web, restart_policy="always" if "always" in keys else True)
     own = (("snapshot", ("/data",)),) * web.volume + (("order", "start-first"),) * ("start-first" in keys)
     queue = replace(web, name="queue", replicas=1, probed_by="", image_of="web", rollout=rollout)
     job = replace(queue, name="migrate", job=True, restart_policy=False, rollout=())
     shapes = Shape("db", volume=True), replace(web, rollout=rollout + own), *[job] * bool(rollout)
     events = [Event(3, "release", "web", 0, build), *(Event(700, kind, "web") for kind in back)]
     events += [Event(at, "restore", "web") for at in (740, 1100) if back or build == "late"]
+    events[2:2] = [Event(800, "engine_outage", "", 20, "restart")] * ("always" in keys)
     events.insert(bool(back), Event(699 * bool(back), *rejection))
     return Story(COMPOSE, (*shapes, *[queue] * ("queue" in keys)), tuple(events))
 

@@ -14,15 +14,23 @@ pytestmark = pytest.mark.deep
 
 
 def played(seed):
-    """Its world, once every service serves and none has crashed on restored data."""
+    """Its world, once every service serves, none has crashed on restored data, and Compose could start no leftover."""
     story = generate_rejections(seed)
     with SimulatedWorld(story) as world:
-        history = History(story, world.start())
+        history, launch, launched = History(story, world.start()), world.managed.launch, []
+        world.managed.launch = lambda *what: launched.append(launch(*what)) or launched[-1]
         assert (history.play(), messages.flaws(trace := history.oracle.trace())) == ([], []), (seed, trace)
         serving = [[run for run in world.runs(each.name) if run.ready] for each in story.shapes if not each.job]
         assert all(serving), (seed, trace)
         restored_at = world.managed.snapshots.restored_at
+        started = [each.started_at for each in launched if each.build.number > 1]
+        assert [at for at in started if at > restored_at] == [], (seed, trace)
         assert [at for _, at in world.managed.applications["web"].crashes if at > restored_at] == [], (seed, trace)
+        leftovers = [each for each in world.managed.containers if "_fleetwarden-" in each.name]
+        assert [each.name for each in leftovers] == [], (seed, trace)
+        assert all(each.policy != "no" for each in world.managed.of("web")), (seed, trace)
+        texts = [each["text"] for _, each in world.messages]
+        assert [each for each in texts if "fails too" in each or "interrupted action" in each] == [], (seed, trace)
     return world
 
 

@@ -192,6 +192,11 @@ class Rollout(Record):
         return self.needs_person and (self.restoring or bool(self.refused))
 
     @property
+    def stalled_by(self) -> Rejection | None:
+        """The rejection whose retries have lasted long enough to need a person."""
+        return self.rejection if self.needs_person else None
+
+    @property
     def runs_job(self) -> bool:
         return JobProgress.STARTED in self.jobs.values()
 

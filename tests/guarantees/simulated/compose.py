@@ -301,7 +301,9 @@ class Compose(Engine):
                     "ReadonlyRootfs": True,
                     "NetworkMode": "shop_default",
                     "Binds": [_parent_folder(shape) + f"{owner}:/data", *shape.mounts] if shape.volume else [],
-                    "RestartPolicy": {"Name": "unless-stopped" if shape.restart_policy else "no"},
+                    "RestartPolicy": {
+                        "Name": {True: "unless-stopped", False: "no", "always": "always"}[shape.restart_policy]
+                    },
                 },
             }
             self._add_networks(body, shape)

@@ -354,13 +354,14 @@ def _notify_stalled(tx: Tx, record: OutboxRecord, rollout: Rollout) -> None:
         else f"to {'approve' if rollout.unapproved else 'go on'}: fleetwarden rollout promote {name}; "
     )
     way_out = f"{go_on}to go back: fleetwarden rollout abort {name}"
-    held_after_job = rollout.jobs and not (rollout.is_at_work or rollout.unapproved or rollout.replaced)
+    busy = rollout.is_at_work or rollout.stalled_by
+    held_after_job = rollout.jobs and not (busy or rollout.unapproved or rollout.replaced)
     if held_after_job:
         way_out = f"to see what holds it: fleetwarden explain {name}"
     elif rollout.restore_stalled:
         way_out = f"to go on, remove the cause, or restore the data by hand and run: fleetwarden rollout accept {name}"
-    elif rollout.rejection is not None:
-        way_out = "its old replicas no longer fit its data: to go on, remove the cause"
+    elif rollout.stalled_by is not None:
+        way_out = "to go on, remove the cause; until then, do not start its containers by hand or with Compose"
     tx.journal.write(
         topic="notice",
         actor=record.request.asked_by,

@@ -711,8 +711,8 @@ def _of_rollout(situation: Situation, observed: ObservedService) -> tuple[str, l
     name, rollback, rollout = situation.service.name, situation.rollback, situation.rollout or Rollout()
     if rollout.restore_stalled:
         return "The restore of its data has stalled", [remedies.unblock(name), remedies.restore_by_hand(name)]
-    if rollout.rejection is not None and rollout.needs_person:
-        return f"Its rollout retries the start of a replica: {rollout.rejection.reason}", [remedies.unblock(name)]
+    if rollout.stalled_by is not None:
+        return f"Its rollout retries a step that has failed: {rollout.stalled_by.reason}", [remedies.unblock(name)]
     if rollout.unconfirmed:
         return f"Its deploy waits, because {rollout.unconfirmed[0]}", [remedies.promote(name), remedies.inspect(name)]
     if rollout.release and rollout.stopped and rollout.waiting and not (rollout.halt or situation.running):

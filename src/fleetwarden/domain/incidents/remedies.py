@@ -142,7 +142,7 @@ def reunite(service: str) -> list[NextStep]:
 
 
 def unblock(service: str) -> NextStep:
-    step = inspect(service, "Remove the cause, such as a full disk, and it goes on")
+    step = inspect(service, "Remove the cause, and it goes on")
     return replace(step, command=f"fleetwarden rollout status {service}", ref="restore")
 
 

@@ -1,9 +1,11 @@
-"""Which failed steps of a rollout are tried again, and when. Pure.
+"""Which steps of a rollout are tried again when the engine rejects them, and when. Pure.
 
-Any other failure halts it. A halt starts its old replicas, so once these no longer fit its data there is no limit.
+A rejection says nothing about the release. The less safe it is to give a step up, the longer it is retried.
 """
 
 from __future__ import annotations
+
+import math
 
 from msgspec.structs import replace
 
@@ -16,28 +18,48 @@ __all__ = ["paced", "rejection_to_retry"]
 
 PAUSES_S = (1, 2, 4)  # short, since its replicas may be stopped meanwhile
 STALLED_PAUSE_S = 15
-_CLEANUPS = (Verb.COMMIT, Verb.END_JOB, Verb.RESET_JOBS)  # Compose would start the containers that they leave
+BRIEFLY, A_MINUTE, TEN_MINUTES = 3, 7, 43  # in retries
+_REJECTED = ("engine_error", "denied", SNAPSHOT_FAILED)
 _STARTS = (Verb.CREATE, Verb.START, Verb.RESTORE)
+# Without one of these, the service stays down, or has a container that Compose would start on the wrong data.
+_COMPLETIONS = (Verb.COMMIT, Verb.RESTORE, Verb.START_ALL, Verb.END_JOB, Verb.RESET_JOBS)
 
 
 def rejection_to_retry(rollout: Rollout, step: Step, outcome: Outcome, now: Micros) -> Rejection | None:
-    """None if the step has succeeded, or its failure is final. The restore of a snapshot has retries of its own."""
+    """None if the step has succeeded, or its failure is final."""
     before = rollout.rejection.count if rollout.rejection is not None and rollout.rejection.step == step else 0
-    code = outcome.code if rollout.halt is None and not rollout.restoring else ""
-    always = rollout.one_way and step.verb in _STARTS and code in ("engine_error", "denied", "no_response")
-    briefly = step.verb in _CLEANUPS or (rollout.persists and code in ("engine_error", SNAPSHOT_FAILED))
-    if outcome.ok or not (always or (briefly and before < len(PAUSES_S))):
+    if outcome.ok or before >= _retries(rollout, step, outcome.code):
         return None
     return Rejection(step=step, count=before + 1, at=now, reason=outcome.detail[:300])
+
+
+def _retries(rollout: Rollout, step: Step, code: str) -> float:
+    """The restore of a snapshot has retries of its own."""
+    goes_on, verb = rollout.halt is None and not rollout.restoring, step.verb
+    if goes_on and rollout.one_way and verb in _STARTS and code in (*_REJECTED, "no_response"):
+        return math.inf  # a halt would start replicas that no longer fit its data
+    if code not in _REJECTED:
+        return BRIEFLY if verb in (Verb.COMMIT, Verb.END_JOB, Verb.RESET_JOBS) else 0
+    if _is_made_up_later(rollout, step):
+        return BRIEFLY
+    if verb in _COMPLETIONS or (goes_on and rollout.stopped and not rollout.release):
+        return TEN_MINUTES
+    return A_MINUTE if goes_on and rollout.persists and code != "denied" else 0
+
+
+def _is_made_up_later(rollout: Rollout, step: Step) -> bool:
+    """Whether a later step removes what this one leaves, once the replicas serve again."""
+    if step.verb is Verb.END_JOB:
+        return step.job not in rollout.untidy
+    return step.verb is Verb.TIDY or (step.verb is Verb.RESTORE and bool(rollout.stopped))
 
 
 def paced(rollout: Rollout, step: Step | None, now: Micros) -> tuple[Rollout, Step | None]:
     """Delay a retry. A rollout stays stalled through its retries, so that people are notified once."""
     if (rejection := rollout.rejection) is None or step != rejection.step:
-        return rollout, step
-    stalled = rejection.count > len(PAUSES_S)
+        return replace(rollout, rejection=None) if rollout.needs_person else rollout, step  # another cause
+    stalled = rejection.count > BRIEFLY
     rollout = replace(rollout, needs_person=stalled)
     if now >= rejection.at + SECOND * (STALLED_PAUSE_S if stalled else PAUSES_S[rejection.count - 1]):
         return rollout, step
-    what = "the start of a replica has failed, and is retried" if stalled else "retrying after an error"
-    return replace(rollout, waiting=f"{what}: {rejection.reason}"), None
+    return replace(rollout, waiting=f"a step has failed, and is retried: {rejection.reason}"), None

@@ -164,7 +164,7 @@ def after_halt(rollout: Rollout, data: Data, others: Others, now: Micros) -> _Ne
         return tidied or (rollout, None)
     if data.stopping:
         return _stop(rollout, data, now)
-    resuming = replace(rollout, stage=Stage.RESUME, done_at={**rollout.done_at, Verb.START_ALL: now})
+    resuming = replace(rollout, stage=Stage.RESUME, done_at={Verb.START_ALL: now, **rollout.done_at})
     return _held(rollout, Stage.RESUME, others) or (resuming, Step(verb=Verb.START_ALL))
 
 

@@ -187,9 +187,16 @@ def leaves_gap(rollout: Rollout) -> bool:
 def next_step(kind: str, rollout: Rollout, view: View, situation: Situation) -> tuple[Rollout, Step | None]:
     """The rollout's new state and its next step. Without a step it is `waiting`, or else it has finished."""
     rollout, step = _advanced(kind, rollout, view, situation)
-    if step is None and not rollout.waiting and view.stale_jobs and _takes_jobs_back(kind, rollout, situation):
-        step = Step(verb=Verb.RESET_JOBS)
+    if step is None and not rollout.waiting:
+        step = _job_cleanup(kind, rollout, view, situation)
     return paced(rollout, step, situation.now)
+
+
+def _job_cleanup(kind: str, rollout: Rollout, view: View, situation: Situation) -> Step | None:
+    """It comes last, so that no replica waits for its retries."""
+    if rollout.halt is None and rollout.replaced and (job := next(filter(None, rollout.untidy), "")):
+        return Step(verb=Verb.END_JOB, job=job)
+    return Step(verb=Verb.RESET_JOBS) if view.stale_jobs and _takes_jobs_back(kind, rollout, situation) else None
 
 
 def _takes_jobs_back(kind: str, rollout: Rollout, situation: Situation) -> bool:
@@ -712,14 +719,22 @@ def _settled_aside(rollout: Rollout, step: Step, outcome: Outcome) -> Rollout:
         note = outcome.detail or "its old replicas run again" * bool(set(rollout.stopped) - set(rollout.replaced))
         return noted(replace(rollout, stopped=()), note)
     if step.verb is Verb.RESET_JOBS:
-        note = outcome.detail if outcome.ok else stale_job_note("its job")
-        return noted(replace(rollout, tried_job_reset=True), note)
+        if not outcome.ok:
+            return noted(replace(rollout, tried_job_reset=True), stale_job_note("its job"))
+        return noted(replace(_without_leftovers(rollout, *rollout.untidy), tried_job_reset=True), outcome.detail)
+    if step.verb is Verb.END_JOB and step.job in rollout.untidy:
+        rollout = _without_leftovers(rollout, step.job) if outcome.ok else rollout
+        return replace(rollout, untidy=tuple(each for each in rollout.untidy if each != step.job))
     if outcome.ok:
         return rollout
     if step.verb in (Verb.END_JOB, Verb.TIDY):
         return noted(replace(rollout, untidy=(*rollout.untidy, step.job)), step.job and leftover_job_note(step.job))
     rollout = replace(rollout, refused=outcome.detail[:300])
     return rollout if rollout.restoring else halted(rollout, outcome.code, outcome.detail)
+
+
+def _without_leftovers(rollout: Rollout, *jobs: str) -> Rollout:
+    return replace(rollout, notes=tuple(each for each in rollout.notes if each not in map(leftover_job_note, jobs)))
 
 
 def _without_effect(rollout: Rollout, step: Step) -> Rollout:

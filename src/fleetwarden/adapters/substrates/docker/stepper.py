@@ -453,8 +453,6 @@ class _Steps:
         )
         if self._kind == Kind.DEPLOY:
             check_files(self._endpoint, old)
-        if self._rollout.stopped:  # the new container gets the restart policy from it
-            recreate.reinstate(self.operation, old)
         # Traefik reads a container's address when it starts, and would miss a change by the later reconnect.
         routed = any(label.startswith("traefik.") for label in old.labels)
         hold = others and bool(old.health) and not routed

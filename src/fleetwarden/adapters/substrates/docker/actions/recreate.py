@@ -143,6 +143,7 @@ def create_replacement(
     `marks` are further labels.
     """
     compose, source = operation.endpoint.compose, _inspect(operation, old.id)
+    source["HostConfig"]["RestartPolicy"] = _declared_policy(operation, source)
     kept = dict(had) or addresses.to_keep(source, rollback=operation.call.request.kind == Kind.ROLLBACK)
     new_image = operation.engine.find(f"/images/{image_id}/json") or {}
     back_to = config_of(new_image) if operation.call.request.kind == Kind.ROLLBACK else None
@@ -272,9 +273,9 @@ def revert(operation: Operation, old_id: str, new_id: str, *, restart: bool) -> 
     rename(operation, new, labels.NEW)
     rename(operation, old, "")
     operation.unlock(old)
-    policy, recorded = new_body["HostConfig"]["RestartPolicy"], operation.endpoint.state.history(old_id).restart_policy
-    if recorded is not None and recorded[0] and not new.restarts:  # an interrupted stop may have suspended its own
-        policy = {"Name": recorded[0], "MaximumRetryCount": recorded[1]}
+    policy, own = _declared_policy(operation, new_body), _declared_policy(operation, old_body)
+    if policy["Name"] in ("", "no") and own["Name"] not in ("", "no"):  # an interrupted stop may have suspended it
+        policy = own
     if old_body["HostConfig"]["RestartPolicy"] != policy:
         operation.write(f"/containers/{old_id}/update", {"RestartPolicy": policy})
     operation.endpoint.state.update(old_id, restart_policy=None)
@@ -290,6 +291,13 @@ def revert(operation: Operation, old_id: str, new_id: str, *, restart: bool) -> 
             raise
         operation.note(hooks.post_start(operation, old))
     remove_new()
+
+
+def _declared_policy(operation: Operation, body: Json) -> Json:
+    """Its restart policy, or the one that a rollout has suspended."""
+    recorded = operation.endpoint.state.history(body["Id"]).restart_policy
+    policy: Json = body["HostConfig"]["RestartPolicy"]
+    return policy if recorded is None else {"Name": recorded[0] or "no", "MaximumRetryCount": recorded[1]}
 
 
 def set_restart_policy(operation: Operation, old: Container, name: str) -> None:

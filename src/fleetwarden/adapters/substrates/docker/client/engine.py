@@ -300,7 +300,7 @@ class Engine:
             client = self._connected = self._connected or self._connect()
             yield client
         except APIError as error:
-            explanation = " ".join(redact(str(error.explanation)).split())
+            explanation = " ".join(redact(_without_markup(str(error.explanation))).split())
             if len(explanation) > 300:  # a chain of causes, which ends with the root
                 explanation = re.sub(r"\b([0-9a-f]{12})[0-9a-f]{52}\b", r"\1", explanation)
                 explanation = re.sub(r"^(.{150}).{4,}(.{150})$", r"\1 … \2", explanation)
@@ -328,6 +328,11 @@ class Engine:
         if self.address.startswith("ssh://"):
             return f"{cause}; check that `ssh {self.address} docker version` works without a prompt"
         return f"{cause}; check that the engine runs and that the endpoint, DOCKER_HOST or the context is right"
+
+
+def _without_markup(text: str) -> str:
+    """A socket proxy answers with a web page."""
+    return re.sub(r"<[^<>]*>|\s", " ", text) if text.startswith("<") else text
 
 
 def _request(client: APIClient, method: str, path: str, **options: Any) -> Response:

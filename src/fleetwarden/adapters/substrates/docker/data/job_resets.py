@@ -51,7 +51,8 @@ class JobResets:
 
     def stale(self) -> dict[str, Image]:
         """The jobs of releases that no replica has, each with the image that it should have."""
-        in_use = {each.image_id for name, found in self._found.items() if name not in self._pairs for each in found}
+        servers = [each for name, found in self._found.items() if name not in self._pairs for each in found]
+        in_use = {each.image_id for each in servers if each.alive or not self._is_left_over(each)}
         stale = {}
         for name, pairs in self._pairs.items():
             present = [Image.of(each) for each in self._ended(name)]
@@ -93,8 +94,14 @@ class JobResets:
                     self._reset(name, image)
                     break
 
+    def _is_left_over(self, container: Container) -> bool:
+        return self._own.alive and container.name.endswith((labels.OLD, labels.NEW))
+
     def _ended(self, name: str) -> list[Container]:
-        return [each for each in self._found.get(name, ()) if not (each.alive or each.name.endswith(labels.NEW))]
+        """A new container counts if this action has run it, and has failed to remove it."""
+        ended = [each for each in self._found.get(name, ()) if not each.alive]
+        own = [each for each in ended if each.labels.get(labels.ACTION) == self._operation.call.key]
+        return [each for each in ended if each in own or not each.name.endswith(labels.NEW)]
 
     def _has_own_image(self, name: str) -> bool:
         return any(release != image.id for release, image in self._pairs[name].items())
@@ -107,16 +114,20 @@ class JobResets:
     def _reset(self, name: str, image: Image) -> bool:
         operation, call = self._operation, self._operation.call
         operation.wrote = True
-        if not (image.id and images.local_id(operation.engine, image.id)):
-            for job in (each for each in self._ended(name) if each.image_id != image.id):
-                operation.write(f"/containers/{job.id}", method="DELETE")
+        exists = bool(image.id and images.local_id(operation.engine, image.id))
+        stale = [each for each in self._ended(name) if each.image_id != image.id]
+        removed = [each for each in stale if not exists or each.name.endswith(labels.NEW)]
+        for job in removed:
+            operation.write(f"/containers/{job.id}", method="DELETE")
+        if not exists:
             return False
         if self._has_own_image(name):
             move_tag(operation, image)
         request = replace(call.request, kind=Kind.DEPLOY, params={"version": image.version}, revision=None)
         reset = Operation(operation.endpoint, replace(call, key=f"{call.key}.reset", request=request))
-        for job in (each for each in self._ended(name) if each.image_id != image.id):
-            new = next((each for each in self._found[name] if each.labels.get(labels.REPLACES) == job.id), None)
+        left = [each for each in self._found[name] if each not in removed]
+        for job in (each for each in stale if each in left):
+            new = next((each for each in left if each.labels.get(labels.REPLACES) == job.id), None)
             marks = {labels.AWAITED_BY: reset.call.key}
             new = new or recreate.create_replacement(reset, job, *image, hold_aliases=False, marks=marks)[0]
             recreate.complete(reset, new, job)

@@ -130,6 +130,8 @@ class Jobs:
         step = self._rollout.step
         assert step is not None
         new, others = self._containers(step.job)
+        if step.verb is Verb.END_JOB and new is not None:
+            self._end(step.job, new, others)
         try:
             if step.verb is Verb.CREATE_JOB and new is None:
                 deadline = self._endpoint.clock.monotonic() + CREATE_S
@@ -141,8 +143,6 @@ class Jobs:
                 self._background.begin(self._key, step.job, lambda: self._create(operation, step.job, others, wanted))
             elif step.verb is Verb.START_JOB and new is not None and new.state == "created":
                 recreate.start(self._operation, new.id)
-            elif step.verb is Verb.END_JOB and new is not None:
-                self._end(step.job, new, others)
         except NotCalled:
             raise
         except Refused as error:
