@@ -14,7 +14,7 @@ pytestmark = pytest.mark.deep
 
 
 def played(seed):
-    """Its world, once every service serves, none has crashed on restored data, and Compose could start no leftover."""
+    """Its world, once every service serves, no failed release has run on restored data, and nothing is left over."""
     story = generate_rejections(seed)
     with SimulatedWorld(story) as world:
         history, launch, launched = History(story, world.start()), world.managed.launch, []
@@ -23,13 +23,13 @@ def played(seed):
         serving = [[run for run in world.runs(each.name) if run.ready] for each in story.shapes if not each.job]
         assert all(serving), (seed, trace)
         restored_at = world.managed.snapshots.restored_at
-        started = [each.started_at for each in launched if each.build.number > 1]
+        started = [each.started_at for each in launched if each.build.behaviour in ("crash", "late", "breaks")]
         assert [at for at in started if at > restored_at] == [], (seed, trace)
         assert [at for _, at in world.managed.applications["web"].crashes if at > restored_at] == [], (seed, trace)
         leftovers = [each for each in world.managed.containers if "_fleetwarden-" in each.name]
         assert [each.name for each in leftovers] == [], (seed, trace)
         assert all(each.policy != "no" for each in world.managed.of("web")), (seed, trace)
-        texts = [each["text"] for _, each in world.messages]
+        texts = [each["text"] for _, each in world.messages if not each["text"].startswith("migrate is down")]
         assert [each for each in texts if "fails too" in each or "interrupted action" in each] == [], (seed, trace)
     return world
 

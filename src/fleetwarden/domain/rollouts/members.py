@@ -182,6 +182,6 @@ def _is_ahead(history: History, other: History) -> bool:
 def _is_ready(member: Member, progress: Progress) -> bool:
     """A rollout awaits each replica. An orchestrator has only accepted the version when its action ends."""
     release, rollout = progress.release, progress.rollout
-    if rollout is not None and rollout.stalled_by and rollout.one_way and rollout.halt is None and progress.has_passed:
-        return True  # the others would stay stopped for its cleanup
+    if rollout is not None and rollout.stalled_by and rollout.halt is None and progress.has_passed:
+        return bool(rollout.stopped) or rollout.updated == rollout.total  # nobody stays down for its cleanup
     return progress.is_complete and release is not None and (member.stepped or release.ready_at is not None)
