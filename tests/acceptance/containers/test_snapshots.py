@@ -215,22 +215,21 @@ def test_a_refused_removal_of_a_failed_job_is_retried(world, rig, notes):
 
 
 def test_refused_removals_in_an_undo_leave_nothing_that_migrates_again(world, rig, notes):
-    def deny(method, path):
-        stalled = "A step has failed, and is retried" in str(world.ask("/journal?kind=notice"))
-        removes = method == "DELETE" and path.startswith("/containers") and "force" not in path
-        return "deny" if removes and not stalled and any("_fleetwarden-old" in each for each in renames()) else None
+    def notified():
+        return "A step has failed, and is retried" in str(world.ask("/journal?kind=notice"))
 
     with proxy_to(rig) as proxy:
         world.env["DOCKER_HOST"] = proxy.address
         before = notes.up(job=f"test $$VERSION = 1 || {{ {CONVERTS}; }}")
 
-        def renames():
-            return [path for _, path in proxy.requests if "/rename?name=shop-web-1" in path]
+        def deny(method, path):
+            replaces = any("/rename?name=shop-web-1" in each for _, each in proxy.requests)
+            return "deny" if replaces and method == "DELETE" and "/containers/" in path and not notified() else None
 
         proxy.fault = deny
         notes.push("exit 3")
         assert notes.ended("deploy") == ["failed"]
-        assert "A step has failed, and is retried" in str(world.ask("/journal?kind=notice"))
+        assert notified()
         assert rig.docker("ps", "--all", "--quiet", "--filter=name=_fleetwarden-") == ""
         assert rig.docker("inspect", "--format={{.HostConfig.RestartPolicy.Name}}", "shop-web-1") == "always"
         rig.docker("compose", "-p", "shop", "-f", str(notes.file), "restart")
