@@ -98,10 +98,13 @@ class JobResets:
         return self._own.alive and container.name.endswith((labels.OLD, labels.NEW))
 
     def _ended(self, name: str) -> list[Container]:
-        """A new container counts if this action has run it, and has failed to remove it."""
-        ended = [each for each in self._found.get(name, ()) if not each.alive]
-        own = [each for each in ended if each.labels.get(labels.ACTION) == self._operation.call.key]
-        return [each for each in ended if each in own or not each.name.endswith(labels.NEW)]
+        ended = (each for each in self._found.get(name, ()) if not each.alive)
+        return [each for each in ended if not each.name.endswith(labels.NEW) or self._is_abandoned(each)]
+
+    def _is_abandoned(self, new: Container) -> bool:
+        """Whether this deploy, or one that is being rolled back, has failed to clean it up."""
+        call = self._operation.call
+        return new.labels.get(labels.ACTION) == call.key or (call.request.kind, new.state) == (Kind.ROLLBACK, "exited")
 
     def _has_own_image(self, name: str) -> bool:
         return any(release != image.id for release, image in self._pairs[name].items())
@@ -117,6 +120,8 @@ class JobResets:
         exists = bool(image.id and images.local_id(operation.engine, image.id))
         stale = [each for each in self._ended(name) if each.image_id != image.id]
         removed = [each for each in stale if not exists or each.name.endswith(labels.NEW)]
+        if any(not each.name.endswith((labels.OLD, labels.NEW)) for each in self._found[name]):
+            removed += [each for each in self._ended(name) if each.name.endswith(labels.OLD) and each not in removed]
         for job in removed:
             operation.write(f"/containers/{job.id}", method="DELETE")
         if not exists:
