@@ -40,12 +40,12 @@ def test_a_rejected_write_leaves_the_application_serving(case):
     assert writes > 3
 
 
-@pytest.mark.parametrize("seed", [4231, 4241, 4250, 4258, 5262])
-def test_an_update_or_rollback_that_cannot_go_back_outlasts_five_minutes_of_rejections(seed):
+@pytest.mark.parametrize("seed", [223, 227, 1215, 2215, 2217, 4215, 4217, 9213, 10213, 14226, 14231])
+def test_a_step_that_is_unsafe_to_give_up_outlasts_five_minutes_of_rejections(seed):
     assert played(seed).rejection.write
 
 
-STOP_BEFORE_RESTORE = 230  # is rejected for five minutes
+STOP_BEFORE_RESTORE = 228  # is rejected for five minutes
 
 
 @pytest.mark.parametrize(("accepted", "note"), [(False, "It restored its data"), (True, "Its restore was left to")])

@@ -278,6 +278,9 @@ class UpdatePlanner:
         return False
 
     def _has_failed_release(self, name: str) -> bool:
+        """A rollout that has halted is recorded as failed only once it has been undone."""
+        if (record := self._tx.outbox.rollout_of(name)) and record.rollout and record.rollout.halt:
+            return True
         release = self._open[name].current if name in self._open else None
         return release is not None and release.phase is Phase.FAILED and not release.accepted
 

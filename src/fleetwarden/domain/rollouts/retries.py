@@ -42,7 +42,8 @@ def _retries(rollout: Rollout, step: Step, code: str) -> float:
         return BRIEFLY if verb in (Verb.COMMIT, Verb.END_JOB, Verb.RESET_JOBS) else 0
     if _is_made_up_later(rollout, step):
         return BRIEFLY
-    if verb in _COMPLETIONS or (goes_on and rollout.stopped and not rollout.release):
+    reverts, restores = step.new and not rollout.stopped, goes_on and rollout.stopped and not rollout.release
+    if verb in _COMPLETIONS or reverts or restores:
         return TEN_MINUTES
     return A_MINUTE if goes_on and rollout.persists and code != "denied" else 0
 
