@@ -196,7 +196,7 @@ def test_a_refused_stop_before_the_restore_is_retried(world, rig, notes):
         proxy.fault = after_the_revert
         notes.push(f"{CONVERTS}; exit 3")
         assert (notes.ended("deploy"), list(faults)) == (["failed"], [])
-        assert "the stop before its restore has failed" in str(world.ask("/journal?kind=notice"))
+        assert "stop before its restore has failed" in str(world.ask("/journal?kind=notice"))
         assert (notes.on_data(FILES), notes.running()) == (before, {"shop-web-1": "1"})
         eventually(lambda: rig.answers("shop-web-1"))
 
@@ -215,21 +215,21 @@ def test_a_refused_removal_of_a_failed_job_is_retried(world, rig, notes):
 
 
 def test_refused_removals_in_an_undo_leave_nothing_that_migrates_again(world, rig, notes):
-    def notified():
-        return "A step has failed, and is retried" in str(world.ask("/journal?kind=notice"))
-
     with proxy_to(rig) as proxy:
         world.env["DOCKER_HOST"] = proxy.address
         before = notes.up(job=f"test $$VERSION = 1 || {{ {CONVERTS}; }}")
 
         def deny(method, path):
             replaces = any("/rename?name=shop-web-1" in each for _, each in proxy.requests)
-            return "deny" if replaces and method == "DELETE" and "/containers/" in path and not notified() else None
+            return "deny" if replaces and method == "DELETE" and "/containers/" in path else None
 
         proxy.fault = deny
         notes.push("exit 3")
+        eventually(lambda: "A step has failed, and is retried" in str(world.ask("/journal?kind=notice")))
+        job = "shop-migrate-1_fleetwarden-old"
+        assert "locked-by-fleetwarden" in rig.docker("inspect", "--format={{json .NetworkSettings.Networks}}", job)
+        proxy.fault = lambda *_: None
         assert notes.ended("deploy") == ["failed"]
-        assert notified()
         assert rig.docker("ps", "--all", "--quiet", "--filter=name=_fleetwarden-") == ""
         assert rig.docker("inspect", "--format={{.HostConfig.RestartPolicy.Name}}", "shop-web-1") == "always"
         rig.docker("compose", "-p", "shop", "-f", str(notes.file), "restart")

@@ -13,6 +13,7 @@ from fleetwarden.adapters.substrates.docker.actions.operation import Operation
 from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.adapters.substrates.docker.workloads.state import Image
 from fleetwarden.domain.actions import Kind
+from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.images import parse_reference, same_repository, same_tag, unpinned
 from fleetwarden.domain.rollouts.report import stale_job_note
@@ -115,10 +116,19 @@ class JobResets:
         return service if same_repository(current.version, service.version) else None
 
     def _reset(self, name: str, image: Image) -> bool:
-        operation, call = self._operation, self._operation.call
-        operation.wrote = True
-        exists = bool(image.id and images.local_id(operation.engine, image.id))
+        """Whether the image exists. What the engine does not remove is locked until the next try."""
         stale = [each for each in self._ended(name) if each.image_id != image.id]
+        self._operation.wrote = True
+        try:
+            return self._replace(name, stale, image)
+        except Refused:
+            for job in stale:
+                self._operation.lock(job)
+            raise
+
+    def _replace(self, name: str, stale: list[Container], image: Image) -> bool:
+        operation, call = self._operation, self._operation.call
+        exists = bool(image.id and images.local_id(operation.engine, image.id))
         removed = [each for each in stale if not exists or each.name.endswith(labels.NEW)]
         if any(not each.name.endswith((labels.OLD, labels.NEW)) for each in self._found[name]):
             removed += [each for each in self._ended(name) if each.name.endswith(labels.OLD) and each not in removed]
