@@ -10,10 +10,10 @@ from fleetwarden.domain.rollouts.steps import Situation, View, next_step, settle
 def test_a_reset_that_fails_is_retried_then_reported_and_does_not_fail_its_rollback():
     view = View(stale_jobs=True)
     rollout, step = next_step(Kind.ROLLBACK, Rollout(total=1, replaced=("web-1",)), view, Situation(now=1))
-    for now in range(0, 40 * SECOND, 10 * SECOND):
+    for now in range(0, 660 * SECOND, 15 * SECOND):
         assert step.verb is Verb.RESET_JOBS
         rollout = settled(replace(rollout, step=step), Outcome(ok=False, code="denied"), now)
         assert next_step(Kind.ROLLBACK, rollout, view, Situation(now=now))[1] is None
-        rollout, step = next_step(Kind.ROLLBACK, rollout, view, Situation(now=now + 5 * SECOND))
+        rollout, step = next_step(Kind.ROLLBACK, rollout, view, Situation(now=now + 15 * SECOND))
     assert (step, rollout.halt, rollout.waiting) == (None, None, "")
     assert "may run the later image of its job" in success_report("it is done", rollout)
