@@ -127,10 +127,10 @@ class JobResets:
             raise
 
     def _replace(self, name: str, stale: list[Container], image: Image) -> bool:
-        operation, call = self._operation, self._operation.call
+        operation, call, found = self._operation, self._operation.call, self._found.get(name, ())
         exists = bool(image.id and images.local_id(operation.engine, image.id))
         removed = [each for each in stale if not exists or each.name.endswith(labels.NEW)]
-        if any(not each.name.endswith((labels.OLD, labels.NEW)) for each in self._found[name]):
+        if any(not each.name.endswith((labels.OLD, labels.NEW)) for each in found):
             removed += [each for each in self._ended(name) if each.name.endswith(labels.OLD) and each not in removed]
         for job in removed:
             operation.write(f"/containers/{job.id}", method="DELETE")
@@ -140,7 +140,7 @@ class JobResets:
             move_tag(operation, image)
         request = replace(call.request, kind=Kind.DEPLOY, params={"version": image.version}, revision=None)
         reset = Operation(operation.endpoint, replace(call, key=f"{call.key}.reset", request=request))
-        left = [each for each in self._found[name] if each not in removed]
+        left = [each for each in found if each not in removed]
         for job in (each for each in stale if each in left):
             new = next((each for each in left if each.labels.get(labels.REPLACES) == job.id), None)
             marks = {labels.AWAITED_BY: reset.call.key}
