@@ -9,7 +9,8 @@ from contextlib import contextmanager, suppress
 
 REQUEST = re.compile(rb"(GET|POST|PUT|DELETE) (?:/v[\d.]+)?(/\S*) HTTP/1.1\r\n")
 LENGTH = re.compile(rb"\r\nContent-Length: *(\d+)", re.IGNORECASE)
-DENIED = b"HTTP/1.1 403 Forbidden\r\nContent-Length: 6\r\n\r\ndenied"
+PAGE = b"<html><body><h1>403</h1>\ndenied\n</body></html>"
+DENIED = b"HTTP/1.1 403 Forbidden\r\nContent-Length: %d\r\n\r\n%s" % (len(PAGE), PAGE)
 
 
 def is_write(method, path):

@@ -21,8 +21,9 @@ STALLED_PAUSE_S = 15
 BRIEFLY, A_MINUTE, TEN_MINUTES = 3, 7, 43  # in retries
 _REJECTED = ("engine_error", "denied", SNAPSHOT_FAILED)
 _STARTS = (Verb.CREATE, Verb.START, Verb.RESTORE)
+_JOB_CLEANUPS = (Verb.END_JOB, Verb.RESET_JOBS)
 # Without one of these, the service stays down, or has a container that Compose would start on the wrong data.
-_COMPLETIONS = (Verb.COMMIT, Verb.RESTORE, Verb.START_ALL, Verb.END_JOB, Verb.RESET_JOBS)
+_COMPLETIONS = (Verb.COMMIT, Verb.RESTORE, Verb.START_ALL, *_JOB_CLEANUPS)
 
 
 def rejection_to_retry(rollout: Rollout, step: Step, outcome: Outcome, now: Micros) -> Rejection | None:
@@ -39,13 +40,15 @@ def _retries(rollout: Rollout, step: Step, code: str) -> float:
     if goes_on and rollout.one_way and verb in _STARTS and code in (*_REJECTED, "no_response"):
         return math.inf  # a halt would start replicas that no longer fit its data
     if code not in _REJECTED:
-        return BRIEFLY if verb in (Verb.COMMIT, Verb.END_JOB, Verb.RESET_JOBS) else 0
+        return BRIEFLY if verb in (Verb.COMMIT, *_JOB_CLEANUPS) else 0
+    if code == "denied" and not (rollout.stopped or verb in _JOB_CLEANUPS):
+        return 0  # a proxy's rules rarely change, so only data is worth the wait
     if _is_made_up_later(rollout, step):
         return BRIEFLY
     reverts, restores = step.new and not rollout.stopped, goes_on and rollout.stopped and not rollout.release
     if verb in _COMPLETIONS or reverts or restores:
         return TEN_MINUTES
-    return A_MINUTE if goes_on and rollout.persists and code != "denied" else 0
+    return A_MINUTE if goes_on and rollout.persists else 0
 
 
 def _is_made_up_later(rollout: Rollout, step: Step) -> bool:

@@ -133,7 +133,9 @@ def test_a_denied_write_changes_nothing_and_does_not_mask_a_manual_stop(bench, r
     monkeypatch.setattr("fleetwarden.adapters.substrates.docker.actions.background.QUICK_S", quick_s)
     service, before = container(bench), rig.started("app")
     proxy.fail_write(1, "deny")
-    assert (bench.act(Kind.RESTART, service).code, rig.started("app")) == ("denied", before)
+    outcome = bench.act(Kind.RESTART, service)
+    assert (outcome.code, rig.started("app")) == ("denied", before)
+    assert "403 denied" in outcome.detail  # without the page's markup
     rig.docker("stop", "app")
     eventually(lambda: bench.see(service).presence is Presence.STOPPED_BY_OTHER)
 
