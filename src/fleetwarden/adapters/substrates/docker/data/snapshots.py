@@ -220,7 +220,8 @@ class Snapshots:
         except NotCalled:
             raise
         except Refused as error:
-            raise Refused(f"a step of its snapshot has failed: {error}", code=SNAPSHOT_FAILED) from error
+            what = "the start of its old replicas" if step.verb is Verb.START_ALL else "a step of its snapshot"
+            raise Refused(f"{what} has failed: {error}", code=SNAPSHOT_FAILED) from error
 
     def _addresses(self) -> Json:
         """The engine forgets them with the stop."""
