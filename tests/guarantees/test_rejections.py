@@ -13,12 +13,17 @@ from tests.guarantees.story import UPDATES, Event, generate_rejections
 pytestmark = pytest.mark.deep
 
 
+def recorded_launches(world):
+    launch, launched = world.managed.launch, []
+    world.managed.launch = lambda *what: launched.append(launch(*what)) or launched[-1]
+    return launched
+
+
 def played(seed):
     """Its world, once every service serves, no failed release has run on restored data, and nothing is left over."""
     story = generate_rejections(seed)
     with SimulatedWorld(story) as world:
-        history, launch, launched = History(story, world.start()), world.managed.launch, []
-        world.managed.launch = lambda *what: launched.append(launch(*what)) or launched[-1]
+        history, launched = History(story, world.start()), recorded_launches(world)
         assert (history.play(), messages.flaws(trace := history.oracle.trace())) == ([], []), (seed, trace)
         serving = [[run for run in world.runs(each.name) if run.ready] for each in story.shapes if not each.job]
         assert all(serving), (seed, trace)
@@ -29,6 +34,7 @@ def played(seed):
         leftovers = [each for each in world.managed.containers if "_fleetwarden-" in each.name]
         assert [each.name for each in leftovers] == [], (seed, trace)
         assert all(each.policy != "no" for each in world.managed.of("web")), (seed, trace)
+        # A job's second container is a hazard, since Compose would run both, so that one pages.
         texts = [each["text"] for _, each in world.messages if not each["text"].startswith("migrate is down")]
         assert [each for each in texts if "fails too" in each or "interrupted action" in each] == [], (seed, trace)
     return world
@@ -40,9 +46,19 @@ def test_a_rejected_write_leaves_the_application_serving(case):
     assert writes > 3
 
 
-@pytest.mark.parametrize("seed", [223, 227, 1215, 2215, 2217, 4215, 4217, 9213, 10213, 14226, 14231])
+LASTING = {  # the write of each seed, which another write in an earlier step would change
+    223: "/rename shop-web-1_fleetwarden-new",
+    **dict.fromkeys((227, 1215, 2217, 4217, 9213), "DELETE /containers/"),
+    **dict.fromkeys((2215, 4215), "/rename shop-migrate-1_fleetwarden-old"),
+    10213: "/stop",
+    14226: "/update",
+    14231: "/create shop-web-1_fleetwarden-new",
+}
+
+
+@pytest.mark.parametrize("seed", LASTING)
 def test_a_step_that_is_unsafe_to_give_up_outlasts_five_minutes_of_rejections(seed):
-    assert played(seed).rejection.write
+    assert LASTING[seed] in played(seed).rejection.write
 
 
 STOP_BEFORE_RESTORE = 228  # is rejected for five minutes
@@ -59,3 +75,30 @@ def test_a_stop_that_keeps_failing_pages_and_is_retried_until_a_person_accepts(a
     for expected in ("The stop before its restore has failed", "0 of 1 ready. The restore of its data has stalled"):
         assert sum(expected in each for each in texts) == 1, texts
     assert any(note in each for each in texts), texts
+
+
+def aborted(seed, name, *later):
+    """The rejected write, the trace, and the builds that were started before the restore."""
+    story = generate_rejections(seed)
+    events = *story.events[:2], Event(160, "rollout", name, 0, "abort"), Event(600, "restore", "web"), *later
+    with SimulatedWorld(story := replace(story, events=events)) as world:
+        history, launched = History(story, world.start()), recorded_launches(world)
+        findings, trace = history.play(), history.oracle.trace()
+        assert (findings, messages.flaws(trace)) == ([], []), trace
+        assert {run.build.number for run in world.runs("web") if run.ready} == {1}, trace
+        early = {each.build.number for each in launched if each.started_at < world.managed.snapshots.restored_at}
+    return world.rejection.write, trace, early
+
+
+@pytest.mark.parametrize(("seed", "name"), [(2236, "queue"), (5231, "web")], ids=["member", "replica"])
+def test_a_halt_while_a_start_is_rejected_starts_no_old_replica_on_the_changed_data(seed, name):
+    write, trace, builds = aborted(seed, name)
+    assert ("/start" in write, builds) == (True, {2}), trace
+
+
+def test_a_rollback_does_not_wait_for_a_member_that_has_never_taken_the_release():
+    by_hand = Event(700, "stop", "queue", 300), Event(720, "rollback", "web"), Event(760, "restore", "web")
+    write, trace, _ = aborted(2228, "queue", *by_hand)
+    assert "/create shop-queue-1" in write
+    assert "shop-queue-1 can write to its data too: stop it" in trace
+    assert "It restored its data" in trace

@@ -57,9 +57,17 @@ def application_to_roll_back(tx: Tx, release: Release) -> Application:
     record = record_of(tx, release)
     if record is None or (deployed := application_of(record.request)) is None:
         return Application(id=release.application, members=tuple(Member(name=name) for name in release.members))
-    alone = _gone_back_alone(tx, release) if deployed.stops_for_s else ()
+    alone = _without_part(tx, release) if deployed.stops_for_s else ()
     members = tuple(replace(each, version="", unconfirmed="") for each in deployed.members if each.name not in alone)
     return replace(deployed, members=members, stops_for_s=deployed.stops_for_s * restores(tx, release))
+
+
+def _without_part(tx: Tx, release: Release) -> list[str]:
+    """The members that will not join its rollback: they have gone back already, or have never taken the release."""
+    parts = parts_of(tx, release.application, release.members).items()
+    idle = ((name, each) for name, each in parts if each != release and not each.runs)
+    untaken = (name for name, each in idle if each.undone or each.phase is Phase.CANCELLED)
+    return [*_gone_back_alone(tx, release), *untaken]
 
 
 def _gone_back_alone(tx: Tx, release: Release) -> list[str]:
@@ -98,7 +106,7 @@ def others(tx: Tx, request: ActionRequest) -> Others:
     if application is None or (rollback and not application.stops_for_s):
         return Others()
     for deployed in parts_of(tx, application.id, [request.target]).values() if rollback else ():
-        alone = _gone_back_alone(tx, deployed)  # since its approval was requested
+        alone = _without_part(tx, deployed)  # since its approval was requested
         application = replace(
             application, members=tuple(each for each in application.members if each.name not in alone)
         )

@@ -544,7 +544,8 @@ class _Replacement:
         serves_alone = self._is_ready() and (leaving or old_failed) and not unproven
         halts = halt is not None and not serves_alone
         held = self._situation.held and not (leaving or serves_alone or self._rollout.protected)
-        stays = started and (self._irreversible or self._was_stopped_with_data())
+        only_fit = new is not None and self._rollout.release and self._rollout.one_way  # even if it has not started
+        stays = only_fit or (started and (self._irreversible or self._was_stopped_with_data()))
         if stays and _is(new, Life.EXITED) and self._was_stopped_with_data() and not self._has_lasted(OTHER_TOOL_S):
             return self._wait("the tool that has stopped it")
         if old is not None and ((halts and not stays) or (held and not (halts and stays)) or self._rollout.reverting):
