@@ -147,7 +147,8 @@ def test_a_rollback_whose_address_is_taken_reports_that_and_leaves_the_neighbour
 
 @pytest.mark.deep
 @not_on_podman("assigns addresses in turn")
-def test_a_replacement_does_not_take_the_address_of_a_neighbour_that_is_being_stopped(bench, rig, monkeypatch):
+@pytest.mark.parametrize("detached", [False, True])
+def test_a_replacement_does_not_take_the_address_of_a_stopping_neighbour(bench, rig, monkeypatch, detached):
     web, _ = shop(bench, rig)
     proxy = bench.service("proxy", docker={"compose": {"project": "shop", "service": "proxy"}})
     before, endpoint = attachments(rig, "shop-proxy-1"), bench.substrate.observer.endpoint(web.spec)
@@ -170,7 +171,14 @@ def test_a_replacement_does_not_take_the_address_of_a_neighbour_that_is_being_st
             due.set()
         return wait(event, seconds)
 
+    def as_at_the_end_of_its_stop(path, *rest, get=endpoint.engine.get, **query):
+        found = get(path, *rest, **query)
+        if detached and path == "/networks/shop_default" and (entry := found["Containers"].pop(web_id, None)):
+            found["Containers"][f"ep-{entry['EndpointID']}"] = entry
+        return found
+
     monkeypatch.setattr(addresses, "SETTLE_S", 120)
+    monkeypatch.setattr(endpoint.engine, "get", as_at_the_end_of_its_stop)
     monkeypatch.setattr(endpoint.engine, "write", stop_just_before_the_start)
     monkeypatch.setattr(endpoint.clock, "wait", or_once_awaited)
     with ThreadPoolExecutor() as pool:

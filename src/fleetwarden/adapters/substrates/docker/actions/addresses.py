@@ -118,8 +118,7 @@ def _reserve(
     while True:
         stopping = set(endpoint.stopping)
         network = engine.get(f"/networks/{name}")
-        attached = (network.get("Containers") or {}).items()
-        holders = {IPv4Interface(each["IPv4Address"]).ip: holder for holder, each in attached if each["IPv4Address"]}
+        holders = _holders(network, endpoint.listed)
         neighbours = [each for each in endpoint.listed if each.id in holders.values()]
         below = {holder for address, holder in holders.items() if address <= wanted}
         awaited = [each for each in neighbours if each.id in below and endpoint.clock.monotonic() < until]
@@ -143,6 +142,16 @@ def _reserve(
             return
         else:
             return
+
+
+def _holders(network: Json, listed: Sequence[Listed]) -> dict[IPv4Address, str]:
+    """The container with each address. At the end of its stop, the engine lists it under its endpoint's id."""
+    ids = {each.name: each.id for each in listed}
+    return {
+        IPv4Interface(each["IPv4Address"]).ip: ids.get(each["Name"], key) if key.startswith("ep-") else key
+        for key, each in (network.get("Containers") or {}).items()
+        if each["IPv4Address"]
+    }
 
 
 def _inherited_by(containers: Sequence[Listed], network: str) -> Iterator[IPv4Address]:
