@@ -19,6 +19,7 @@ _BY_PATH = {  # a test without an engine belongs to the first that names it
     "histories": (f"{HISTORIES}::{GENERAL}",),
     "releases": (HISTORIES,),
     "kills": ("tests/guarantees/test_kills.py",),
+    "rejections": ("tests/guarantees/test_rejections.py",),
     "guarantees": ("tests/guarantees", "tests/changes"),
     "simulation": ("tests/simulation",),
     "acceptance": ("tests/acceptance",),
@@ -27,7 +28,7 @@ _BY_PATH = {  # a test without an engine belongs to the first that names it
 DOCKER = ("containerd", "overlay2", "compose2", "podman")  # the configurations of tests/docker_rig.py
 GROUPS = (*(f"docker-{name}" for name in DOCKER), "kubernetes", *_BY_PATH)
 SHARDS = {f"docker-{name}": 3 for name in DOCKER} | {"releases": 3}
-SHARDS |= dict.fromkeys(("crash", "histories", "guarantees", "simulation", "acceptance"), 2)
+SHARDS |= dict.fromkeys(("crash", "histories", "rejections", "guarantees", "simulation", "acceptance"), 2)
 
 
 def parts_of(group: str) -> list[str]:
