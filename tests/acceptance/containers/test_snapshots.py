@@ -14,7 +14,7 @@ from tests.acceptance.containers.test_updates import (
     registry,  # noqa: F401 (a fixture)
 )
 from tests.docker_proxy import proxy_to
-from tests.docker_rig import IMAGE, not_on_podman
+from tests.docker_rig import IMAGE, PODMAN, not_on_podman
 from tests.registries import SERVES
 from tests.trial.waiting import wait_for
 
@@ -227,7 +227,8 @@ def test_refused_removals_in_an_undo_leave_nothing_that_migrates_again(world, ri
         notes.push("exit 3")
         eventually(lambda: "A step has failed, and is retried" in str(world.ask("/journal?kind=notice")))
         job = "shop-migrate-1_fleetwarden-old"
-        assert "locked-by-fleetwarden" in rig.docker("inspect", "--format={{json .NetworkSettings.Networks}}", job)
+        networks = rig.docker("inspect", "--format={{json .NetworkSettings.Networks}}", job)
+        assert ("locked-by-fleetwarden" in networks) is not PODMAN  # which has no start lock
         proxy.fault = lambda *_: None
         assert notes.ended("deploy") == ["failed"]
         assert rig.docker("ps", "--all", "--quiet", "--filter=name=_fleetwarden-") == ""

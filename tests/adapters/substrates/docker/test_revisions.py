@@ -220,7 +220,7 @@ def test_without_its_stored_configuration_a_rollback_says_what_it_cannot_restore
 def test_a_rollback_pulls_a_pruned_image_by_its_digest_although_its_tag_has_moved(bench, rig):
     with rig.registry() as host:
         tag = f"{host}/app:latest"
-        rig.publish(tag, "ENV VERSION=first")
+        rig.publish(tag, "ENV VERSION=pulled")  # no other test builds this image, so Podman forgets the build
         rig.compose("web", replicas=1, probe=False, image=tag)
         service = bench.service()
         [first] = definitions(bench, service)

@@ -64,7 +64,7 @@ def test_the_output_of_a_swarm_service_with_secrets_needs_a_label(bench, rig):
         rig.docker("secret", "rm", "login")
 
 
-@not_on_podman("it creates no source for a read")
+@not_on_podman("creates no source for a read")
 @pytest.mark.parametrize("acting", [True, False])
 @pytest.mark.parametrize("secret", [{"file": "key"}, {"environment": "KEY"}], ids=["mounted", "copied"])
 def test_reading_a_secret_does_not_create_a_moved_data_folder(rig, tmp_path, secret, acting):
