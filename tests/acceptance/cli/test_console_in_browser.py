@@ -70,7 +70,7 @@ def test_an_incident(world, page):
     expect(page.locator("#plot canvas")).to_be_visible()
     expect(page.locator("[data-label=Memory]", has_text="MB")).to_have_count(1)
     expect(page.locator("[data-label=CPU]", has_text="%")).to_have_count(1)
-    click("Logs", "link")
+    page.get_by_role("link", name="Logs", exact=True).click()  # a step that has ended may offer them too, disabled
     expect(page.locator("pre").first).to_contain_text(MARKUP)
     expect(page.locator("pre").first).to_contain_text("\n300\n")
     page.get_by_label("Search the logs").fill("100")
