@@ -15,6 +15,7 @@ from tests.guarantees.story import (
     generate_failed_returns,
     generate_fixes,
     generate_folders,
+    generate_halts,
     generate_host_faults,
     generate_interruptions,
     generate_job_images,
@@ -80,6 +81,7 @@ if __name__ == "__main__":
         ("--job-images", generate_job_images, "a rollback after a prune of a job or its image"),
         ("--recreations", generate_recreations, "a rollback after Compose has recreated an updated service"),
         ("--rejections", generate_rejections, "an update or rollback of which the engine rejects a write"),
+        ("--halts", generate_halts, "an update with a snapshot, or its rollback, that ends halfway"),
         ("--afterthoughts", generate_afterthoughts, "a rollback, an edit or rare crashes after a release's verdict"),
         ("--rare-passes", generate_rare_passes, "the general histories under the reconciler's built-in interval"),
     ):

@@ -28,6 +28,7 @@ HARMLESS = {"pause", "stop_one", "recycling", "load", "vote", "freeze", "prune",
 HARMLESS |= {"extra_network", "rename_network"}
 UNOBSERVABLE = {"engine_outage", "lost_route", "invalid_entry"}
 RELEASES = {"release", "outside_release", "edit", "revert"}
+BY_HAND = {"rollback", "clear", "stop", "recreate", "outside_release", "revert"}  # each may start a build of its choice
 RULES = {
     "silent_outage": 1,
     "silent_store": 1,
@@ -510,6 +511,8 @@ class Oracle:
         for stop in (each for each in self.world.interruptions if each.service in self._states):
             shape, age_s = self.story.shape(stop.service), stop.at - stop.started_at
             self._require(stop.phase != "on damaged data", "damaged_data", shape.name, "was started in a restore")
+            fits = stop.phase != "on unfit data" or self._overrules_snapshot()
+            self._require(fits, "damaged_data", shape.name, f"{stop.build.tag} was started on data of another build")
             warnings = (each["text"] for _, each in self.world.messages if each["severity"] == "warning")
             told = shape.saves_s > SAVE_S and any("was killed" in each for each in warnings)
             self._require(stop.phase != "saving" or told, "damaged_data", shape.name, "was killed while it saved")
@@ -547,6 +550,10 @@ class Oracle:
             blind = self._kinds_needed(shape.name, stop.at - self._lag_s, stop.at) & UNOBSERVABLE
             repaired = repaired and not (blind and not all(self._ready_between(shape.needs, stop.at - PAGE_S, stop.at)))
             self._require(not repaired, "killed_serving", shape.name, f"was restarted at {stop.at - self._began:.0f} s")
+
+    def _overrules_snapshot(self):
+        """Whether a person has chosen a build, or accepted the data, by themselves."""
+        return any(each.kind in BY_HAND or each.value in ("again", "accept") for each in self.story.events)
 
     def _check_snapshots(self, actions, incidents):
         """A run may take writes although it is not ready, and the data of the last good build stays within reach."""

@@ -714,6 +714,23 @@ def generate_rejections(seed):
     return Story(COMPOSE, (*shapes, *[queue] * ("queue" in keys)), tuple(events))
 
 
+def generate_halts(seed):
+    """An abort or a crash ends an update with a snapshot, or its rollback, perhaps while the engine rejects a write."""
+    random = Random(f"halts {seed}")
+    story = generate_rejections(1000 * random.choice((2, 4, 4, 5)) + 200)
+    web = replace(story.shape("web"), replicas=random.choice((1, 2, 3)))
+    shapes = tuple(web if each.name == "web" else each for each in story.shapes)
+    name = random.choice([each.name for each in shapes if each.name in ("web", "queue")])
+    build, at = ("late", 402 + random.randrange(45)) if seed % 2 else ("good", random.randrange(45, 100))
+    events = [Event(3, "release", "web", 0, build), Event(400, "restore", "web"), Event(1000, "restore", "web")]
+    if random.random() < 0.4:
+        events.append(Event(399 * (seed % 2), "rejected_write", "", 0, (random.randrange(12, 44), REJECTED_FOR_S[2])))
+        at += 100
+    crashes = build == "good" and random.random() < 0.3
+    events.append(Event(at, "crash_all", "web", 0, 1) if crashes else Event(at, "rollout", name, 0, "abort"))
+    return Story(COMPOSE, shapes, tuple(sorted(events, key=lambda each: each.at)))
+
+
 def generate_recreations(seed):
     """Compose recreates an updated service from its tag, before the update fails or a person takes it back."""
     shapes = (generate_afterthoughts(0).shapes, generate_afterthoughts(5).shapes, (Shape("web", released_by="follow"),))

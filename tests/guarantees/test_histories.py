@@ -17,6 +17,7 @@ from tests.guarantees.story import (
     generate_failed_returns,
     generate_fixes,
     generate_folders,
+    generate_halts,
     generate_host_faults,
     generate_interruptions,
     generate_job_images,
@@ -256,6 +257,19 @@ def test_the_guarantees_hold_when_a_job_or_its_image_is_pruned_before_a_rollback
 def test_the_guarantees_hold_when_compose_recreates_an_updated_service(seeds):
     for seed in seeds:
         check(generate_recreations(seed), f"--recreations {seed}")
+
+
+@pytest.mark.parametrize(
+    "seeds",
+    [
+        pytest.param((5, 30), marks=pytest.mark.slow),
+        *(pytest.param(range(first, first + 20), marks=pytest.mark.deep) for first in (0, 20, 40)),
+    ],
+    ids=str,
+)
+def test_the_guarantees_hold_when_an_update_with_a_snapshot_or_its_rollback_halts(seeds):
+    for seed in seeds:
+        check(generate_halts(seed), f"--halts {seed}")
 
 
 @pytest.mark.slow

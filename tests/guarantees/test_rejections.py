@@ -90,15 +90,18 @@ def aborted(seed, name, *later):
     return world.rejection.write, trace, early
 
 
-@pytest.mark.parametrize(("seed", "name"), [(2236, "queue"), (5231, "web")], ids=["member", "replica"])
-def test_a_halt_while_a_start_is_rejected_starts_no_old_replica_on_the_changed_data(seed, name):
+@pytest.mark.parametrize(
+    ("seed", "name", "rejected"), [(2236, "queue", "/start"), (5231, "web", "/start"), (2228, "queue", "/create")]
+)
+def test_an_abort_during_rejections_starts_no_old_replica_on_the_changed_data(seed, name, rejected):
     write, trace, builds = aborted(seed, name)
-    assert ("/start" in write, builds) == (True, {2}), trace
+    assert (rejected in write, builds) == (True, {2}), trace
 
 
 def test_a_rollback_does_not_wait_for_a_member_that_has_never_taken_the_release():
     by_hand = Event(700, "stop", "queue", 300), Event(720, "rollback", "web"), Event(760, "restore", "web")
-    write, trace, _ = aborted(2228, "queue", *by_hand)
+    write, trace, _ = aborted(2228, "queue", Event(200, "rollout", "queue", 0, "accept"), *by_hand)
+    assert "its stopped replicas were started on the data of another version" in trace
     assert "/create shop-queue-1" in write
     assert "shop-queue-1 can write to its data too: stop it" in trace
     assert "It restored its data" in trace

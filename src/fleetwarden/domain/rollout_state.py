@@ -145,11 +145,13 @@ class Rollout(Record):
     spared: tuple[str, ...] = ()  # the snapshots that a rollback still needs, which count towards no limit
     refused: str = ""  # why its last task or stop could not begin
     restoring: bool = False  # its data may be half restored
+    restored: bool = False  # by its task, or by a person
     replacing: bool = False  # it has begun its first replica
     replica: str = ""  # the one that is being replaced
     start_first: bool = False  # of that replica
     persists: bool = False  # it is a rollback, or a job has run, so a halt leaves replicas that may not work
-    one_way: bool = False  # its stopped replicas no longer fit its data
+    one_way: bool = False  # its stopped replicas no longer fit its data, so even a halt replaces them
+    overruled: bool = False  # a person lets them start anyway
     done_at: Mapping[str, Micros] = {}  # its steps, by name
     drained_old: bool = False  # a step may have drained its old copy
     stopped_old: bool = False  # a step may have stopped its old copy
@@ -185,6 +187,19 @@ class Rollout(Record):
     def has_served(self) -> bool:
         """Whether a replica may have written to its data since its snapshot."""
         return bool(self.replaced) or self.resumed
+
+    @property
+    def owns_data(self) -> bool:
+        """Whether the data now belongs to its revision, so that only another action can take it back."""
+        if self.release:
+            return self.replacing and self.has_served
+        return bool(self.stopped_at) and (self.restoring or self.restored or self.replacing)
+
+    @property
+    def is_stuck_one_way(self) -> bool:
+        """Whether it has halted, and can neither replace its stopped replicas nor start them."""
+        unreplaced = self.replica not in ("", *self.replaced)
+        return self.one_way and self.halt is not None and self.needs_person and unreplaced
 
     @property
     def restore_stalled(self) -> bool:

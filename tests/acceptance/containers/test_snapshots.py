@@ -151,15 +151,37 @@ def test_writes_of_an_old_replica_that_somebody_has_started_are_not_set_aside(wo
     assert "shop-web-1 was started after the copy" in str(world.ask("/actions"))
 
 
-def test_a_restore_is_repeated_if_somebody_starts_a_replica_meanwhile(world, rig, notes):
-    hold = "test ! -e /fleetwarden/from || until test -e /fleetwarden/to/go; do sleep 0.2; done"
+def with_held_restores(rig):
+    """The entry of shop-web, whose restores end once their volume has the file `go`."""
+    hold = 'case "$*" in *repeat-*) until test -e /fleetwarden/to/go; do sleep 0.2; done; esac'
     shell = f'#!/bin/sh\n/bin/sh "$@" || exit\n{hold}\n'
     install = 'mkdir -p /usr/local/bin; cd /usr/local/bin; printf %s "$0" >sh; chmod +x sh'
     rig.docker("run", "--name=slow", "--network=none", IMAGE, "sh", "-c", install, shell)
     rig.docker("commit", "--change=ENV PATH=/usr/local/bin:/bin", "slow", image := "localhost/slow-shell")
     rig.docker("rm", "slow")
     entry = {"name": "shop-web", "docker": {"compose": {"project": "shop", "service": "web"}}, "follow": "digest"}
-    before = notes.up(declared=[entry | {"rollout": {"snapshot": {"paths": ["/data"], "image": image}}}])
+    return entry | {"rollout": {"snapshot": {"paths": ["/data"], "image": image}}}
+
+
+@pytest.mark.parametrize("aborted", ["shop-web", "shop-worker"])
+def test_an_abort_during_a_restore_does_not_start_the_failed_release_on_that_data(world, rig, notes, aborted):
+    before = notes.up(worker=True, declared=[with_held_restores(rig)])
+    notes.push(f"test ! -e /data/fault || exit 3; {CONVERTS}; {SERVES}")
+    assert notes.ended("deploy", 2) == ["succeeded"] * 2
+    notes.on_data("touch /data/fault")
+    rig.crash("shop-web-1")
+    [approval] = wait_for(lambda: world.ask("/approvals")["items"], lambda: world.run("status").out)
+    assert world.run("approvals", "grant", approval["id"]).code == 0
+    eventually(lambda: rig.docker("ps", "--quiet", "--filter=name=fleetwarden-restore"))
+    assert "they are still replaced" in world.run("rollout", "abort", aborted).out
+    notes.on_data("touch /data/go", notes.copies()[0]["volume"])
+    notes.ended("rollback", 2)
+    assert (notes.on_data(FILES), set(notes.running().values())) == (before, {"1"})
+    eventually(lambda: rig.inspect(".State.Health.Status", "shop-web-1") == ["healthy"])
+
+
+def test_a_restore_is_repeated_if_somebody_starts_a_replica_meanwhile(world, rig, notes):
+    before = notes.up(declared=[with_held_restores(rig)])
     notes.push(f"{CONVERTS}; exit 3")
     eventually(lambda: rig.docker("ps", "--quiet", "--filter=name=fleetwarden-restore"))
     notes.on_data("echo stray >/data/stray")

@@ -71,6 +71,7 @@ class Application:
         self.stray_data = ""  # the value of that event, or what has become of its folder since
         self.folder_changed_at, self.inode = 0, 1
         self.spoilt = False  # by a start during the current restore
+        self.newest, self.undone = 0, set()  # the builds that have run on its data, and that a restore has taken back
         self.faults = set()  # the kinds of the events that last
 
     @property
@@ -95,6 +96,7 @@ class Application:
         self.owner.spoilt |= self.owner.schema == DAMAGED
         if self.shape.job and self.owner is not self:
             return self._migrate(build)
+        self.owner.newest = max(self.owner.newest, build.number)
         fails = misconfigured or "failing_starts" in self.faults or build.schema < self.owner.schema
         behaviour, now = self.failure if fails else "quits" if self.shape.job else build.behaviour, self.now()
         if alone := self.shape.exits_alone and not self.has_dependency:
@@ -111,8 +113,13 @@ class Application:
 
     def note_start(self, process):
         """Of a start that the plane has made, or could have prevented."""
-        if self.owner.schema == DAMAGED:
-            self.log.append(Interruption(self.now(), self.shape.name, "on damaged data", process.build, self.now()))
+        owner, number = self.owner, process.build.number
+        unfit = "snapshot" in dict(owner.shape.rollout) and (number < owner.newest or number in owner.undone)
+        if phase := "on damaged data" if owner.schema == DAMAGED else "on unfit data" * (unfit and not self.shape.job):
+            self.log.append(Interruption(self.now(), self.shape.name, phase, process.build, self.now()))
+
+    def restored(self, newest):
+        self.undone, self.newest = self.undone | set(range(newest + 1, self.newest + 1)), newest
 
     def _migrate(self, build):
         """Half of the crashing builds fail here already."""

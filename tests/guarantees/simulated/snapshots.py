@@ -38,7 +38,10 @@ class Task:
             self.state, self.finished_at = "exited", now
             if self.kind == "copy":
                 self.target.setdefault("schema", self.data.schema)
-            elif self.kind == "restore" and self._holds_schema:
+                self.target.setdefault("newest", self.data.newest)
+            elif self.kind == "restore":
+                self.data.restored(self.source.get("newest", 0))
+            if self.kind == "restore" and self._holds_schema:
                 self.data.schema, self.data.work_s = DAMAGED if self.data.spoilt else self.source["schema"], 0
 
     def reboot(self):

@@ -29,7 +29,7 @@ from fleetwarden.domain.rollout_state import Rollout
 from fleetwarden.domain.rollouts import steps
 from fleetwarden.domain.rollouts.applications import application_of
 from fleetwarden.domain.rollouts.releases import FailureCause
-from fleetwarden.domain.rollouts.snapshots import restore_accepted
+from fleetwarden.domain.rollouts.snapshots import stall_accepted
 from fleetwarden.domain.rollouts.watch import OnFail, WatchStatus, WatchVerdict
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
@@ -78,8 +78,8 @@ class RolloutControl:
 
         def run(tx: Tx) -> str:
             aborted = _action_ids(tx, name) if command == "abort" else []
-            if command == "accept" and (stuck := _stuck_in_restore(tx, name)) and stuck.rollout:
-                tx.outbox.roll(replace(stuck, rollout=restore_accepted(stuck.rollout, why)))
+            if command == "accept" and (stuck := _stalled_on_data(tx, name)) and stuck.rollout:
+                tx.outbox.roll(replace(stuck, rollout=stall_accepted(stuck.rollout, why)))
                 tx.after_commit(self._wakes.waker(EXECUTOR))
                 message = "goes on with the data as it is"
             elif command == "accept":
@@ -114,7 +114,11 @@ def _commanded(name: str, rollout: Rollout, command: str, why: str, person: str,
         return paused, "is paused" + " after the current replica" * bool(rollout.replica)
     if command == "abort":
         follows = "; its rollback is proposed" if rollout.release and (rollout.replaced or rollout.stopped_old) else ""
-        return steps.aborted(rollout, f"aborted by {why}"), f"is aborted{follows}"
+        ended = steps.aborted(rollout, f"aborted by {why}")
+        unfit = (ended.one_way or ended.owns_data) and set(ended.stopped) - {ended.replica, *ended.replaced}
+        if unfit or (ended.one_way and ended.stalled_by):
+            follows = f", but its stopped replicas no longer fit its data, so they are still replaced{follows}"
+        return ended, f"is aborted{follows}"
     if command == "resume":
         if not rollout.paused_by:
             raise Conflict("no operator has paused this rollout", code="not_paused", hint="promote ends a step's pause")
@@ -171,9 +175,10 @@ def _action_ids(tx: Tx, name: str) -> list[str]:
     return [show_id("X", watch.action_seq)] if watch and watch.action_seq else []
 
 
-def _stuck_in_restore(tx: Tx, name: str) -> OutboxRecord | None:
+def _stalled_on_data(tx: Tx, name: str) -> OutboxRecord | None:
     record = tx.outbox.get(running.seq) if (running := tx.outbox.rollout_of(name)) else None
-    return record if record and record.rollout and record.rollout.restore_stalled else None
+    rollout = record and record.rollout
+    return record if rollout and (rollout.restore_stalled or rollout.is_stuck_one_way) else None
 
 
 def _accept_rollback(tx: Tx, name: str) -> str:

@@ -360,6 +360,8 @@ def _notify_stalled(tx: Tx, record: OutboxRecord, rollout: Rollout) -> None:
         way_out = f"to see what holds it: fleetwarden explain {name}"
     elif rollout.restore_stalled:
         way_out = f"to go on, remove the cause, or restore the data by hand and run: fleetwarden rollout accept {name}"
+    elif rollout.is_stuck_one_way:
+        way_out = f"to go on, remove the cause; to start it on that data anyway: fleetwarden rollout accept {name}"
     elif rollout.stalled_by is not None:
         way_out = "to go on, remove the cause; until then, do not start its containers by hand or with Compose"
     tx.journal.write(

@@ -711,6 +711,9 @@ def _of_rollout(situation: Situation, observed: ObservedService) -> tuple[str, l
     name, rollback, rollout = situation.service.name, situation.rollback, situation.rollout or Rollout()
     if rollout.restore_stalled:
         return "The restore of its data has stalled", [remedies.unblock(name), remedies.restore_by_hand(name)]
+    if rollout.is_stuck_one_way:
+        why = rollout.waiting if rollout.stalled_by is None else rollout.stalled_by.reason
+        return f"It stays stopped until it is replaced: {why}", [remedies.unblock(name), remedies.start_anyway(name)]
     if rollout.stalled_by is not None:
         return f"Its rollout retries a step that has failed: {rollout.stalled_by.reason}", [remedies.unblock(name)]
     if rollout.unconfirmed:

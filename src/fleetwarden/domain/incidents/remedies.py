@@ -33,6 +33,7 @@ __all__ = [
     "restore_snapshot",
     "reunite",
     "roll_back",
+    "start_anyway",
     "unblock",
 ]
 
@@ -148,6 +149,10 @@ def unblock(service: str) -> NextStep:
 
 def restore_by_hand(service: str) -> NextStep:
     return replace(restore_rest(service), label="Or restore the data by hand, and let it start")
+
+
+def start_anyway(service: str) -> NextStep:
+    return replace(restore_rest(service), label="Or let it start on the data of the other version")
 
 
 def restore_snapshot(service: str) -> NextStep:

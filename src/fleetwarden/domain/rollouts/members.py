@@ -70,6 +70,7 @@ class Others(Record):
     changed: bool = False  # one has begun a job or a replica
     stopped: bool = False  # one has stopped for a snapshot
     served: bool = False  # see `Rollout.has_served`
+    one_way: bool = False  # see `Rollout.owns_data`
     unproven: str = ""  # after a job, one whose health check has yet to pass for this one, which has none
     failed: str = ""  # the name of one
     recalled: str = ""  # one that a rollback has taken back before its verdict
@@ -104,9 +105,8 @@ def others_of(application: Application, name: str, progress: Mapping[str, Progre
             if member.stepped and awaited and not idle and (its.stage < stage or in_turn):
                 return f"waiting for {member.name} to {_TASKS[its.stage]}"
         first = {*own.after, *(() if beside else own.behind)} if stage is Stage.REPLACE else set()
-        left = {
-            each: its for each, its in others.items() if not (stopped and served and its.release and not its.is_rolling)
-        }
+        goes_on = stopped and (served or (mine is not None and mine.one_way))
+        left = {each: its for each, its in others.items() if not (goes_on and its.release and not its.is_rolling)}
         waiting = (each.name for each, its in left.items() if each.name in first and not _is_ready(each, its))
         return next((f"waiting for {each} to be updated first" for each in waiting), "")
 
@@ -125,6 +125,7 @@ def others_of(application: Application, name: str, progress: Mapping[str, Progre
         stranded=next((each.name for each, its in others.items() if its.is_stranded), ""),
         stopped=stopped,
         served=served,
+        one_way=any(each.owns_data for each in rollouts),
         absent=next((each.name for each, its in others.items() if each.stepped and its.release is None), ""),
     )
 

@@ -37,8 +37,9 @@ def rejection_to_retry(rollout: Rollout, step: Step, outcome: Outcome, now: Micr
 def _retries(rollout: Rollout, step: Step, code: str) -> float:
     """The restore of a snapshot has retries of its own."""
     goes_on, verb = rollout.halt is None and not rollout.restoring, step.verb
-    if goes_on and rollout.one_way and verb in _STARTS and code in (*_REJECTED, "no_response"):
-        return math.inf  # a halt would start replicas that no longer fit its data
+    lasts = (goes_on and code in (*_REJECTED, "no_response")) or (rollout.halt is not None and verb is not Verb.START)
+    if rollout.one_way and verb in _STARTS and lasts:
+        return math.inf  # its old replicas no longer fit its data. A repair can start a new one, but not create it
     if code not in _REJECTED:
         return BRIEFLY if verb in (Verb.COMMIT, *_JOB_CLEANUPS) else 0
     if code == "denied" and not (rollout.stopped or verb in _JOB_CLEANUPS):

@@ -6,6 +6,9 @@
 
 Every task can be run again. A restore first copies the data that it replaces, and once begun it is completed whatever
 else happens, so the plane starts nothing on half of it. If somebody else does, it is repeated.
+
+No replica starts on data that belongs to another revision. Once a new replica may have served, or a rollback has begun
+its restore, the rollout is one-way: a halt then replaces the stopped replicas too, instead of starting them.
 """
 
 from __future__ import annotations
@@ -30,9 +33,11 @@ __all__ = [
     "Snapshot",
     "after_halt",
     "before_jobs",
+    "is_one_way",
     "left_removed",
-    "restore_accepted",
+    "restarted",
     "snapshot_id",
+    "stall_accepted",
     "with_writes",
     "writes_at_stake",
 ]
@@ -107,10 +112,21 @@ def writes_at_stake(copied: Release, now: Micros) -> str:
     return f"it restores the snapshot of {since}, and sets aside every write since{caveat}"
 
 
-def restore_accepted(rollout: Rollout, why: str) -> Rollout:
-    """A person has dealt with a restore that has stalled."""
+def is_one_way(rollout: Rollout, others: Others) -> bool:
+    """A rollback whose own restore was impossible still has the data of its stopped replicas."""
+    untouched = Task.RESTORE in rollout.tasks and not (rollout.release or rollout.owns_data)
+    undone = rollout.release and (rollout.restoring or Task.RESTORE in rollout.tasks)
+    ours = rollout.owns_data or others.one_way or (rollout.replacing and others.served)
+    return bool(rollout.stopped) and ours and not (untouched or undone or rollout.overruled)
+
+
+def stall_accepted(rollout: Rollout, why: str) -> Rollout:
+    """A person has dealt with a restore that has stalled, or lets the stopped replicas start on the data as it is."""
+    if rollout.is_stuck_one_way:
+        notes = *rollout.notes, f"its stopped replicas were started on the data of another version by {why}"
+        return replace(rollout, overruled=True, one_way=False, notes=notes, rejection=None, needs_person=False)
     note = f"its restore was left to {why}"
-    done = replace(rollout, tasks=(*rollout.tasks, Task.RESTORE), notes=(*rollout.notes, note))
+    done = replace(rollout, tasks=(*rollout.tasks, Task.RESTORE), restored=True, notes=(*rollout.notes, note))
     stage = rollout.stage if rollout.restoring else Stage.RESUME  # past the stop that keeps failing
     return replace(done, stage=stage, restoring=False, refused="", waiting="", needs_person=False)
 
@@ -150,18 +166,26 @@ def before_jobs(rollout: Rollout, data: Data, others: Others, now: Micros) -> _N
     return _tidied(rollout, data)
 
 
-def after_halt(rollout: Rollout, data: Data, others: Others, now: Micros) -> _Next:
-    """Without a step or a wait, its old replicas run again."""
+def after_halt(rollout: Rollout, data: Data, others: Others, now: Micros) -> _Next | None:
+    """The restore that undoes a deploy, or completes a rollback. None once a replica can start on the data."""
     touched = rollout.jobs or rollout.replacing or others.changed
     undoes = rollout.release and rollout.stopped and touched and not (rollout.has_served or others.served)
-    if (undoes and rollout.stage < Stage.RESUME) or rollout.restoring:
+    due = (Task.COPY in rollout.tasks if rollout.release else bool(data.runs)) and Task.RESTORE not in rollout.tasks
+    completes = rollout.one_way and due and not rollout.release
+    if (undoes and rollout.stage < Stage.RESUME) or completes or rollout.restoring:
         if data.active:
             return _stop(rollout, data, now)
-        if rollout.restoring or (Task.COPY in rollout.tasks and Task.RESTORE not in rollout.tasks):
-            held = None if rollout.restoring else _held(rollout, Stage.UNDO, others)
-            return held or _run(replace(rollout, stage=Stage.UNDO), Task.RESTORE, data, now)
-    if (tidied := _tidied(rollout, data)) or not rollout.stopped:
-        return tidied or (rollout, None)
+        if due or rollout.restoring:
+            stage = Stage.UNDO if rollout.release else Stage.COPY
+            held = None if rollout.restoring else _held(rollout, stage, others)
+            return held or _run(replace(rollout, stage=stage), Task.RESTORE, data, now)
+    return _tidied(rollout, data)
+
+
+def restarted(rollout: Rollout, data: Data, others: Others, now: Micros) -> _Next:
+    """Without a step or a wait, the replicas that it has not replaced run again."""
+    if not rollout.stopped:
+        return rollout, None
     if data.stopping:
         return _stop(rollout, data, now)
     resuming = replace(rollout, stage=Stage.RESUME, done_at={Verb.START_ALL: now, **rollout.done_at})
@@ -229,7 +253,7 @@ def _begun(rollout: Rollout, task: Task, run: Run, now: Micros) -> Rollout:
 
 def _done(rollout: Rollout, task: Task, data: Data) -> Rollout:
     made = snapshot_id(data.key, task)
-    rollout = replace(rollout, tasks=(*rollout.tasks, task), restoring=False, retries=0)
+    rollout = replace(rollout, tasks=(*rollout.tasks, task), restoring=False, restored=task is Task.RESTORE, retries=0)
     if task is Task.COPY:
         log = (*rollout.log, f"copied its data to the snapshot {made}")
         return replace(rollout, log=log, evidence={**rollout.evidence, SNAPSHOT: made})

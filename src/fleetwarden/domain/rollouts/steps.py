@@ -28,11 +28,12 @@ from fleetwarden.domain.rollouts.members import Others
 from fleetwarden.domain.rollouts.report import leftover_job_note, stale_job_note
 from fleetwarden.domain.rollouts.retries import paced, rejection_to_retry
 from fleetwarden.domain.rollouts.revisions import releases_edit
-from fleetwarden.domain.rollouts.snapshots import Data, after_halt, before_jobs, with_writes
+from fleetwarden.domain.rollouts.snapshots import Data, after_halt, before_jobs, is_one_way, restarted, with_writes
 from fleetwarden.domain.rollouts.versions import (
     ABORTED,
     BACKUP_FAILED,
     DATA_STAYS,
+    FORBIDDEN,
     NOT_UP,
     ROLLOUTS,
     SHARED_OUTAGE,
@@ -223,6 +224,7 @@ def _advanced(kind: str, rollout: Rollout, view: View, situation: Situation) -> 
     pending = [each for each in view.replicas if _is_pending(rollout, each)]
     rollout = replace(rollout, total=len(view.replicas), updated=len(view.replicas) - len(pending))
     rollout = rollout if view.data is None else _with_unproven_run(with_writes(rollout, view.data), view, situation.now)
+    rollout = replace(rollout, one_way=is_one_way(rollout, situation.others))
     if view.failure is not None:
         rollout = halted(rollout, view.failure.code, view.failure.reason)
     if kind != Kind.ROLLBACK and rollout.halt is None:  # there is nothing better to return to
@@ -234,7 +236,7 @@ def _advanced(kind: str, rollout: Rollout, view: View, situation: Situation) -> 
     if (job := open_job(rollout, view.jobs)) is not None:  # a halt waits for it too
         return _with_job(rollout, job, situation)
     if view.data is not None and rollout.halt is not None:
-        return after_halt(rollout, view.data, situation.others, situation.now)
+        return _after_halt(kind, rollout, view.data, view, situation)
     if rollout.halt is not None or (view.prepared and not pending):
         return rollout, None
     if waiting := _wait_between_replicas(kind, rollout, pending, view, situation):
@@ -242,6 +244,22 @@ def _advanced(kind: str, rollout: Rollout, view: View, situation: Situation) -> 
     if not view.prepared:
         return rollout, Step(verb=Verb.PREPARE)
     return _next_replica(kind, rollout, pending, view, situation)
+
+
+def _after_halt(
+    kind: str, rollout: Rollout, data: Data, view: View, situation: Situation
+) -> tuple[Rollout, Step | None]:
+    """Leave no replica stopped, and start none on the data of another revision."""
+    if found := after_halt(rollout, data, situation.others, situation.now):
+        return found
+    left = set(rollout.stopped) - set(rollout.replaced)
+    unfit = (each for each in view.replicas if each.id in left and _is(each.old, Life.EXITED, Life.PENDING))
+    if not rollout.one_way or (replica := next(unfit, None)) is None:
+        return restarted(rollout, data, situation.others, situation.now)
+    if waiting := situation.others.holds.get(Stage.REPLACE):
+        return replace(rollout, stage=Stage.REPLACE, waiting=waiting), None
+    rollout = replace(rollout, stage=Stage.REPLACE, replica=replica.id, start_first=False, replacing=True)
+    return _Replacement(kind, rollout, replica, view, situation).next_step()
 
 
 def _with_unproven_run(rollout: Rollout, view: View, now: Micros) -> Rollout:
@@ -508,9 +526,7 @@ class _Replacement:
         # The old copy of such a release runs again only by an approved rollback.
         gated = situation.block.reversible is False or (situation.rollback_forbidden and bool(self._allowance_s))
         # So does one whose data a replica has served from, or a rollback has restored.
-        served = rollout.stopped and (rollout.has_served or situation.others.served or not rollout.release)
-        self._rollout = replace(self._rollout, one_way=bool(served))
-        self._irreversible = bool(served) or (gated and rollout.release and not rollout.start_first)
+        self._irreversible = rollout.one_way or (gated and rollout.release and not rollout.start_first)
         others = (each for each in view.replicas if each is not replica and _is_pending(rollout, each))
         # A restart is done once its last replica is started. The watch judges that one.
         self._awaits = kind != Kind.RESTART or rollout.start_first or any(_is(each.old, Life.READY) for each in others)
@@ -544,8 +560,7 @@ class _Replacement:
         serves_alone = self._is_ready() and (leaving or old_failed) and not unproven
         halts = halt is not None and not serves_alone
         held = self._situation.held and not (leaving or serves_alone or self._rollout.protected)
-        only_fit = new is not None and self._rollout.release and self._rollout.one_way  # even if it has not started
-        stays = only_fit or (started and (self._irreversible or self._was_stopped_with_data()))
+        stays = self._rollout.one_way or (started and (self._irreversible or self._was_stopped_with_data()))
         if stays and _is(new, Life.EXITED) and self._was_stopped_with_data() and not self._has_lasted(OTHER_TOOL_S):
             return self._wait("the tool that has stopped it")
         if old is not None and ((halts and not stays) or (held and not (halts and stays)) or self._rollout.reverting):
@@ -555,8 +570,9 @@ class _Replacement:
             ending = (old, False) if leaving and not old.returned else None
             return self._first(None if new is None else (new, True), ending, then=Verb.RESTORE)
         if new is None and self._replica.creates:
-            return Step(verb=Verb.CREATE)
-        if not started and not (halts and new is not None):
+            return self._create()
+        skips_start = halts and new is not None and (Verb.START in done_at or not self._rollout.one_way)
+        if not (started or skips_start):
             if new is not None and new.busy:
                 return self._wait("its start hook")
             return self._first(None if self._rollout.start_first or old is None else (old, False), then=Verb.START)
@@ -564,6 +580,14 @@ class _Replacement:
             doubt = f" ({new.detail})" if new and new.unreachable else ""
             return self._wait(f"{unproven or 'it'} to become ready{doubt}")
         return self._first(None if old is None else (old, False), then=Verb.COMMIT)
+
+    def _create(self) -> Step | None:
+        """Only a one-way rollout gets here after a halt."""
+        if (halt := self._rollout.halt) is None or halt.code != FORBIDDEN:
+            return Step(verb=Verb.CREATE)
+        waiting = f"{show_replica(self._replica.id)} no longer fits its data, and its update is forbidden"
+        self._rollout = replace(self._rollout, waiting=waiting, needs_person=True)
+        return None
 
     def _was_stopped_with_data(self) -> bool:
         """Whether a person has stopped a release that may have migrated, and has not gone back to the old copy."""
@@ -703,8 +727,9 @@ def _concluded(rollout: Rollout, step: Step, outcome: Outcome, now: Micros) -> R
         return _settled_aside(rollout, step, outcome)
     if not outcome.ok and rollout.halt is None and step.verb not in (Verb.COMMIT, Verb.RESTORE):
         return halted(rollout, outcome.code, outcome.detail)
-    goes_on = not outcome.ok and step.verb is Verb.COMMIT and rollout.one_way
-    rollout = noted(rollout, "its old container is left to a repair: " * goes_on + outcome.detail)
+    goes_on = not outcome.ok and step.verb in (Verb.START, Verb.COMMIT) and rollout.one_way
+    left = "its start" if step.verb is Verb.START else "its old container"
+    rollout = noted(rollout, f"{left} is left to a repair: " * goes_on + outcome.detail)
     if not (outcome.ok or goes_on):  # a repair tidies up what is left
         return _released(halted(rollout, outcome.code, f"{show_replica(rollout.replica)} could not be completed"))
     if step.verb is Verb.COMMIT:

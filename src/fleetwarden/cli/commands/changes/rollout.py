@@ -126,5 +126,5 @@ def abort(call: Call, service: Service, reason: Reason = "") -> None:
 @rollout.command("accept")
 @connected
 def accept(call: Call, service: Service, reason: Reason = "") -> None:
-    """Close the incident of a rollback that was partial, split an application or left migrated data."""
+    """Accept the data as it is: end a stalled restore or abort, or close the incident of a partial rollback."""
     _send(call, service, "accept", reason=reason)
