@@ -728,6 +728,8 @@ def generate_halts(seed):
         at += 100
     crashes = build == "good" and random.random() < 0.3
     events.append(Event(at, "crash_all", "web", 0, 1) if crashes else Event(at, "rollout", name, 0, "abort"))
+    if len(events) > 4 and random.random() < 0.5:
+        events.append(Event(at + 40, "rollout", name, 0, "accept"))
     return Story(COMPOSE, shapes, tuple(sorted(events, key=lambda each: each.at)))
 
 

@@ -105,3 +105,17 @@ def test_a_rollback_does_not_wait_for_a_member_that_has_never_taken_the_release(
     assert "/create shop-queue-1" in write
     assert "shop-queue-1 can write to its data too: stop it" in trace
     assert "It restored its data" in trace
+
+
+@pytest.mark.parametrize(("accepted", "build"), [(False, 1), (True, 2)])
+def test_an_aborted_rollback_keeps_a_replica_stopped_until_it_is_replaced_or_a_person_accepts(accepted, build):
+    story = generate_rejections(4254)
+    commands = [Event(830, "rollout", "web", 0, "abort"), *[Event(870, "rollout", "web", 0, "accept")] * accepted]
+    with SimulatedWorld(story := replace(story, events=(*story.events[:3], *commands))) as world:
+        history, launched = History(story, world.start()), recorded_launches(world)
+        findings, trace = history.play(), history.oracle.trace()
+        later = [each for each in launched if each.started_at > world.managed.snapshots.restored_at]
+        assert "/create shop-web-1" in world.rejection.write
+        assert "to start them as they are: fleetwarden rollout accept web" in trace
+        started = {(each.application.shape.name, each.build.number) for each in later}
+        assert (started, findings, messages.flaws(trace)) == ({("web", build), ("queue", 1)}, [], []), trace

@@ -189,16 +189,21 @@ class Rollout(Record):
         return bool(self.replaced) or self.resumed
 
     @property
+    def has_new_copy(self) -> bool:
+        return bool(self.replica) and not self.reverting
+
+    @property
     def owns_data(self) -> bool:
         """Whether the data now belongs to its revision, so that only another action can take it back."""
         if self.release:
-            return self.replacing and self.has_served
+            return bool(self.replaced) or (self.resumed and self.has_new_copy)
         return bool(self.stopped_at) and (self.restoring or self.restored or self.replacing)
 
     @property
     def is_stuck_one_way(self) -> bool:
         """Whether it has halted, and can neither replace its stopped replicas nor start them."""
-        unreplaced = self.replica not in ("", *self.replaced)
+        starts = self.rejection is not None and self.rejection.step.verb is Verb.START  # which a repair takes over
+        unreplaced = self.replica not in ("", *self.replaced) and not starts
         return self.one_way and self.halt is not None and self.needs_person and unreplaced
 
     @property

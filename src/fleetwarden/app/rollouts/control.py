@@ -113,12 +113,8 @@ def _commanded(name: str, rollout: Rollout, command: str, why: str, person: str,
         paused = replace(rollout, paused_by=person, until=None, needs_person=False)
         return paused, "is paused" + " after the current replica" * bool(rollout.replica)
     if command == "abort":
-        follows = "; its rollback is proposed" if rollout.release and (rollout.replaced or rollout.stopped_old) else ""
-        ended = steps.aborted(rollout, f"aborted by {why}")
-        unfit = (ended.one_way or ended.owns_data) and set(ended.stopped) - {ended.replica, *ended.replaced}
-        if unfit or (ended.one_way and ended.stalled_by):
-            follows = f", but its stopped replicas no longer fit its data, so they are still replaced{follows}"
-        return ended, f"is aborted{follows}"
+        aborted = steps.aborted(rollout, f"aborted by {why}")
+        return aborted, f"is aborted{_after_abort(name, aborted)}"
     if command == "resume":
         if not rollout.paused_by:
             raise Conflict("no operator has paused this rollout", code="not_paused", hint="promote ends a step's pause")
@@ -132,6 +128,15 @@ def _commanded(name: str, rollout: Rollout, command: str, why: str, person: str,
     promoted = replace(rollout, promoted=count, paused_by="", waiting="", until=None, needs_person=False)
     promoted = replace(promoted, confirmed=(*rollout.confirmed, *rollout.unconfirmed), unconfirmed=())
     return promoted, "goes on without further pauses" if full else "goes on to its next step"
+
+
+def _after_abort(name: str, rollout: Rollout) -> str:
+    unfit = ", but its stopped replicas no longer fit its data, so they are still replaced"
+    if rollout.is_stuck_one_way:
+        return f"{unfit}; to start them as they are: fleetwarden rollout accept {name}"
+    left = (rollout.one_way or rollout.owns_data) and set(rollout.stopped) - {rollout.replica, *rollout.replaced}
+    proposed = rollout.release and (rollout.replaced or rollout.stopped_old)
+    return unfit * bool(left) + "; its rollback is proposed" * bool(proposed)
 
 
 def _approved(

@@ -18,7 +18,7 @@ from fleetwarden.domain.rollouts.versions import FORBIDDEN, INCOMPLETE, MEMBER_F
 from fleetwarden.domain.updates.model import UpdateState
 from fleetwarden.ports.stores import Tx
 
-__all__ = ["approvers_of", "forbids_rollback", "ruling_on", "under_policy"]
+__all__ = ["approvers_of", "forbids_rollback", "is_forbidden", "ruling_on", "under_policy"]
 
 JOIN_WITHIN: Micros = 600 * SECOND
 _HOLDS = (Cause.FREEZE, Cause.FREEZE_FILE, Cause.RESTORED, Cause.POLICY_ERROR)
@@ -61,6 +61,11 @@ def under_policy(
         return rollout, block.reason.removeprefix("denied, ").partition("; retry")[0], ""
     new = ruling.verdict is Verdict.QUEUE_APPROVAL and _RECHECKED.intersection(ruling.queued_by) - set(rollout.waives)
     return rollout, "", f"it now requires approval ({ruling.reason})" if new and rollout.release else ""
+
+
+def is_forbidden(context: PolicyContext, record: OutboxRecord) -> bool:
+    block = ruling_on(context, record).block
+    return block is not None and block.cause is Cause.FORBIDDEN
 
 
 def forbids_rollback(context: PolicyContext, record: OutboxRecord) -> bool:

@@ -19,7 +19,7 @@ from fleetwarden.controllers.admission.context import Lock as AdmissionLock
 from fleetwarden.controllers.admission.context import PolicyContext, PolicyInputs
 from fleetwarden.controllers.execution.preflight import CallPlan, outlives_the_calls
 from fleetwarden.controllers.execution.rollout_evidence import RolloutEvidence
-from fleetwarden.controllers.execution.rollout_policy import forbids_rollback, under_policy
+from fleetwarden.controllers.execution.rollout_policy import forbids_rollback, is_forbidden, under_policy
 from fleetwarden.controllers.execution.settlement import end_rollout
 from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.controllers.state import applications
@@ -235,6 +235,7 @@ class RolloutController:
             held=held,
             outage=turn.outage,
             unapproved=unapproved,
+            forbidden=bool(rollout.stopped and rollout.halt) and is_forbidden(context, record),
             rollback_forbidden=rollout.release and rollout.stopped_old and forbids_rollback(context, record),
             others=others,
         )

@@ -42,6 +42,10 @@ class Progress(Record):
         return self.release is not None and self.release.phase is Phase.ROLLING
 
     @property
+    def replaces_no_more(self) -> bool:
+        return self.release is not None and (not self.is_rolling or self.stage is Stage.RESUME)
+
+    @property
     def is_complete(self) -> bool:
         """Whether its action has ended with every replica on the new version, or on its way there."""
         if self.release is None or self.is_rolling:
@@ -106,7 +110,7 @@ def others_of(application: Application, name: str, progress: Mapping[str, Progre
                 return f"waiting for {member.name} to {_TASKS[its.stage]}"
         first = {*own.after, *(() if beside else own.behind)} if stage is Stage.REPLACE else set()
         goes_on = stopped and (served or (mine is not None and mine.one_way))
-        left = {each: its for each, its in others.items() if not (goes_on and its.release and not its.is_rolling)}
+        left = {each: its for each, its in others.items() if not (goes_on and its.replaces_no_more)}
         waiting = (each.name for each, its in left.items() if each.name in first and not _is_ready(each, its))
         return next((f"waiting for {each} to be updated first" for each in waiting), "")
 

@@ -20,7 +20,7 @@ PAUSES_S = (1, 2, 4)  # short, since its replicas may be stopped meanwhile
 STALLED_PAUSE_S = 15
 BRIEFLY, A_MINUTE, TEN_MINUTES = 3, 7, 43  # in retries
 _REJECTED = ("engine_error", "denied", SNAPSHOT_FAILED)
-_STARTS = (Verb.CREATE, Verb.START, Verb.RESTORE)
+_STARTS = (Verb.PREPARE, Verb.CREATE, Verb.START, Verb.RESTORE)
 _JOB_CLEANUPS = (Verb.END_JOB, Verb.RESET_JOBS)
 # Without one of these, the service stays down, or has a container that Compose would start on the wrong data.
 _COMPLETIONS = (Verb.COMMIT, Verb.RESTORE, Verb.START_ALL, *_JOB_CLEANUPS)

@@ -115,9 +115,8 @@ def writes_at_stake(copied: Release, now: Micros) -> str:
 def is_one_way(rollout: Rollout, others: Others) -> bool:
     """A rollback whose own restore was impossible still has the data of its stopped replicas."""
     untouched = Task.RESTORE in rollout.tasks and not (rollout.release or rollout.owns_data)
-    undone = rollout.release and (rollout.restoring or Task.RESTORE in rollout.tasks)
-    ours = rollout.owns_data or others.one_way or (rollout.replacing and others.served)
-    return bool(rollout.stopped) and ours and not (untouched or undone or rollout.overruled)
+    ours = rollout.owns_data or others.one_way or (rollout.has_new_copy and others.served)
+    return bool(rollout.stopped) and ours and not (untouched or rollout.overruled)
 
 
 def stall_accepted(rollout: Rollout, why: str) -> Rollout:

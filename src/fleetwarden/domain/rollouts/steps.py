@@ -33,7 +33,6 @@ from fleetwarden.domain.rollouts.versions import (
     ABORTED,
     BACKUP_FAILED,
     DATA_STAYS,
-    FORBIDDEN,
     NOT_UP,
     ROLLOUTS,
     SHARED_OUTAGE,
@@ -73,6 +72,8 @@ NOTES_MAX, NAMED_MAX = 10, 6
 TARGET_CHANGED = "target_changed"
 RECOVERING = "recovering"  # in `done_at`: when the wait for an old replica began
 RETRYING = "retrying"  # likewise, for the stable replicas
+PULLING = "pulling"  # likewise, for the image of a one-way rollout
+PULL_PAUSE_S, PULL_STALLS_S = 15.0, 60.0
 
 
 class Life(StrEnum):
@@ -150,6 +151,7 @@ class Situation(Record):
     held: str = ""
     outage: str = ""
     unapproved: str = ""
+    forbidden: bool = False  # known only once it has stopped every replica, since a halt suffices until then
     rollback_forbidden: bool = False  # by a rule
     others: Others = Others()  # of its application
 
@@ -571,8 +573,8 @@ class _Replacement:
             return self._first(None if new is None else (new, True), ending, then=Verb.RESTORE)
         if new is None and self._replica.creates:
             return self._create()
-        skips_start = halts and new is not None and (Verb.START in done_at or not self._rollout.one_way)
-        if not (started or skips_start):
+        owes_start = self._rollout.one_way and not (Verb.START in done_at or self._situation.forbidden)
+        if not started and (owes_start or not halts or new is None):
             if new is not None and new.busy:
                 return self._wait("its start hook")
             return self._first(None if self._rollout.start_first or old is None else (old, False), then=Verb.START)
@@ -582,12 +584,18 @@ class _Replacement:
         return self._first(None if old is None else (old, False), then=Verb.COMMIT)
 
     def _create(self) -> Step | None:
-        """Only a one-way rollout gets here after a halt."""
-        if (halt := self._rollout.halt) is None or halt.code != FORBIDDEN:
+        """A one-way rollout also gets here after a halt, and then waits for what another one would end on."""
+        if not self._rollout.one_way or (self._view.prepared and not self._situation.forbidden):
             return Step(verb=Verb.CREATE)
-        waiting = f"{show_replica(self._replica.id)} no longer fits its data, and its update is forbidden"
-        self._rollout = replace(self._rollout, waiting=waiting, needs_person=True)
-        return None
+        if self._situation.forbidden:
+            self._rollout = replace(self._rollout, needs_person=True)
+            return self._wait("the policy to allow it, since its old copy no longer fits its data")
+        done_at = {PULLING: self._situation.now, **self._rollout.done_at}
+        self._rollout = replace(self._rollout, done_at=done_at)
+        self._rollout = replace(self._rollout, needs_person=self._elapsed(PULLING, PULL_STALLS_S))
+        if not self._view.preparing and (Verb.PREPARE not in done_at or self._elapsed(Verb.PREPARE, PULL_PAUSE_S)):
+            return Step(verb=Verb.PREPARE)
+        return self._wait("its image" + (f" ({self._view.failure.reason})" if self._view.failure else ""))
 
     def _was_stopped_with_data(self) -> bool:
         """Whether a person has stopped a release that may have migrated, and has not gone back to the old copy."""
