@@ -373,13 +373,17 @@ class Oracle:
 
     def _shares_failed_snapshot(self, name):
         """It stays on the build of a member that has never been ready on it, until their restore is approved."""
-        runs = (run for each in self.story.application(name) if each != name for run in self.world.runs(each))
-        unready = any(run.build.behaviour == "mute" and not run.ready for run in runs)
-        others = (self.story.shape(each) for each in self.story.application(name) if each != name)
+        others = [self.story.shape(each) for each in self.story.application(name) if each != name]
+        unready = any(self._never_ready(each.name) & {run.build for run in self.world.runs(name)} for each in others)
         failing = {each.name for each in others if not self._is_as_declared(each)}
         pending = self.world.get("/approvals?state=pending")["items"]
         restores = any(each["target"] in failing and "snapshot" in each["params"] for each in pending)
         return (unready or restores) and self._stops_for_snapshot(self.story.shape(name))
+
+    def _never_ready(self, name):
+        """The builds that it runs, and has never been ready on."""
+        proven = {run.build for _, runs in self._states[name] for run in runs if run.ready}
+        return {run.build for run in self.world.runs(name)} - proven
 
     def _has_failed_dependant(self, name):
         """A dependant has failed its release, and has not served steadily since."""

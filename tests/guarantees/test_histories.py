@@ -1,6 +1,7 @@
 """The guarantees hold in generated histories."""
 
 import ast
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -10,6 +11,7 @@ from tests.guarantees.simulated.world import play
 from tests.guarantees.story import (
     COMMON,
     KINDS,
+    Event,
     generate,
     generate_afterthoughts,
     generate_application,
@@ -270,6 +272,14 @@ def test_the_guarantees_hold_when_compose_recreates_an_updated_service(seeds):
 def test_the_guarantees_hold_when_an_update_with_a_snapshot_or_its_rollback_halts(seeds):
     for seed in seeds:
         check(generate_halts(seed), f"--halts {seed}")
+
+
+@pytest.mark.deep
+def test_an_approved_restore_does_not_await_the_start_allowance_of_another_member():
+    story = generate_application(3113)
+    story = replace(story, events=(*story.events, Event(1100, "vote", "queue", 0, "grant")))
+    findings, trace = play(story)
+    assert (findings, "It restored its data" in trace) == ([], True), trace
 
 
 @pytest.mark.slow

@@ -21,7 +21,13 @@ from fleetwarden.controllers.observation.capture import CaptureCollector
 from fleetwarden.controllers.observation.collector import ObservationCollector
 from fleetwarden.controllers.reconciler.controller import request_for
 from fleetwarden.controllers.runtime.worker import Step
-from fleetwarden.controllers.state.applications import application_to_roll_back, covering_approval, parts_of, restores
+from fleetwarden.controllers.state.applications import (
+    application_to_roll_back,
+    covering_approval,
+    is_being_restored,
+    parts_of,
+    restores,
+)
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.versions import remedy_of
 from fleetwarden.controllers.state.watch_finish import FollowUpResult, describe_failure
@@ -129,7 +135,8 @@ class WatchFollowUp:
             return self._without_rollback(watch, target)
         if release.rollback.attempt >= ATTEMPTS_MAX:
             return self._escalated(watch, f"gave up after {ATTEMPTS_MAX} rollbacks to {target.name}")
-        if any(each.status is InstanceStatus.STARTING for each in _protected(release, seen)):
+        starts = any(each.status is InstanceStatus.STARTING for each in _protected(release, seen))
+        if starts and not self._store.read(lambda tx: is_being_restored(tx, release)):
             return self._later(watch, AGAIN_S, f"a replica of {watch.service} is within its start allowance", held=True)
         has_data = may_hold_data(service, seen, needs_volume=self._observations.allowances.needs_volume(service))
         how = "was halted" if release.halted else f"failed watch {watch.id}"

@@ -23,6 +23,7 @@ __all__ = [
     "application_to_roll_back",
     "call_others_back",
     "covering_approval",
+    "is_being_restored",
     "needed_snapshots",
     "others",
     "parts_of",
@@ -79,6 +80,13 @@ def _gone_back_alone(tx: Tx, release: Release) -> list[str]:
 def restores(tx: Tx, release: Release) -> bool:
     """A member that has not failed goes back as the first one did: with the data, or without it."""
     return release.cause is not FailureCause.TOGETHER or not _gone_back_alone(tx, release)
+
+
+def is_being_restored(tx: Tx, release: Release) -> bool:
+    """Whether a member's rollback to their snapshot waits for the others, so that no migration is worth awaiting."""
+    parts = parts_of(tx, release.application, release.members, rollback=True).values()
+    records = filter(None, (record_of(tx, each) for each in parts if each.phase is Phase.ROLLING))
+    return any((application := application_of(each.request)) and application.stops_for_s for each in records)
 
 
 def needed_snapshots(tx: Tx, request: ActionRequest) -> tuple[str, ...]:

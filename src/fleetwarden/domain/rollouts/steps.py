@@ -206,7 +206,7 @@ def _takes_jobs_back(kind: str, rollout: Rollout, situation: Situation) -> bool:
     """A member that has only waited leaves the job to the one that has run it."""
     if situation.block.reversible is True or rollout.tried_job_reset:
         return False
-    if rollout.halt is None:
+    if rollout.halt is None or (rollout.owns_data and not rollout.release):
         return kind == Kind.ROLLBACK
     ran = rollout.ran_job or JobProgress.FAILED in rollout.jobs.values()
     return rollout.halt.code != TARGET_CHANGED and (ran or bool(rollout.jobs and rollout.replacing))
