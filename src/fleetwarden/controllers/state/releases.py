@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Collection
+from functools import partial
 
 from fleetwarden.domain.actions import ActionRequest, Kind, OutboxRecord, Outcome, Revision
 from fleetwarden.domain.fleet import ObservedService, Service
+from fleetwarden.domain.lifecycles import Phase
 from fleetwarden.domain.rollouts import progression
-from fleetwarden.domain.rollouts.releases import History, Release, Rollback
+from fleetwarden.domain.rollouts.releases import FailureCause, History, Release, Rollback
 from fleetwarden.domain.rollouts.revisions import releases_edit
 from fleetwarden.domain.rollouts.rollback import as_observed
 from fleetwarden.domain.rollouts.versions import ROLLOUTS
@@ -23,6 +25,7 @@ __all__ = [
     "quarantine_cleared",
     "recalled",
     "reopened",
+    "reprieve_members",
     "rollback_accepted",
     "rollback_decided",
     "rollback_lost",
@@ -88,6 +91,18 @@ def reopened(tx: Tx, service: str, release: Release) -> None:
 
 def left_alone(tx: Tx, service: str, release: Release) -> None:
     tx.releases.change(service, lambda history: progression.left_alone(history, release))
+
+
+def reprieve_members(tx: Tx, kept: Release) -> None:
+    """Once its whole application runs it without a failure, the members that were to go back can be kept too."""
+    parts = {name: each.rolling or each.current for name, each in tx.releases.these(list(kept.members)).items()}
+    same = {
+        name: each for name, each in parts.items() if each and each.is_deploy and each.application == kept.application
+    }
+    failed = {name: each for name, each in same.items() if each.phase is Phase.FAILED}
+    if same.keys() == parts.keys() and all(each.cause is FailureCause.TOGETHER for each in failed.values()):
+        for name, part in failed.items():
+            tx.releases.change(name, partial(progression.reprieved, release=part))
 
 
 def recalled(tx: Tx, service: str) -> None:

@@ -108,6 +108,7 @@ def end_watch(tx: Tx, watch: DeployWatch, verdict: WatchVerdict) -> DeployWatch:
 
 def _keep(tx: Tx, watch: DeployWatch, release: Release) -> None:
     """A release that has passed with its checks leaves its quarantine. Its pending rollback is now obsolete."""
+    releases.reprieve_members(tx, release)
     note = f"it has recovered and passed watch {watch.id}"
     for row in tx.quarantines.standing([watch.service]):
         if not release.revision.matches(Revision(version=row.version, definition=row.definition)):

@@ -12,6 +12,7 @@ from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.images import digest_in, same_tag
 from fleetwarden.domain.lifecycles import ApprovalState, Phase
 from fleetwarden.domain.records import Record
+from fleetwarden.domain.rollout_state import Rollout
 from fleetwarden.domain.rollouts.releases import APPROVAL, FailureCause, History, Release, running_revisions
 from fleetwarden.domain.rollouts.versions import (
     BACKUP_FAILED,
@@ -186,9 +187,11 @@ def _failed_outside(history: History, digests: Collection[str]) -> Attempt | Non
     return Attempt(stage=Stage.DECLINED, reason=reason) if release.has_failed or taken_back else None
 
 
-def _cause(outcome: Outcome) -> str:
+def _cause(outcome: Outcome, rollout: Rollout | None) -> str:
     """A backup's output is not for every reader of the list."""
-    return (outcome.detail if outcome.code == SNAPSHOT_FAILED else outcome.detail.partition("; ")[0])[:300]
+    if outcome.code != SNAPSHOT_FAILED:
+        return outcome.detail.partition("; ")[0][:300]
+    return (rollout.halt.reason if rollout and rollout.halt else outcome.detail)[:300]
 
 
 def _answered(tx: Tx, history: History, digests: Collection[str], requested_at: Micros) -> Attempt | None:
@@ -201,7 +204,7 @@ def _answered(tx: Tx, history: History, digests: Collection[str], requested_at: 
         ended_at, version = record.finished_at or 0, str(record.request.params.get("version"))
         stage, delay = delayed[outcome.code]
         if digest_in(version) in digests and requested_at < ended_at > tx.now() - delay:
-            reason = f"on {name}, {_cause(outcome)}: see fleetwarden executions show {record.id}"
+            reason = f"on {name}, {_cause(outcome, record.rollout)}: see fleetwarden executions show {record.id}"
             if stage is Stage.NOT_PULLED:
                 reason = f"{name} could not pull it: {outcome.detail.rpartition(' (')[2].rstrip(')')[:300]}"
             return Attempt(stage=stage, reason=reason, until=ended_at + delay)

@@ -38,6 +38,7 @@ __all__ = [
     "quarantine_cleared",
     "recalled",
     "reopened",
+    "reprieved",
     "rollback_accepted",
     "rollback_decided",
     "rollback_lost",
@@ -346,6 +347,10 @@ def reopened(history: History, release: Release) -> History:
 def left_alone(history: History, release: Release) -> History:
     """Its recovery no longer keeps it, which would split its application."""
     return _with(history, replace(release, left_alone=True))
+
+
+def reprieved(history: History, release: Release) -> History:
+    return _with(history, replace(release, reprieved=True))
 
 
 def recalled(history: History) -> History:

@@ -123,6 +123,7 @@ class Release(Record, omit_defaults=True):
     in_outage: bool = False  # it is an update of a service that was down for another cause than a release
     verified: bool = False  # it has passed a whole watch with its checks
     left_alone: bool = False  # it had failed by itself when another member of its application went back
+    reprieved: bool = False  # it was to go back with members that have since been kept
     split_accepted: bool = False  # by a person: that it and another member have gone back to different releases
 
     @property
@@ -194,7 +195,7 @@ class Release(Record, omit_defaults=True):
     @property
     def may_be_kept(self) -> bool:
         on_request = self.left_alone or self.cause in (FailureCause.ABORTED, FailureCause.TOGETHER)
-        return self.phase is Phase.FAILED and (self.accepted or not on_request)
+        return self.phase is Phase.FAILED and (self.accepted or self.reprieved or not on_request)
 
 
 class History(Record, omit_defaults=True):
