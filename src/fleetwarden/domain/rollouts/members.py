@@ -13,6 +13,7 @@ from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollout_state import JobProgress, Rollout, Stage
 from fleetwarden.domain.rollouts.applications import Application, Member
 from fleetwarden.domain.rollouts.releases import History, Release
+from fleetwarden.domain.rollouts.versions import SUPERSEDED
 
 __all__ = ["Others", "Progress", "left_job", "missed_release", "others_of", "split_from"]
 
@@ -46,6 +47,15 @@ class Progress(Record):
         return self.release is not None and (not self.is_rolling or self.stage is Stage.RESUME)
 
     @property
+    def owns_data(self) -> bool:
+        """Also if its deploy has lost its replicas before it could restore their data, and no action took over."""
+        if (rollout := self.rollout) is None:
+            return False
+        changed = rollout.paths and rollout.replacing and not (rollout.restoring or rollout.restored)
+        lost = rollout.stopped and rollout.halt is not None and rollout.halt.code != SUPERSEDED and not self.is_rolling
+        return rollout.owns_data or bool(rollout.release and changed and lost)
+
+    @property
     def is_complete(self) -> bool:
         """Whether its action has ended with every replica on the new version, or on its way there."""
         if self.release is None or self.is_rolling:
@@ -74,7 +84,7 @@ class Others(Record):
     changed: bool = False  # one has begun a job or a replica
     stopped: bool = False  # one has stopped for a snapshot
     served: bool = False  # see `Rollout.has_served`
-    one_way: bool = False  # see `Rollout.owns_data`
+    one_way: bool = False  # see `Progress.owns_data`
     unproven: str = ""  # after a job, one whose health check has yet to pass for this one, which has none
     failed: str = ""  # the name of one
     recalled: str = ""  # one that a rollback has taken back before its verdict
@@ -129,7 +139,7 @@ def others_of(application: Application, name: str, progress: Mapping[str, Progre
         stranded=next((each.name for each, its in others.items() if its.is_stranded), ""),
         stopped=stopped,
         served=served,
-        one_way=any(each.owns_data for each in rollouts),
+        one_way=any(each.owns_data for each in others.values()),
         absent=next((each.name for each, its in others.items() if each.stepped and its.release is None), ""),
     )
 

@@ -113,8 +113,8 @@ def writes_at_stake(copied: Release, now: Micros) -> str:
 
 
 def is_one_way(rollout: Rollout, others: Others) -> bool:
-    """A rollback whose own restore was impossible still has the data of its stopped replicas."""
-    untouched = Task.RESTORE in rollout.tasks and not (rollout.release or rollout.owns_data)
+    """Its own data decides, if a deploy has restored it or a rollback could not."""
+    untouched = Task.RESTORE in rollout.tasks and not rollout.owns_data
     ours = rollout.owns_data or others.one_way or (rollout.has_new_copy and others.served)
     return bool(rollout.stopped) and ours and not (untouched or rollout.overruled)
 
