@@ -3,6 +3,7 @@
 from contextlib import closing
 
 import pytest
+from structlog.testing import capture_logs
 
 from fleetwarden.adapters.substrates.docker.client import engine
 from fleetwarden.adapters.substrates.docker.observation import events
@@ -126,11 +127,12 @@ def test_an_image_is_read_again_after_it_has_changed(passes, rig):
 
 def test_an_idle_stream_is_renewed_without_waking_any_service(passes, rig, proxy, monkeypatch):
     for module in (engine, events):
-        monkeypatch.setattr(module, "STREAM_IDLE_S", 2)  # which also limits the wait for the response
+        monkeypatch.setattr(module, "STREAM_IDLE_S", 6)  # which also limits the wait for a busy engine's response
     passes.settle()
     proxy.requests.clear()
     passes.woken.clear()
-    eventually(lambda: sum(path.startswith("/events") for _, path in proxy.requests) > 2)
-    assert (passes.woken, passes.endpoint.events.quiet) == ([], True)
+    with capture_logs() as logs:
+        eventually(lambda: sum(path.startswith("/events") and "until=" not in path for _, path in proxy.requests) > 2)
+    assert (passes.woken, passes.endpoint.events.quiet) == ([], True), logs
     rig.docker("exec", "app", "touch", "/fail")
     eventually(lambda: "app" in passes.woken)
