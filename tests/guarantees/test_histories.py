@@ -34,8 +34,8 @@ from tests.guarantees.story import (
     shrink,
 )
 
-IN_CI = 130
-OF_REMAINING_KINDS = (177, 184)
+IN_CI = 32
+OF_REMAINING_KINDS = (39, 53, 78, 82, 122, 124, 177, 184)
 # Rare overlaps of common events, valid while the generator's draws for those are unchanged.
 REGRESSIONS = (
     (221, 329, 2483, 10017, 10212, 10230, 10278, 30062, 30160),
@@ -75,7 +75,7 @@ def check(story, arguments):
         pytest.param(OF_REMAINING_KINDS, marks=pytest.mark.slow),
         *(pytest.param(seeds, marks=pytest.mark.deep) for seeds in (*REGRESSIONS, *WITH_RARE_EVENTS)),
         *(pytest.param(range(first, first + 14), marks=pytest.mark.slow) for first in range(4, IN_CI, 14)),
-        *(pytest.param(range(first, first + 58), marks=pytest.mark.deep) for first in range(IN_CI, 1000, 58)),
+        *(pytest.param(range(first, first + 44), marks=pytest.mark.deep) for first in range(IN_CI, 1000, 44)),
     ],
     ids=str,
 )
