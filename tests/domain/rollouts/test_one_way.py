@@ -1,4 +1,4 @@
-"""What a halt does with the replicas that a snapshot has stopped."""
+"""One-way rollouts: the handling of stopped replicas after an abort or a failure."""
 
 import pytest
 from msgspec.structs import replace
