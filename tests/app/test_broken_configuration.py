@@ -9,6 +9,8 @@ from fleetwarden.domain.errors import Misconfigured
 from tests.acceptance.cli.world import AUTO
 from tests.app.site import site
 
+pytestmark = pytest.mark.slow
+
 __all__ = ["site"]
 
 FORBID_STOP = AUTO + "  - {kind: stop_service, target: web, tier: forbidden}\n"

@@ -18,6 +18,8 @@ from fleetwarden.testing import FakeSubstrate
 from fleetwarden.testing.substrate import Delivery
 from tests.app.site import PASSES, Site
 
+pytestmark = pytest.mark.slow
+
 ADMIN = local_admin()
 WATCH = {"window_s": 20, "poll_s": 1, "grace_s": 1}
 DEPENDANTS = [f"app{number}" for number in range(10)]

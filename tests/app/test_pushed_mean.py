@@ -5,6 +5,8 @@ import pytest
 from tests.compatibility.behaviour import Run
 from tests.compatibility.configurations import AUTOMATIC
 
+pytestmark = pytest.mark.slow
+
 SCALING = {"min": 1, "max": 8, "signal": "busy", "target": 50, "scale_up_step": 8, "scale_down_step": 8}
 SIGNAL = {"source": "pushed", "kind": "queue", "unit": "items", "aggregation": "per_replica"}
 

@@ -12,6 +12,8 @@ from fleetwarden.domain.signals.model import Aggregation, Sample, SignalScope
 from tests.acceptance.cli.world import AUTO
 from tests.app.site import PASSES, site
 
+pytestmark = pytest.mark.slow
+
 __all__ = ["site"]
 
 SCALING = ", scaling: {min: 1, max: 9, signal: q, target: 10, scale_up_step: 9, scale_down_step: 9, cooldown_s: 0}"

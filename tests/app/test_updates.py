@@ -23,6 +23,8 @@ from fleetwarden.testing import FakeSubstrate
 from tests.app.site import PASSES, Site
 from tests.registries import SOURCE, FakeRegistry
 
+pytestmark = pytest.mark.slow
+
 ADMIN = local_admin()
 WATCH = {"window_s": 6, "poll_s": 1, "grace_s": 1}
 LIMITS = {"rate_limit": {"max": 99, "window_s": 3600}, "blast_radius": {"max_targets": 99, "window_s": 3600}}

@@ -34,6 +34,8 @@ from fleetwarden.testing import FakeClock, FakeIds, FakeSignals, FakeSubstrate
 from tests.conftest import DEPTH
 from tests.controllers.scaling import Scaling, scaled
 
+pytestmark = pytest.mark.slow
+
 DEMO = Path(__file__).parents[3] / "examples" / "01-quickstart"
 DAY_S = 86_400
 
@@ -137,7 +139,6 @@ def archived(tmp_path):
         yield demo
 
 
-@pytest.mark.slow
 def test_the_store_levels_off_and_the_archive_verifies(tmp_path):
     days, bursts = (45, 24) if DEPTH == "full" else (10, 1)
     with closing(Demo(tmp_path)) as demo:

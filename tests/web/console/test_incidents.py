@@ -11,6 +11,8 @@ from fleetwarden.testing.substrate import Delivery
 from fleetwarden.web.console import formatting
 from tests.web.console.world import text_of
 
+pytestmark = pytest.mark.slow
+
 
 def seed(fleet, *steps, **fields):
     def put(tx):
