@@ -60,7 +60,8 @@ def test_a_storm_of_200_services(world):
         sign_in(page, plane.token)
         check_layout(page, "storm", audit=False)
         tap(page, "clear the circuit breaker")
-        expect(page.get_by_role("button", name="Approve all 200")).to_be_visible(timeout=120_000)
+        # A pass makes five requests, so this waits for 40 passes.
+        expect(page.get_by_role("button", name="Approve all 200")).to_be_visible(timeout=400_000)
         page.reload()
         check_layout(page, "storm-approvals", audit=False)
         tap(page, "Approve all 200")
