@@ -256,7 +256,7 @@ def test_start_first_is_refused_where_two_copies_cannot_coexist(bench, rig, tmp_
 @pytest.mark.deep
 @pytest.mark.parametrize("replicas", [1, 3])
 def test_no_request_to_the_service_name_fails_in_a_start_first_deploy(bench, rig, tmp_path, replicas):
-    web = {"network_mode": "", "command": ["sh", "-c", SLOW_START]}
+    web = {"network_mode": None, "command": ["sh", "-c", SLOW_START]}
     web["healthcheck"] = {"test": PROBE, "interval": "1s", "start_period": "60s"}
     web["deploy"] = {"replicas": replicas, "update_config": {"order": "start-first"}}
     client = {"image": IMAGE, "command": ["sh", "-c", CLIENT], "depends_on": {"web": {"condition": "service_healthy"}}}
