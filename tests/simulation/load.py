@@ -161,6 +161,8 @@ class Load:
             self._jump(name, 1 if what == "drop" else 8)
         elif what in ("declare", "pause"):
             self.declare(name, what)
+        elif what == "crash":
+            self._crash(name)
         elif history.planes and what == "by hand":
             plane, count = rng.choice(history.planes), rng.randint(1, 5)
             history.people.spawn(plane, "scale", lambda: history.people.scale(plane, name, count))
@@ -177,6 +179,14 @@ class Load:
             if service == name:
                 self.demand[service, signal] = TARGET * self.rng.randint(0, most) + self.rng.choice((0.0, 0.3, 5.0))
         self._history.journal.line(f"load of {name} is {[v for (of, _), v in self.demand.items() if of == name]}")
+
+    def _crash(self, name: str) -> None:
+        history = self._history
+        [service] = (service for service in history.plan.services if service.name == name)
+        substrate = history.substrates[service.substrate]
+        history.journal.line(f"load crashes every replica of {name}")
+        for index in list(substrate.instances(name)):
+            substrate.crash(name, index)
 
     def declare(self, name: str, what: str) -> None:
         """Edit a scaling block: change its bounds, or pause or resume it."""

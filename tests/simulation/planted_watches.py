@@ -14,7 +14,7 @@ from fleetwarden.domain.rollouts import watch as rollouts_watch
 from fleetwarden.domain.rollouts.watch import DeployWatch, Sight, WatchStatus, WatchVerdict
 from fleetwarden.store.repositories.fleet.watches import StoredWatches
 from tests.simulation.planted import Planted
-from tests.simulation.planted_intents import OnLoad
+from tests.simulation.planted_intents import RESTLESS, OnLoad
 
 if TYPE_CHECKING:
     from tests.simulation.history import History
@@ -74,7 +74,8 @@ class UnobservedIsSuccess(Planted):
 class BackToAnotherCount(OnLoad):
     name = "a failed watch goes back to one more than the count from before"
     bias: ClassVar[Mapping[str, Any]] = {**OnLoad.bias, "world": 0.25, "rough_steps": 400}
-    change: ClassVar[Mapping[str, Any]] = {"cooldown_up_s": 0.0, "cooldown_down_s": 0.0}
+    change = RESTLESS  # after a step of one, one more than before is the present count
+    acts = ("crash",) * 8  # a count goes back only while no replica is ready
 
     def weaken(self, history: History) -> None:
         step = rollback.WatchFollowUp._scale_back

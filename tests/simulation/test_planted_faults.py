@@ -52,7 +52,7 @@ BEGIN_AT = {
     "WindowRestarts": 9,
     "SuccessBeforeDeadline": 9,
     "UnobservedIsSuccess": 125,
-    "BackToAnotherCount": 1194,
+    "BackToAnotherCount": 12,
     "StormNotRechecked": 317,
     "StormNeverOpens": 15,
     "UnknownIsHandedOut": 12,

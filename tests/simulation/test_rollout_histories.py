@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from fleetwarden.controllers.execution import rollouts
+from fleetwarden.controllers.execution import rollout_policy, rollouts
 from fleetwarden.domain.rollouts import steps
 from tests.simulation.rollout_histories import play
 
@@ -30,7 +30,7 @@ def halt_is_forgotten(patch):
 
 
 def freeze_is_ignored(patch):
-    patch.setattr(rollouts, "_HOLDS", ())
+    patch.setattr(rollout_policy, "_HOLDS", ())
 
 
 def fence_is_not_stored(patch):
