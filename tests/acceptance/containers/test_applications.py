@@ -135,6 +135,11 @@ def test_compose_runs_no_job_of_a_release_that_was_taken_back(world, rig, shop, 
         return jobs == "shop-migrate-1 created"
 
     wait_for(has_returned, lambda: world.run("history", "shop-web").out)
+    if by_hand:  # one member's rollback resets the job, and a stop would revert the other's
+        wait_for(
+            lambda: finished(world, "rollback_service") == ["succeeded"] * 2,
+            lambda: world.run("history", "shop-web").out,
+        )
     shop.compose("stop", "web", "worker")
     shop.in_db("rm /data/log")
     shop.compose("start")
