@@ -10,6 +10,7 @@ __all__ = ["WatchesAuditor"]
 
 SECOND = 1_000_000
 WATCHED = ("restart_service", "start_service", "deploy_service", "rollback_service")
+RELEASES = ("deploy_service", "rollback_service")
 ENDS = ("success", "failed", "unobserved", "replaced")
 TERMS = ("service", "action_seq", "kind", "source", "from_replicas", "replica", "on_fail", "started", "settled")
 LATE = 60 * SECOND  # how long a watch may outlast its deadline at the end
@@ -50,8 +51,8 @@ class WatchesAuditor:
         moved = [term for term in TERMS if old[term] != row[term]]
         if moved:
             self._find(f"{name} has another {', '.join(moved)} than it began with")
-        if old["poll"] and (old["deadline"], old["grace_until"]) != (row["deadline"], row["grace_until"]):
-            self._find(f"{name} has another window than its first step recorded")
+        if old["poll"] and old["grace_until"] != row["grace_until"]:
+            self._find(f"{name} has another grace period than its first step recorded")
         if row["made"] < old["made"] or row["usable"] < old["usable"]:
             self._find(f"{name} forgot looks that it had counted")
 
@@ -64,7 +65,8 @@ class WatchesAuditor:
             if row["state"] == "executed" and row["ok"] and not row["dry_run"]:
                 self._judge_watched(row, records)
         for row, before in fresh:
-            if row["deadline"] != row["settled"] + self._window:
+            deadline = before.get("deadline", row["settled"] + self._window)
+            if row["deadline"] != deadline and not (row["deadline"] > deadline and _awaits_next_action(row, records)):
                 self._find(f"V-{row['seq']} does not last for its window of {self._window / SECOND:g} s")
             judged = row["status"] in ("success", "failed") and before.get("status") == "running"
             if judged and not self._never_came_up(row, done):
@@ -139,3 +141,9 @@ class WatchesAuditor:
                 self._find(f"at the end V-{row['seq']} still runs, {(now - row['deadline']) / SECOND:.0f} s too long")
             if row["status"] == "failed" and row["follow_up"] == "pending" and row["ended_at"] < now - LATE:
                 self._find(f"at the end nobody has followed up V-{row['seq']}, which failed")
+
+
+def _awaits_next_action(watch: Mapping[str, Any], records: Rows) -> bool:
+    """A release cannot be judged while another action takes its replicas down."""
+    running = (record["target"] for record in records.values() if record["state"] == "running")
+    return watch["kind"] in RELEASES and watch["service"] in running

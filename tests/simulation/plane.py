@@ -153,6 +153,12 @@ class SimStore:
         """The engine outlives its planes."""
 
 
+def _is_out(entry):
+    """Also while no replica is ready and one has failed, although another is still starting."""
+    failed = any(instance.status == "down" for instance in entry.instances)
+    return entry.status not in ("up", "degraded") or (failed and not entry.ready)
+
+
 class ReportedCondition(Condition):
     """Reports the services that went from up to down between two observations of this plane."""
 
@@ -173,7 +179,7 @@ class ReportedCondition(Condition):
         number = self._runs
         super().run(fleet, look, fence)
         if number == self._runs:  # no other pass of this plane ran in between
-            self._up = {name for name, entry in running.items() if entry.status in ("up", "degraded")}
+            self._up = {name for name, entry in running.items() if not _is_out(entry)}
             if fell and self._history.clock.now() - look.at <= 600 * SECOND:  # older failures do not count
                 self._history.journal.event("fell", services=fell, at=look.at)
 
