@@ -21,6 +21,9 @@ def test_one_crash(figures, tmp_path):
         ]
         rows = {
             "CPU ms": [median(times) for times in zip(*rounds, strict=True)],
+            "The watcher's polls without a crash, CPU ms": [
+                1000 * cpu_s(fleet.poll_watches, CRASHES) for fleet in (small, large)
+            ],
             "Services observed": [fleet.crash("s50") for fleet in (small, large)],
         }
     for measure, (few, many) in rows.items():

@@ -64,13 +64,17 @@ class LoneCrash:
         """Like `repair`, but run until the repair's watch has passed. PostgreSQL's clock cannot be advanced to that."""
         before = self.substrate.observed
         self.repair(name)
+        self.poll_watches()
+        [watch] = self.plane.store.read(lambda tx: tx.watches.list(Page(target=name, limit=9)))
+        assert watch.status is WatchStatus.SUCCESS
+        return self.substrate.observed - before
+
+    def poll_watches(self):
+        """Run the watcher for as long as a watch lasts."""
         for _ in range(WATCH_S // POLL_S + 1):
             self.clock.advance(POLL_S)
             self.plane.wakes.wake("deploy_watch")
             self._run_woken()
-        [watch] = self.plane.store.read(lambda tx: tx.watches.list(Page(target=name, limit=9)))
-        assert watch.status is WatchStatus.SUCCESS
-        return self.substrate.observed - before
 
     def _run_woken(self):
         states, event = self.plane.loop.states, self.plane.wakes.event
