@@ -10,6 +10,7 @@ import typer.main
 from fleetwarden.cli import app
 from fleetwarden.cli.responses import required_fields
 from tests.cli.test_client import plane  # noqa: F401 -- a fixture
+from tests.compatibility.releases import RELEASES
 
 # These start a server or a simulation of their own, or ask a plane only in addition to their local work.
 LOCAL = re.compile(
@@ -61,7 +62,7 @@ def test_records_of_another_shape_are_reported(shell, plane):  # noqa: F811
     assert (ran.code, "is not a fleetwarden plane" in ran.err) == (1, True)
 
 
-@pytest.mark.parametrize("release", ["84207a2", "76ec8d0f", "75487431"])
+@pytest.mark.parametrize("release", RELEASES)
 def test_every_release_sends_the_fields_that_identify_a_plane(release):
     surface = json.loads((Path(__file__).parents[1] / "compatibility" / f"{release}.json").read_text())
     checked = 0

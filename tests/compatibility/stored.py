@@ -182,6 +182,15 @@ def releases_go_on(http):
         yield f"flawed runs {started} instead of its stable version"
 
 
+def history_goes_on(http):
+    """Since 0.4.0: the stored release history names the version to return to."""
+    rollback = {"kind": "rollback_service", "target": "shop", "reason": "to the one before"}
+    _, answer = http.call("POST", "actions", rollback)
+    decision = http.must("GET", f"decisions/{answer['decision_id']}") if "decision_id" in answer else {"params": {}}
+    if decision["params"].get("version") != "1.0":
+        yield "a rollback without a version no longer finds the release before the running one"
+
+
 def stored_only(answer, store):
     """An answer without ages and without the sentences that are made when it is shown: those may be reworded."""
 
@@ -207,6 +216,9 @@ def record(folder, port):
         paths += {f"ledger/texts/{item['policy_digest']}" for item in http.items("decisions")}
         routes = {path: http.must("GET", path) for path in paths}
         routes["services/shop/versions"] = {"history": http.must("GET", "services/shop/versions")["history"]}
+        for path in ("services/flawed/versions", "services/canary/versions"):
+            versions = http.must("GET", path)
+            routes[path] = {key: versions[key] for key in ("known", "history")}
         routes["services"] = {"items": [{k: item[k] for k in ("name", "desired")} for item in http.items("services")]}
     lines = [
         *(f"{name} list --limit 500" for name in LISTS),
@@ -303,6 +315,8 @@ def check(expected, port):
         yield from goes_on(http)
         if "incidents list" in expected["commands"]:
             yield from releases_go_on(http)
+        if "services/flawed/versions" in expected["routes"]:
+            yield from history_goes_on(http)
     cli("ledger verify")
     cli("ledger export again.jsonl")
     was, now = (

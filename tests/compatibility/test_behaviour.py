@@ -20,6 +20,7 @@ from tests.compatibility.running import environment
 SAMPLE = {
     "76ec8d0f": ["scale-on-load-average"],
     "75487431": ["01-quickstart"],
+    "0f54cea1": ["01-quickstart"],
 }
 
 

@@ -9,7 +9,7 @@ import pytest
 from tests.acceptance.cli.world import eventually, world_in
 from tests.compatibility.releases import RELEASES, checkout
 
-STEPPED = "75487431"  # the first release with rollouts that pause
+WITHOUT_STEPS = ("84207a2", "76ec8d0f")  # their rollouts cannot pause
 POLICY = """\
 version: 1
 defaults: {blast_radius: {max_targets: 20, window_s: 3600}}
@@ -50,7 +50,7 @@ def registry(names, version):
 def test_a_release_in_progress_is_rolled_back_to_the_version_before(
     request, tmp_path, tmp_path_factory, release, database
 ):
-    names = ["watched", "asking", *["paused"] * (release == STEPPED)]
+    names = ["watched", "asking", *["paused"] * (release not in WITHOUT_STEPS)]
     with world_in(tmp_path) as world:
         if database == "postgresql":
             cluster = request.getfixturevalue("postgresql")
