@@ -1,5 +1,5 @@
 # Two commands matter: `make up` and `make test`. Both make .venv from the hashed lock first and reuse it afterwards.
-# PYTHON names the interpreter to build it with; by default the newest of 3.13, 3.12, 3.11 that works (scripts/find-python).
+# PYTHON names its interpreter, and replaces another one. The default is the newest of 3.11 to 3.14 (scripts/find-python).
 PYTHON ?=
 CONFIG ?= examples/01-quickstart
 # Three workers for two cores: many tests wait for processes of their own.
@@ -93,7 +93,7 @@ clean: ## remove the environment, caches and builds; the quickstart's data stays
 	find . -name __pycache__ -type d -not -path './.git/*' -prune -exec rm -rf {} +
 
 venv:
-	@python=$$(PYTHON="$(PYTHON)" scripts/find-python) && exec $$python scripts/venv.py runtime
+	@python=$$(PYTHON="$(PYTHON)" scripts/find-python) && exec $$python scripts/venv.py runtime $(if $(PYTHON),--this-python)
 
 venv-dev:
-	@python=$$(PYTHON="$(PYTHON)" scripts/find-python) && exec $$python scripts/venv.py dev
+	@python=$$(PYTHON="$(PYTHON)" scripts/find-python) && exec $$python scripts/venv.py dev $(if $(PYTHON),--this-python)

@@ -33,9 +33,12 @@ def main() -> int:
     parser = argparse.ArgumentParser(description="Make or update the virtual environment.")
     parser.add_argument("content", choices=sorted(LOCKS), help="runtime: to run it; dev: also to test it")
     parser.add_argument("--venv", type=Path, default=ROOT / ".venv")
+    parser.add_argument("--this-python", action="store_true", help="replace an environment of another interpreter")
     asked = parser.parse_args()
     venv: Path = asked.venv.absolute()
     with only_one(venv):
+        if asked.this_python and not runs_this_python(venv):
+            remove_interpreter(venv)
         if is_current(venv, asked.content):
             return 0
         started = time.monotonic()
@@ -79,6 +82,24 @@ def is_current(venv: Path, content: str) -> bool:
     if not (venv / "bin" / "python").exists():
         return False
     return any(stamp == {"content": enough, "digest": digest(enough)} for enough in dict.fromkeys((content, "dev")))
+
+
+def runs_this_python(venv: Path) -> bool:
+    """Whether the environment was made from the interpreter that runs this script."""
+    command = [str(venv / "bin" / "python"), "-I", "-c", "import sys; print(sys.base_prefix, sys.hexversion)"]
+    try:
+        found = subprocess.run(command, capture_output=True, text=True, check=False).stdout
+    except OSError:
+        return False
+    prefix, _, version = found.strip().rpartition(" ")
+    return version == str(sys.hexversion) and Path(prefix).resolve() == Path(sys.base_prefix).resolve()
+
+
+def remove_interpreter(venv: Path) -> None:
+    """Remove the interpreter and its packages. The components that the tests have downloaded stay."""
+    (venv / STAMP).unlink(missing_ok=True)
+    for folder in ("bin", "include", "lib"):
+        shutil.rmtree(venv / folder, ignore_errors=True)
 
 
 def install(venv: Path, content: str) -> None:

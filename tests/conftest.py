@@ -154,7 +154,8 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
         terminalreporter.section(f"{len(nodeids)} skipped, {_LACKING}{reason}")
         for nodeid in nodeids:
             terminalreporter.write_line(nodeid)
-    if (file := terminalreporter.config.getoption("--failures", None)) is None:
+    file = terminalreporter.config.getoption("--failures", None)
+    if file is None or hasattr(terminalreporter.config, "workerinput"):  # the controller has the workers' reports
         return
     if earlier := file.read_text():
         terminalreporter.section("failed before these tests began (see above)", red=True)

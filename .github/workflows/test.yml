@@ -16,12 +16,20 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [test, test-integration, site]
+        target: [test]
+        python: ["3.11", "3.12", "3.13", "3.14"]
+        include:
+          - {target: test-integration, python: "3.11"}
+          - {target: site, python: "3.11"}
     steps:
       - uses: actions/checkout@v4
         with:
           fetch-depth: 0  # the compatibility tests run earlier releases
           persist-credentials: false
+      - uses: actions/setup-python@v5
+        id: python
+        with:
+          python-version: ${{ matrix.python }}
       - run: sudo git config --system safe.directory "$PWD"
       # As root, make installs the components. sudo drops CI=true, so the tests that need cgroup v1 are skipped and named.
-      - run: sudo make ${{ matrix.target }}
+      - run: sudo make ${{ matrix.target }} PYTHON=${{ steps.python.outputs.python-path }}

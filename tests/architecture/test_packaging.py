@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import subprocess
 import sys
+import tomllib
 import zipfile
 from pathlib import Path
 
@@ -51,4 +52,16 @@ def test_the_workflows_are_valid_and_call_existing_targets():
     assert linted.returncode == 0, linted.stdout + linted.stderr
     targets = set(re.findall(r"^([a-z-]+):", (ROOT / "Makefile").read_text(), re.MULTILINE))
     release, test = (yaml.safe_load(file.read_text())["jobs"] for file in files)
-    assert {*test["test"]["strategy"]["matrix"]["target"], re.findall(r"make (\w+)", str(release))[0]} <= targets
+    matrix = test["test"]["strategy"]["matrix"]
+    called = {*matrix["target"], *(job["target"] for job in matrix["include"])}
+    assert {*called, *re.findall(r"make (\w+)", str(release))} <= targets
+
+
+def test_every_supported_python_is_found_by_make_and_tested():
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text())
+    supported = re.findall(r"Python :: (3\.\d+)", str(project["project"]["classifiers"]))
+    workflow = yaml.safe_load((ROOT / ".github/workflows/test.yml").read_text())
+    assert workflow["jobs"]["test"]["strategy"]["matrix"]["python"] == supported
+    assert re.findall(r"python(3\.\d+)", (ROOT / "scripts/find-python").read_text()) == supported[::-1]
+    assert f"OLDEST={supported[0]} NEWEST={supported[-1]}" in (ROOT / ".ci/run").read_text()
+    assert "python_version" not in project["tool"]["mypy"]

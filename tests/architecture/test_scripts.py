@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -48,6 +49,17 @@ def test_a_dev_environment_satisfies_runtime_but_not_the_reverse(environment: Pa
     assert venv.is_current(environment, "runtime")
     stamp(environment, "runtime")
     assert not venv.is_current(environment, "dev")
+
+
+def test_an_environment_of_another_python_is_replaced_and_keeps_its_components(environment: Path) -> None:
+    assert venv.runs_this_python(Path(sys.prefix))
+    stamp(environment, "dev")
+    (environment / "conda").mkdir()
+    (environment / "bin" / "python").write_text(f"#!/bin/sh\necho {sys.base_prefix} {sys.hexversion + 0x10000}\n")
+    (environment / "bin" / "python").chmod(0o755)
+    assert not venv.runs_this_python(environment)
+    venv.remove_interpreter(environment)
+    assert [path.name for path in environment.iterdir()] == ["conda"]
 
 
 def test_a_pin_is_taken_from_the_lock_with_all_its_hashes() -> None:

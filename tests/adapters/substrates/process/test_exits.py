@@ -34,11 +34,14 @@ def pidfds(request) -> bool:
     return request.param
 
 
-def test_a_python_without_pidfds_polls(heard, monkeypatch):
+def test_a_python_that_was_built_without_pidfds_still_pins_a_process(heard, monkeypatch):
     monkeypatch.delattr(os, "pidfd_open", raising=False)
     with closing(ExitWatcher(heard)) as exits:
-        exits.watch(process := child("sh", "-c", "exit 7"), "web", 0)
-        eventually(lambda: heard.ended == [ProcessExit("web", 0, process, "exited with code 7")])
+        exits.watch(process := child("sleep", "60"), "web", 0)
+        pinned = exits.pinned(process)
+        os.kill(process.pid, signal.SIGKILL)
+        eventually(lambda: [each.process for each in heard.ended] == [process])
+        assert pinned
 
 
 @pytest.fixture

@@ -18,7 +18,7 @@ from fleetwarden.domain.errors import Refused
 from tests.adapters.substrates.process.yard import eventually, lives
 
 
-@pytest.fixture(params=["group by pidfd", "group by number", "no pidfd"])
+@pytest.fixture(params=["group by pidfd", "group by number", "no pidfd", "pidfd through libc"])
 def signaller(request, monkeypatch) -> PosixSignaller:
     if request.param == "no pidfd":
 
@@ -26,8 +26,11 @@ def signaller(request, monkeypatch) -> PosixSignaller:
             os.kill(pid, 0)  # a pid that nobody has is told from a call that does not exist
             raise OSError(errno.ENOSYS, "Function not implemented")
 
-        monkeypatch.setattr(os, "pidfd_open", missing)
-    return PosixSignaller(group_by_pidfd=request.param == "group by pidfd")
+        monkeypatch.setattr(os, "pidfd_open", missing, raising=False)
+    if request.param == "pidfd through libc":
+        monkeypatch.delattr(os, "pidfd_open", raising=False)
+        monkeypatch.delattr(signal, "pidfd_send_signal", raising=False)
+    return PosixSignaller(group_by_pidfd=request.param in ("group by pidfd", "pidfd through libc"))
 
 
 @contextmanager

@@ -19,6 +19,7 @@ from threading import Lock, Thread
 import msgspec
 import structlog
 
+from fleetwarden._pidfd import pidfd_open
 from fleetwarden.adapters.substrates.process.proc import ProcessId, stat_of
 from fleetwarden.domain.errors import FleetError
 
@@ -182,8 +183,8 @@ class ExitWatcher:
         if not self._pidfds:
             return None
         try:
-            pidfd = os.pidfd_open(process.pid)
-        except (OSError, AttributeError):  # portable builds of Python, such as conda-forge's, lack the call
+            pidfd = pidfd_open(process.pid)
+        except OSError:  # an old kernel, a sandbox, or no descriptor left
             return None
         with contextlib.suppress(FleetError):
             stat = stat_of(process.pid)

@@ -9,10 +9,10 @@ from __future__ import annotations
 import contextlib
 import errno
 import os
-import signal
 from collections.abc import Iterator
 from typing import Protocol
 
+from fleetwarden._pidfd import pidfd_open, pidfd_send_signal
 from fleetwarden.adapters.substrates.process.proc import Stat, own_line, stat_of
 from fleetwarden.domain.errors import Refused
 
@@ -55,11 +55,11 @@ class PosixSignaller:
 
     def _deliver(self, pid: int, pidfd: int | None, number: int, *, group: bool) -> None:
         if pidfd is not None and not group:
-            signal.pidfd_send_signal(pidfd, number)
+            pidfd_send_signal(pidfd, number)
             return
         if pidfd is not None and self._group_by_pidfd:
             try:
-                signal.pidfd_send_signal(pidfd, number, None, _PROCESS_GROUP)
+                pidfd_send_signal(pidfd, number, _PROCESS_GROUP)
             except OSError as error:
                 if error.errno != errno.EINVAL:
                     raise
@@ -88,10 +88,10 @@ def may_signal(process: Stat) -> None:
 def open_pidfd(pid: int) -> Iterator[int | None]:
     """A descriptor that pins `pid`; None where the kernel has none.  Raises ProcessLookupError if it is gone."""
     try:
-        descriptor = os.pidfd_open(pid)
+        descriptor = pidfd_open(pid)
     except ProcessLookupError:
         raise
-    except (OSError, AttributeError):  # an old kernel, a sandbox, or no descriptor left
+    except OSError:  # an old kernel, a sandbox, or no descriptor left
         yield None
         return
     try:

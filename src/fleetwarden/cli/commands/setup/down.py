@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from fleetwarden._pidfd import pidfd_open, pidfd_send_signal
 from fleetwarden.cli.client import PlaneClient, Unreachable
 from fleetwarden.cli.context import Call, connected
 from fleetwarden.domain.errors import FleetError, Retryable
@@ -199,24 +200,25 @@ def _holds(call: Call, running: RunningPlane) -> bool:
 def _signal(running: RunningPlane, still_holds: Callable[[], bool]) -> None:
     """Send SIGTERM, guarding against PID reuse."""
     try:
-        handle = os.pidfd_open(running.pid)
-    except AttributeError:  # no such call on this system
-        if still_holds():
-            os.kill(running.pid, signal.SIGTERM)
-        return
+        handle = pidfd_open(running.pid)
     except ProcessLookupError:
         return
-    except OSError as error:
-        raise FleetError(f"process {running.pid} cannot be reached: {error.strerror}") from error
+    except OSError:  # an old kernel, or a sandbox
+        handle = None
     try:
-        if still_holds():  # checked after opening the handle, so the handle refers to the lock holder
-            signal.pidfd_send_signal(handle, signal.SIGTERM)
+        if not still_holds():  # checked after opening the handle, so the handle refers to the lock holder
+            return
+        if handle is None:
+            os.kill(running.pid, signal.SIGTERM)
+        else:
+            pidfd_send_signal(handle, signal.SIGTERM)
     except ProcessLookupError:
         return
     except PermissionError as error:
         raise FleetError(f"process {running.pid} belongs to another user", hint="stop it as its owner") from error
     finally:
-        os.close(handle)
+        if handle is not None:
+            os.close(handle)
 
 
 def _end_remote(client: PlaneClient, clock: Clock) -> None:
