@@ -75,6 +75,16 @@ def test_hooks_copied_files_and_settings_equal_to_the_old_default_survive(bench,
     assert read(rig, "web-web-1", "/tmp/hooked") == ["1"]
 
 
+def test_a_missing_env_file_of_an_unused_profile_is_no_problem_of_another_service(bench, rig, tmp_path):
+    (tmp_path / "web.env").write_text("OWN=kept\n")
+    tools = {"image": IMAGE, "profiles": ["tools"], "env_file": ["missing.env"]}
+    up(rig, tmp_path, HOOKED | {"env_file": ["web.env"]}, services={"tools": tools})
+    succeeds(bench.act(Kind.DEPLOY, bench.service(), version=NEXT_IMAGE))
+    assert read(rig, "web-web-1", "/tmp/hooked") == ["2"]  # only a container from the files gets its hook
+    assert rig.docker("exec", "web-web-1", "sh", "-c", "echo $OWN") == "kept"
+    assert bench.see(bench.service()).unconfirmed == ""
+
+
 @pytest.mark.deep
 def test_a_failing_start_hook_keeps_the_old_container(bench, rig, tmp_path):
     up(rig, tmp_path, {"post_start": [{"command": ["sh", "-c", "test $$VERSION = 1"]}]})

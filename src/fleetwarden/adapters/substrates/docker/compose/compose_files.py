@@ -44,7 +44,8 @@ _UNHASHED = [  # by ever older versions
     ("build", "pull_policy", "scale", *more) for more in (("depends_on", "profiles"), ("depends_on",), ())
 ]
 _GO_ESCAPES = {ord(each): f"\\u{ord(each):04x}" for each in "<>&\u2028\u2029"}
-_INHERITED = ("PATH", "HOME", "DOCKER_CONFIG")  # the plane's other variables may be secrets
+_INHERITED = ("PATH", "HOME", "DOCKER_CONFIG", "DOCKER_HOST")  # the plane's other variables may be secrets
+_WITHOUT_ENV_FILES = "{env_file: !reset []}"
 _HOME = re.compile(r"(/var)?/home/[^/]+|/root(?=/|$)")
 _EXTRAS = re.compile(rb"post_start|pre_stop|secrets|configs|include|extends")
 _JOBS = re.compile(rb"service_completed_successfully|include|extends|profiles|restart\W*(no|on-failure)")
@@ -112,6 +113,10 @@ class _Unresolved(Exception):
     pass
 
 
+class _Failed(_Unresolved):
+    """Compose ran, and exited with an error."""
+
+
 class ComposeFiles:
     """Remembers each result by the container's hash, so that a later edit of the files does not void it."""
 
@@ -143,9 +148,8 @@ class ComposeFiles:
         """Have Compose create a service of this container's project, and not start it. Returns why it failed, or ""."""
         words = ("up", "--no-start", "--no-deps", "--no-build", "--pull=never", "--", service)
         try:
-            self._run(
-                beside, {service: {"image": image}} if image else None, RESOLVE_S, words, _cli_options(connection)
-            )
+            overlay = {"image": image} if image else None
+            self._run_for(beside, service, overlay, time.monotonic() + RESOLVE_S, words, _cli_options(connection))
         except _Unresolved as error:
             return str(error)
         return ""
@@ -228,19 +232,46 @@ class ComposeFiles:
             raise _Unresolved(_UNREADABLE) from error
 
     def _config(self, container: Container, overlay: Mapping[str, Any] | None, until: float, *words: str) -> str:
-        limit_s = min(RESOLVE_S, until - time.monotonic())
+        until = min(until, time.monotonic() + RESOLVE_S)
         command = ("config", *words[:-1], *(["--"] if "--hash" not in words else []), *filter(None, words[-1:]))
-        return self._run(container, {words[-1]: overlay} if overlay else None, limit_s, command)
+        return self._run_for(container, words[-1], overlay, until, command)
+
+    def _run_for(
+        self,
+        container: Container,
+        service: str,
+        overlay: Mapping[str, Any] | None,
+        until: float,
+        words: Sequence[str],
+        engine: Sequence[str] = (),
+    ) -> str:
+        """Run a command about one service, to which `overlay` adds keys.
+
+        All profiles are active, so Compose also requires the env files of services that the user never starts.
+        After a failure, the command is repeated without the env files of the other services.
+        """
+        own = {service: json.dumps(overlay)} if overlay else {}
+        try:
+            return self._run(container, own, until, words, engine)
+        except _Failed as failure:
+            try:
+                names = self._run(container, {}, until, ("config", "--services")).split()
+            except _Failed:
+                raise failure from None
+        others = {name: _WITHOUT_ENV_FILES for name in names if name != service}
+        return self._run(container, others | own, until, words, engine)
 
     def _run(
         self,
         container: Container,
-        overlay: Mapping[str, Any] | None,
-        limit_s: float,
+        overlay: Mapping[str, str],
+        until: float,
         words: Sequence[str],
         engine: Sequence[str] = (),
     ) -> str:
-        """`overlay` is by service."""
+        """Run Compose on the container's project. `overlay` has further keys by service, as inline YAML."""
+        limit_s = until - time.monotonic()
+        entries = ", ".join(f"{json.dumps(name)}: {keys}" for name, keys in overlay.items())
         labels, files = container.labels, files_of(container)
         if problem := next(filter(None, (_unreadable(file, labels) for file in files or ["-"])), ""):
             raise _Unresolved(problem)
@@ -259,7 +290,7 @@ class ComposeFiles:
         try:
             done = subprocess.run(  # noqa: S603 - no shell, and each label is the value of one option
                 [docker, *engine, "compose", *options, *words],
-                input=json.dumps({"services": overlay}) if overlay else "",
+                input=f"services: {{{entries}}}" if overlay else "",
                 capture_output=True,
                 text=True,
                 env=self._environment | {"PWD": folder} | self._home_of(container, folder),
@@ -267,13 +298,13 @@ class ComposeFiles:
                 check=False,
             )
         except subprocess.TimeoutExpired as error:
-            raise _Unresolved(f"docker compose {words[0]} took more than {limit_s:g} s (try again)") from error
+            raise _Unresolved(f"docker compose {words[0]} took more than {limit_s:.0f} s (try again)") from error
         except (OSError, ValueError) as error:
             raise _Unresolved(f"docker compose {words[0]} could not run ({type(error).__name__})") from error
         if done.returncode and re.search("unknown (command|flag)|not a docker command", done.stderr):
             raise _Unresolved(_NO_CLI)
         if done.returncode:  # its message may quote a secret
-            raise _Unresolved(f"docker compose {words[0]} fails in {folder}")
+            raise _Failed(f"docker compose {words[0]} fails in {folder}")
         return done.stdout
 
     def _home_of(self, container: Container, folder: str) -> dict[str, str]:
@@ -336,7 +367,10 @@ def _unreadable(file: str, labels: Mapping[str, str]) -> str:
         folder = Path(labels.get(f"{COMPOSE}project.working_dir") or file)
         folder = folder if folder in Path(file).parents else Path(file).parent
         if own_container_id():
-            return f"the plane's container lacks the mount {folder}:{folder}:ro"
+            return (
+                "its files are either inside a tool such as Portainer or Komodo, which needs FLEET_TRUST_CLONE, "
+                f"or the plane's container lacks the mount {folder}:{folder}:ro"
+            )
     return f"{file} is not on the plane's host"
 
 
