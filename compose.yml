@@ -15,16 +15,20 @@ services:
       FLEET_HTTP_HOST: 0.0.0.0
       FLEET_HTTP_TLS_SELF_SIGNED: "true"
       DOCKER_CONFIG: /logins
+      DOCKER_HOST: unix:///var/run/docker.sock     # the mounted socket, whatever context the logins name
     volumes:
       - /srv:/srv:ro               # the folder of your Compose projects, at the same path
-      # - ~/.docker/config.json:/logins/config.json:ro     # the logins of private registries
+      # - ~/.docker:/logins:ro     # the logins of private registries
       - ${DOCKER_SOCKET:-/var/run/docker.sock}:/run/docker.sock     # this is root on the host
       - state:/var/lib/fleetwarden
     network_mode: host             # it reaches every container, and the registries that the engine reaches
+    userns_mode: host              # under userns-remap, the host's network and the socket need it
     user: "0:0"
     cap_drop: [ALL]
     cap_add: [DAC_OVERRIDE]        # to read your Compose and env files, whoever owns them
-    security_opt: ["no-new-privileges:true"]
+    security_opt:
+      - no-new-privileges:true
+      - label=disable              # SELinux denies a confined container the socket and your Compose files
     read_only: true
     tmpfs: [/tmp]
     init: true

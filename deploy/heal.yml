@@ -28,6 +28,8 @@ services:
     <<: *hardened
     image: caddy:2.10.2-alpine
     cap_add: [NET_BIND_SERVICE]    # the image's binary does not start without it
+    security_opt: ["no-new-privileges:true", label=disable]     # SELinux denies a confined container the socket
+    userns_mode: host              # under userns-remap, only the host's root may open the socket
     tmpfs: [/config, /data]
     volumes:
       - ./${FLEET_PROXY_RULES:-socket-proxy.Caddyfile}:/etc/caddy/Caddyfile:ro

@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 import yaml
 
+from fleetwarden.adapters.substrates.docker.client.connection import DEFAULT_ADDRESS, resolve
 from fleetwarden.app.settings import ALIASES
 from tests.architecture.test_style import ROOT
 
@@ -90,7 +91,7 @@ def test_the_image_is_pinned_and_runs_as_a_non_root_user() -> None:
     after_user = [word for word, _ in final[final.index(("USER", user)) :]]
     assert "RUN" not in after_user
     pip = [rest for word, rest in steps if word == "RUN" and "pip install" in rest]
-    assert [("--require-hashes" in item, "--no-deps" in item) for item in pip] == [(True, False), (False, True)]
+    assert [("--require-hashes" in item, "--no-deps" in item) for item in pip] == [(True, True), (False, True)]
     assert not any(word == "ADD" for word, _ in steps)
     assert {"HEALTHCHECK", "ENTRYPOINT", "STOPSIGNAL", "VOLUME"} <= {word for word, _ in final}
 
@@ -138,6 +139,22 @@ def test_the_compose_plane_accepts_only_its_proxy_and_uses_only_known_settings()
     assert plane["read_only"] is True
     assert plane["cap_drop"] == ["ALL"]
     assert "deploy/secrets/" in (ROOT / ".gitignore").read_text()
+
+
+@pytest.mark.parametrize(("file", "name"), [("compose.yml", "fleetwarden"), ("deploy/heal.yml", "socket-proxy")])
+def test_a_container_with_the_socket_opts_out_of_selinux_and_userns_remap(file, name):
+    service = yaml.safe_load((ROOT / file).read_text())["services"][name]
+    assert service["userns_mode"] == "host"
+    assert set(service["security_opt"]) == {"label=disable", "no-new-privileges:true"}
+
+
+def test_the_mounted_logins_follow_docker_login_and_do_not_choose_the_engine(tmp_path):
+    text = (ROOT / "compose.yml").read_text().replace("# - ~/.docker", "- ~/.docker")
+    service = yaml.safe_load(text)["services"]["fleetwarden"]
+    assert f"~/.docker:{service['environment']['DOCKER_CONFIG']}:ro" in service["volumes"]  # a login replaces the file
+    (tmp_path / "config.json").write_text('{"currentContext": "remote"}')
+    connection = resolve(service["environment"] | {"DOCKER_CONFIG": str(tmp_path)}, "local", "")
+    assert (connection.address, connection.problem) == (DEFAULT_ADDRESS, "")
 
 
 def test_every_deployment_file_is_documented() -> None:

@@ -54,6 +54,15 @@ def test_a_credential_helper_gives_a_password_or_an_identity_token(registry, cli
     assert client.digest(registry.shop, "1") == registry.first
 
 
+@pytest.mark.parametrize("config", ['{"credsStore": "absent"}', '{"auths": {"localhost": {"auth": "?"}}}', "[1]"])
+def test_a_public_image_is_read_although_the_logins_are_not(registry, client, tmp_path, config):
+    registry.auth = "bearer"
+    token = json.dumps({"token": f"repository:team/shop:pull/{registry.generation}"}).encode()
+    registry.fault = lambda path: (200, {}, token) if path.startswith("/token") else None  # for anybody
+    (tmp_path / "config.json").write_text(config)
+    assert client.digest(registry.shop, "1") == registry.first
+
+
 def test_a_missing_helper_is_named(registry, client, tmp_path):
     registry.auth = "basic"
     (tmp_path / "config.json").write_text('{"credsStore": "absent"}')

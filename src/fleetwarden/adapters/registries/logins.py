@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import time
 from collections.abc import Mapping
 from concurrent.futures import Future
@@ -10,7 +9,7 @@ from pathlib import Path
 from threading import Lock, Thread
 from typing import NamedTuple
 
-from fleetwarden.ports.updates import RegistryError
+from fleetwarden.adapters.docker_config import StoredLogin, read_login
 
 __all__ = ["Login", "Logins"]
 
@@ -30,32 +29,17 @@ class Logins:
     def __init__(self, file: Path, environment: Mapping[str, str]) -> None:
         self._file, self._environment = file, dict(environment)
         self._lock = Lock()
-        self._known: dict[str, tuple[float, Future[Login | None]]] = {}
+        self._known: dict[str, tuple[float, Future[StoredLogin]]] = {}
 
     def of(self, registry: str) -> Login | None:
-        """Raises RegistryError."""
-        with self._lock:
-            at, future = self._known.get(registry, (0.0, None))
-            if future is None or (future.done() and time.monotonic() - at > KEPT_S):
-                future = Future()
-                self._known[registry] = time.monotonic(), future
-                Thread(target=self._read, args=(registry, future), name="registry-login", daemon=True).start()
-        try:
-            return future.result(HELPER_S)
-        except TimeoutError:
-            raise RegistryError(f"the credential helper for {registry} did not answer in {HELPER_S:g} s") from None
+        """The registry's login, or None if it has none or the lookup has failed."""
+        fields = {name.lower(): value or "" for name, value in self._stored(registry).fields.items()}
+        login = Login(*(fields.get(name, "") for name in ("username", "password", "identitytoken")))
+        return login if login.password or login.identity_token else None
 
-    def unreadable(self) -> str:
-        """Why the file cannot be read, or "". The SDK takes it for an empty one then."""
-        try:
-            self._file.open("rb").close()
-        except PermissionError:
-            return f"user {os.geteuid()} may not read {self._file}"
-        except IsADirectoryError:
-            return f"{self._file} is a folder, as after mounting a file that did not exist"
-        except OSError:
-            pass
-        return ""
+    def problem(self, registry: str) -> str:
+        """Why the lookup has failed, or ""."""
+        return self._stored(registry).problem
 
     def forget(self, registry: str) -> None:
         """Read it again for the next request, since the registry has refused it."""
@@ -63,19 +47,16 @@ class Logins:
             if registry in self._known and self._known[registry][1].done():
                 del self._known[registry]
 
-    def _read(self, registry: str, future: Future[Login | None]) -> None:
+    def _stored(self, registry: str) -> StoredLogin:
+        with self._lock:
+            began, future = self._known.get(registry, (0.0, None))
+            if future is None or (future.done() and time.monotonic() - began > KEPT_S):
+                began, future = self._known[registry] = time.monotonic(), Future()
+                Thread(target=self._read, args=(registry, future), name="registry-login", daemon=True).start()
         try:
-            future.set_result(self._login(registry))
-        except Exception as error:  # noqa: BLE001 - the SDK raises many kinds, and a waiting thread must learn of each
-            cause = "install fleetwarden with its docker extra" if isinstance(error, ImportError) else str(error)[:200]
-            future.set_exception(RegistryError(f"cannot read the login for {registry} from {self._file}: {cause}"))
+            return future.result(max(0.0, began + HELPER_S - time.monotonic()))
+        except TimeoutError:
+            return StoredLogin({}, f"the credential helper for {registry} did not answer in {HELPER_S:g} s")
 
-    def _login(self, registry: str) -> Login | None:
-        if not self._file.is_file():
-            return None
-        from docker import auth
-
-        found = auth.load_config(str(self._file), credstore_env=self._environment).resolve_authconfig(registry) or {}
-        fields = {name.lower(): value or "" for name, value in found.items()}
-        login = Login(*(fields.get(name, "") for name in ("username", "password", "identitytoken")))
-        return login if login.password or login.identity_token else None
+    def _read(self, registry: str, future: Future[StoredLogin]) -> None:
+        future.set_result(read_login(self._file, self._environment, registry))

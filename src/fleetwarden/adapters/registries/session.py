@@ -173,9 +173,9 @@ class RegistrySession:
             return reply
         if status in (401, 403):
             refused = "its login was refused" if self._logins.of(host) else "the plane has no login"
+            login = f"run docker login {host} as the plane's user, or mount ~/.docker into the plane's container"
+            remedy = self._logins.problem(host) or f"check the name, or {login} (on Kubernetes, the pull secret)"
             self._logins.forget(host)
-            login = f"run docker login {host} as the plane's user, or mount its config.json into the plane's container"
-            remedy = self._logins.unreadable() or f"check the name, or {login} (on Kubernetes, the pull secret)"
             raise RegistryError(f"access to {name} is denied (HTTP {status}), and {refused}: {remedy}", status=status)
         meaning = {404: f"{name} was not found", 429: f"{host} limits the rate of requests"}
         message = f"{meaning.get(status, f'{host} failed')} (HTTP {status})"

@@ -10,7 +10,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from fleetwarden.adapters.substrates.docker.client.engine import Engine
+from fleetwarden.adapters.substrates.docker.client.engine import Engine, EngineError
 from fleetwarden.adapters.substrates.docker.provider import DockerProvider
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import Retryable
@@ -135,6 +135,21 @@ def test_an_unreachable_endpoint_does_not_hide_the_others(bench, rig):
     seen = bench.substrate.observer.observe([container(bench), lost], 1)
     assert (seen["web"].status, seen["lost"].status) == ("up", "unknown")
     assert "cannot reach Docker" in seen["lost"].detail
+
+
+@pytest.mark.parametrize(("user", "remedy"), [(0, "userns_mode host"), (10001, "group_add")])
+def test_a_socket_that_is_denied_in_a_container_names_selinux(tmp_path, monkeypatch, user, remedy):
+    def denied(*_):
+        raise PermissionError
+
+    (tmp_path / "docker.sock").touch()
+    monkeypatch.setattr("socket.socket.connect", denied)
+    monkeypatch.setattr("os.geteuid", lambda: user)
+    monkeypatch.setattr(f"{Engine.__module__}.own_container_id", lambda: "abc")
+    with closing(Engine({}, f"unix://{tmp_path}/docker.sock")) as engine, pytest.raises(EngineError) as raised:
+        engine.get("/version")
+    assert "label=disable" in str(raised.value)
+    assert remedy in str(raised.value)
 
 
 def test_a_denied_socket_names_the_remedy(rig):

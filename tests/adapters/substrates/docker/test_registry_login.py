@@ -74,6 +74,14 @@ def test_each_pull_uses_the_current_login(bench, received, tmp_path):
         assert token in received()
 
 
+def test_a_pull_goes_on_without_a_credential_helper_that_is_missing(bench, received, tmp_path):
+    service, file = container(bench), tmp_path / "config.json"
+    token = log_in(tmp_path, "in-the-file")
+    file.write_text(json.dumps(json.loads(file.read_text()) | {"credsStore": "absent"}))
+    assert bench.act(Kind.DEPLOY, service, version=PRIVATE).code == "image_missing"
+    assert token in received()
+
+
 def test_swarm_nodes_get_the_current_login_only_with_registry_auth(bench, rig, received, tmp_path):
     rig.docker("tag", "localhost/busybox:1", PRIVATE)
     rig.swarm("web", replicas=1, image=PRIVATE)

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import base64
 import json
+import os
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
@@ -17,7 +18,7 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from fleetwarden.adapters.docker_config import config_file
+from fleetwarden.adapters.docker_config import config_file, read_login
 from fleetwarden.adapters.substrates.docker.client import podman
 from fleetwarden.adapters.substrates.docker.client.connection import resolve
 from fleetwarden.adapters.substrates.docker.client.own_container import own_container_id
@@ -191,9 +192,8 @@ class Engine:
         with self._client():
             from docker import auth
 
-            file = config_file(self._environment)
-            config = auth.load_config(str(file) if file.is_file() else None, credstore_env=dict(self._environment))
-            login = config.resolve_authconfig(auth.resolve_repository_name(image)[0])
+            registry = auth.resolve_repository_name(image)[0]
+            login = read_login(config_file(self._environment), self._environment, registry).fields
             return {"X-Registry-Auth": auth.encode_header(login)} if login else {}
 
     def registry_digest(self, image: str) -> str:
@@ -318,16 +318,28 @@ class Engine:
             error = inner
         socket = Path(self.address.removeprefix("unix://"))
         if isinstance(error, PermissionError):
-            with suppress(OSError):
-                how = "group_add" if own_container_id() else "usermod --append --groups"
-                return f"permission denied; add the plane's user to the socket's group ({how} {socket.stat().st_gid})"
-            return "permission denied; give the plane's user access to the socket"
+            return f"permission denied; {_access_to(socket)}"
         if isinstance(error, FileNotFoundError) and socket.is_absolute() and own_container_id():
             return f"the plane's container lacks the mount /var/run/docker.sock:{socket}"
         cause = error.strerror if isinstance(error, OSError) and error.strerror else redact(str(error))
         if self.address.startswith("ssh://"):
             return f"{cause}; check that `ssh {self.address} docker version` works without a prompt"
         return f"{cause}; check that the engine runs and that the endpoint, DOCKER_HOST or the context is right"
+
+
+def _access_to(socket: Path) -> str:
+    """How to give the plane access to a socket that it was denied."""
+    in_container = bool(own_container_id())
+    if in_container and os.geteuid() == 0:  # root needs no group
+        return "give the plane's container security_opt label=disable (SELinux) and userns_mode host (userns-remap)"
+    try:
+        group = socket.stat().st_gid
+    except OSError:
+        advice = "give the plane's user access to the socket"
+    else:
+        how = "group_add" if in_container else "usermod --append --groups"
+        advice = f"add the plane's user to the socket's group ({how} {group})"
+    return f"{advice}; under SELinux, also set security_opt label=disable" if in_container else advice
 
 
 def _without_markup(text: str) -> str:
