@@ -8,10 +8,10 @@ from typing import TypeVar
 from fleetwarden.app.auth.identity import Caller, Role
 from fleetwarden.app.auth.refusals import journaling_refusals
 from fleetwarden.controllers.admission.context import PolicyContext, PolicyInputs
-from fleetwarden.domain.actions import ActionRequest, Kind, Source
+from fleetwarden.domain.actions import ActionRequest, Source
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.fleet import Service
-from fleetwarden.domain.policy.commands import Command, Pin
+from fleetwarden.domain.policy.commands import Command, Pin, command_request
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
 
@@ -22,7 +22,10 @@ T = TypeVar("T")
 
 class _CommandRefused(Refused):
     def __init__(self, command: Command, objection: str) -> None:
-        if command.pin is Pin.NONE:
+        if command.destroys:
+            message = f"nothing was removed: {objection}"
+            hint = f'fleetwarden policy explain "snapshots remove" {command.target} shows the rules'
+        elif command.pin is Pin.NONE:
             message = f"nothing was changed: {objection}"
             hint = f"ask an administrator, or add an automatic rule for this caller and the kind {command.kind}"
         else:
@@ -48,19 +51,21 @@ class CommandGate:
     ) -> T:
         """Judge each effect as the caller's and make the change, in one transaction under the admission lock.
 
-        Raises Refused, which is journaled. Except for overrides, administrators are exempt, so that no rule takes the
-        kill switch from them.
+        Raises Refused, which is journaled.
         """
         inputs = None if self._configuration is None else PolicyInputs(self._configuration)
+        by_admin = caller.may(Role.ADMIN)
 
         def judged(tx: Tx) -> T:
             tx.lock_admission(exclusive=True)
-            commands = [each for each in effects(tx) if each.pin is not Pin.NONE or not caller.may(Role.ADMIN)]
+            commands = [each for each in effects(tx) if each.binds_admins or not by_admin]
             if inputs is not None and commands:
-                context = inputs.open(tx, sorted({each.target for each in commands if each.pin is not Pin.NONE}))
+                context = inputs.open(tx, sorted({each.target for each in commands if each.binds_admins}))
                 for command in commands:
-                    if objection := context.command_objection(command, _request(context, caller, command)):
-                        raise _CommandRefused(command, objection)
+                    request = _request(context, caller, command)
+                    ruling = context.decide_command(command, request, by_admin=by_admin)
+                    if not ruling.allows:
+                        raise _CommandRefused(command, ruling.reason)
             return change(tx)
 
         try:
@@ -79,12 +84,10 @@ def _request(context: PolicyContext, caller: Caller, command: Command) -> Action
     request = ActionRequest(
         kind=command.kind,
         target=command.target,
-        params={"replicas": 1} if command.kind in (Kind.SCALE, Kind.START) else {},  # rules see only the direction
         source=Source.OPERATOR,
         requested_by=caller.person,
         key="command",
         group="" if service is None else service.group,
         substrate="" if service is None else service.substrate,
-        direction=command.direction,
     )
-    return caller.attribute(request)
+    return command_request(command, caller.attribute(request))

@@ -8,10 +8,10 @@ from fleetwarden.app.auth.commands import CommandGate
 from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.responses import snapshots as responses
 from fleetwarden.domain.actions import Kind
-from fleetwarden.domain.errors import Conflict, NotFound
-from fleetwarden.domain.fleet import Fleet, Service
+from fleetwarden.domain.errors import Conflict, NotFound, Refused
+from fleetwarden.domain.fleet import Fleet, Mode, Service
 from fleetwarden.domain.identifiers import rfc3339
-from fleetwarden.domain.policy.commands import Command
+from fleetwarden.domain.policy.commands import removal_command
 from fleetwarden.domain.rollout_state import Task
 from fleetwarden.domain.rollouts.snapshots import Snapshot, snapshot_id
 from fleetwarden.domain.rollouts.versions import SNAPSHOT
@@ -22,7 +22,7 @@ __all__ = ["SnapshotOperations"]
 
 
 class SnapshotOperations:
-    """Each raises Forbidden, NotFound, Conflict, or Retryable if the engine fails."""
+    """Each raises Forbidden, Refused, NotFound, Conflict, or Retryable if the engine fails."""
 
     def __init__(
         self, fleet: Callable[[], Fleet], keeper_of: Callable[[Service], SnapshotKeeper | None], rules: CommandGate
@@ -37,8 +37,11 @@ class SnapshotOperations:
 
     def remove(self, caller: Caller, name: str, snapshot: str) -> responses.Snapshots:
         """It is recorded first, so that a crash cannot hide it."""
-        service, command = self._service(caller, name, Role.OPERATOR), Command(kind=Kind.ROLLBACK, target=name)
+        service, command = self._service(caller, name, Role.OPERATOR), removal_command(name)
         self._rules.require(caller, command)
+        if service.mode is not Mode.LIVE:
+            message = f"the mode of {name} is {service.mode}, so nothing of it is removed"
+            raise Refused(message, code="observe_only", hint="set mode: live in the registry first")
         keeper = self._keeper(service)
         if (found := next((each for each in keeper.snapshots(service) if each.id == snapshot), None)) is None:
             raise NotFound(f"{name} has no snapshot {snapshot!r}", hint=f"fleetwarden snapshots list {name}")

@@ -46,10 +46,7 @@ from fleetwarden.domain.policy import freezes
 from fleetwarden.domain.policy.approvers import counted, needed_for, progress
 from fleetwarden.domain.policy.budgets import ACCOUNT, BudgetLedger, Use
 from fleetwarden.domain.policy.circuit_breaker import Storms
-from fleetwarden.domain.policy.commands import (
-    Command,
-    objection,
-)
+from fleetwarden.domain.policy.commands import Command, decide_command
 from fleetwarden.domain.policy.difference import IMPLIED_KIND, IMPLIES, Effect, Exemption, strictest
 from fleetwarden.domain.policy.document import account_of, caller_rules, deciding_rule, general_rule, pending_limit
 from fleetwarden.domain.policy.engine import Ruling
@@ -170,22 +167,36 @@ class PolicyContext:
             overrides = ()
         return account_of(self.configuration.policy, overrides, request)
 
-    def command_objection(self, command: Command, request: ActionRequest, exclude: int | None = None) -> str:
-        """See `commands.objection`. An unreadable override raises Misconfigured only for a caller with own rules."""
+    def decide_command(
+        self, command: Command, request: ActionRequest, *, by_admin: bool = False, exclude: int | None = None
+    ) -> Ruling:
+        """See `commands.decide_command`.
+
+        An unreadable override raises Misconfigured only for a caller with own rules, since a freeze must still work.
+        """
         try:
             overrides = self._rules
-        except Misconfigured:  # no action runs then, and a freeze must still work
+        except Misconfigured:  # no action runs then
             if self.account(request):
                 raise
             overrides = ()
-        policy, usual = self.configuration.policy, policies.Situation()
+        policy = self.configuration.policy
 
-        def decide(each: ActionRequest, waives: frozenset[str]) -> Ruling:
+        def decide(action: ActionRequest, waives: frozenset[str]) -> Ruling:
+            if command.destroys:
+                return self._any_rollback(action)
+            usual = policies.Situation()
             return policies.decide(
-                policy, overrides, each, self.budgets, usual, self.tx.now(), waives=waives, exclude_decision=exclude
+                policy, overrides, action, self.budgets, usual, self.tx.now(), waives=waives, exclude_decision=exclude
             )
 
-        return objection(policy, overrides, command, request, decide)
+        return decide_command(policy, overrides, command, request, decide, by_admin=by_admin)
+
+    def _any_rollback(self, request: ActionRequest) -> Ruling:
+        """The ruling that a rollback would get now, whichever version it returned to."""
+        service = self.configuration.last_good_fleet.services.get(request.target)
+        irreversible = "" if service is None else change_of(self.tx, request, service).irreversible
+        return self._own_kind(Change(request=request, irreversible=irreversible), frozenset(), None, 0)
 
     def matching_rules(self, request: ActionRequest) -> Sequence[Considered]:
         """Each rule that matches, with why it wins or loses. None if an unreadable override denies everything."""
@@ -237,7 +248,8 @@ class PolicyContext:
         """Why the author of the override behind this change could not make it now, or ""."""
         implied = [effect.request for effect in change.effects]
         for command, request in requested_by_author(self.tx, service, change.request, implied):
-            if reason := self.command_objection(command, request, exclude):
+            if not (ruling := self.decide_command(command, request, exclude=exclude)).allows:
+                reason = ruling.reason
                 hint = f"propose the action, or run fleetwarden override clear {service.name}"
                 return f"override {service.override} of {request.requested_by} would bypass a rule: {reason}; {hint}"
         return ""

@@ -1,7 +1,8 @@
 """Policy for commands: changes that are no proposals, such as a freeze, an override or a rollout's promotion.
 
 A command cannot wait for approval, so a rule either lets it pass or refuses it. A rule for everyone's actions does
-not refuse it, because the gate applies that rule to every action that follows.
+not refuse it, because the gate applies that rule to every action that follows. No action follows a command that
+destroys something, so such a command is judged like an action itself.
 """
 
 from __future__ import annotations
@@ -11,10 +12,11 @@ from enum import StrEnum, auto
 
 from msgspec.structs import replace
 
-from fleetwarden.domain.actions import ACTUATED_KINDS, ActionRequest, Kind, Source, Tier
+from fleetwarden.domain.actions import ACTUATED_KINDS, ActionRequest, Kind, Source, Tier, Verdict
 from fleetwarden.domain.fleet import DesiredState
 from fleetwarden.domain.policy.document import Policy, caller_rule, deciding_rule
-from fleetwarden.domain.policy.engine import Ruling
+from fleetwarden.domain.policy.engine import BUILT_IN, Ruling
+from fleetwarden.domain.policy.inputs import STAND_INS
 from fleetwarden.domain.policy.rules import STRICTNESS, Rule, ranked
 from fleetwarden.domain.records import Record
 
@@ -27,8 +29,10 @@ __all__ = [
     "Command",
     "Pin",
     "addresses_operators",
-    "objection",
+    "command_request",
+    "decide_command",
     "override_commands",
+    "removal_command",
 ]
 
 COMMAND_KINDS = SET_FREEZE, LIFT_FREEZE, CLEAR_STORM, RESOLVE_DRIFT = (
@@ -53,7 +57,7 @@ class Command(Record):
     """A command's effect on one service, or with an empty `target` on the fleet as such.
 
     `by_count` marks a start or stop that only follows from a count, and `decided` the claim of an action that policy
-    has allowed for someone else.
+    has allowed for someone else. `destroys` marks a command that deletes something for good.
     """
 
     kind: str
@@ -62,6 +66,15 @@ class Command(Record):
     pin: Pin = Pin.NONE
     by_count: bool = False
     decided: bool = False
+    destroys: bool = False
+
+    @property
+    def binds_admins(self) -> bool:
+        """Whether rules can refuse it to an administrator. No rule may take the kill switch from them."""
+        return self.destroys or self.pin is not Pin.NONE
+
+
+Decide = Callable[[ActionRequest, frozenset[str]], Ruling]  # decides an action, without the checks that are named
 
 
 def override_commands(
@@ -79,15 +92,84 @@ def override_commands(
         yield Command(kind=Kind.START, target=target, direction="up", pin=pin, by_count=state is None)
 
 
-def objection(
+def removal_command(target: str) -> Command:
+    """The effect of deleting a copy of a service's data."""
+    return Command(kind=Kind.ROLLBACK, target=target, destroys=True)
+
+
+def command_request(command: Command, caller: ActionRequest) -> ActionRequest:
+    """The request by which rules match a command. `caller` names the caller, and the target's group and substrate."""
+    return replace(
+        caller,
+        kind=command.kind,
+        target=command.target,
+        params=STAND_INS.get(command.kind, {}),  # rules see only the direction
+        source=Source.OPERATOR,
+        direction=command.direction,
+    )
+
+
+def decide_command(
     policy: Policy,
     overrides: Sequence[Rule],
     command: Command,
     request: ActionRequest,
-    decide: Callable[[ActionRequest, frozenset[str]], Ruling],
-) -> str:
-    """Why the command is refused, or "". `request` is the command as its caller's, and `decide` takes waived checks."""
-    deciding, *finals = rules = _binding(policy, overrides, request)
+    decide: Decide,
+    *,
+    by_admin: bool = False,
+) -> Ruling:
+    """Allow or deny one effect of a command, for the plane and for `policy test` alike.
+
+    `request` comes from `command_request`.
+    """
+    if command.destroys:
+        return _decide_destruction(decide(request, frozenset()), request, by_admin=by_admin)
+    if by_admin and not command.binds_admins:
+        return _ruling(policy, Verdict.ALLOW, None, "allowed, since no rule refuses an administrator this command")
+    if rule := _refusing_rule(policy, overrides, command, request):
+        caller = request.token or "an operator"
+        reason = f"{command.kind} on {command.target or 'the fleet'} is {rule.tier} for {caller} ({rule.where})"
+        return _ruling(policy, Verdict.DENY, rule, reason)
+    if denial := _denied_override(policy, overrides, command, request, decide):
+        return denial
+    deciding = deciding_rule(policy, overrides, request)
+    if deciding is not None and not _restricts(deciding):
+        return _ruling(policy, Verdict.ALLOW, deciding, f"allowed by {deciding.where}: {deciding.words}")
+    reason = "allowed, since no rule refuses this command: the defaults and the rules for all actions do not bind it"
+    return _ruling(policy, Verdict.ALLOW, None, reason)
+
+
+def _ruling(policy: Policy, verdict: Verdict, rule: Rule | None, reason: str) -> Ruling:
+    return Ruling(
+        verdict=verdict,
+        code="tier" if verdict is Verdict.DENY else "ok",
+        reason=reason,
+        rule="no rule for commands" if rule is None else rule.words,
+        rule_source=BUILT_IN if rule is None else rule.where,
+        policy_digest=policy.digest,
+    )
+
+
+def _denied(action: Ruling, reason: str) -> Ruling:
+    """The denial of a command because of the ruling on an action."""
+    reason = reason.removesuffix(": approve or reject it")
+    return replace(action, verdict=Verdict.DENY, reason=reason, queued_by=(), approvers=None)
+
+
+def _decide_destruction(rollback: Ruling, request: ActionRequest, *, by_admin: bool) -> Ruling:
+    """Whatever stops the caller's rollback stops the command. An administrator takes the place of an approval."""
+    like_rollback = f"it cannot be undone, so it is judged like a rollback of {request.target}"
+    if rollback.verdict is Verdict.DENY:
+        return _denied(rollback, f"{like_rollback}: {rollback.reason}")
+    if rollback.verdict is Verdict.QUEUE_APPROVAL and not by_admin:
+        return _denied(rollback, f"{like_rollback}, and needs an administrator: {rollback.reason}")
+    reason = rollback.reason if rollback.allows else "allowed for an administrator, since a rollback requires approval"
+    return replace(rollback, verdict=Verdict.ALLOW, code="ok", reason=reason, queued_by=(), approvers=None, block=None)
+
+
+def _refusing_rule(policy: Policy, overrides: Sequence[Rule], command: Command, request: ActionRequest) -> Rule | None:
+    """The strictest rule that refuses the command to its caller."""
+    deciding, *finals = _binding(policy, overrides, request)
     own = [rule for rule in (caller_rule(policy, overrides, request), *finals) if rule and rule.per_caller]
     # Under an automatic rule of its own, a caller could spend the shared budget by setting overrides in a loop.
     refusing = [rule for rule in own if _restricts(rule) or command.pin is Pin.SET]
@@ -97,21 +179,28 @@ def objection(
         general = (*ranked(rule for rule in overrides if rule.matches(request)), *policy.index.matching(request))
         first = next(filter(addresses_operators, general), None) if deciding and _restricts(deciding) else None
         refusing += [rule for rule in (first, *finals) if rule and _refuses(rule, command)]
-    if refusing:
-        rule = max(refusing, key=lambda each: STRICTNESS[each.tier])
-        return f"{command.kind} on {command.target or 'the fleet'} is {rule.tier} for {request.token} ({rule.where})"
+    return max(refusing, key=lambda each: STRICTNESS[each.tier], default=None)
+
+
+def _denied_override(
+    policy: Policy, overrides: Sequence[Rule], command: Command, request: ActionRequest, decide: Decide
+) -> Ruling | None:
+    """Deny the change of an override if operators have stricter rules for its action than the reconciler."""
+    if command.pin in (Pin.NONE, Pin.NO_ACTION):
+        return None
     delegated = replace(request, source=Source.RECONCILER)
-    if command.pin in (Pin.NONE, Pin.NO_ACTION) or rules == _binding(policy, overrides, delegated):
-        return ""
-    direct = decide(request, frozenset({"tier"} if command.by_count and deciding is None else ()))
-    later = decide(
-        delegated, frozenset({"tier"} if command.by_count and not deciding_rule(policy, overrides, delegated) else ())
-    )
+    if _binding(policy, overrides, request) == _binding(policy, overrides, delegated):
+        return None
+
+    def ruling_on(action: ActionRequest) -> Ruling:
+        exempt = command.by_count and deciding_rule(policy, overrides, action) is None
+        return decide(action, frozenset({"tier"} if exempt else ()))
+
+    direct, later = ruling_on(request), ruling_on(delegated)
     same_approval = direct.queued_by and "tier" in later.queued_by and direct.approvers == later.approvers
     if direct.allows or same_approval:
-        return ""
-    reason = direct.reason.removesuffix(": approve or reject it")
-    return f"{command.kind} on {command.target} is not automatic for an operator: {reason}"
+        return None
+    return _denied(direct, f"{command.kind} on {command.target} is not automatic for an operator: {direct.reason}")
 
 
 def addresses_operators(rule: Rule) -> bool:
