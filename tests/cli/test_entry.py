@@ -28,6 +28,15 @@ def test_help_is_an_answer(shell: Shell) -> None:
     assert sum(line[2] != " " for line in daily[2].partition("\n\n")[0].splitlines()) == 10
 
 
+@pytest.mark.parametrize(
+    ("command", "option"),
+    [("discover docker", "--selector"), ("init", "--from"), ("freeze on", "--service"), ("restart web", "--replica")],
+)
+def test_a_second_value_of_an_option_that_selects_is_not_dropped(shell, command, option):
+    ran = shell(*command.split(), option, "1", f"{option}=2")
+    assert (ran.code, f"{option} takes one value" in ran.err) == (2, True)
+
+
 def test_a_command_prints_no_log_lines() -> None:
     code = """
 import logging, sys

@@ -11,6 +11,7 @@ from typer.core import TyperGroup
 
 import fleetwarden
 from fleetwarden.cli.context import Common, ConfigOption, TokenOption, UrlOption
+from fleetwarden.cli.options import repeated_selection
 
 __all__ = ["application"]
 
@@ -92,6 +93,12 @@ class _TaskGroup(TyperGroup):
         if args and (option := args[0].partition("=")[0]) in _OF_WATCHTOWER.split():
             ctx.fail(f"{option} is Watchtower's option. Use the command `up --from docker`, and see {_MOVING}")
         return super().parse_args(ctx, args)
+
+    def resolve_command(self, ctx: Any, args: list[str]) -> Any:
+        name, command, rest = super().resolve_command(ctx, args)
+        if command is not None and not ctx.resilient_parsing and (option := repeated_selection(command, rest)):
+            ctx.fail(f"{option} takes one value, and was given several. Give it once, or run the command for each.")
+        return name, command, rest
 
     def format_options(self, ctx: Any, formatter: Any) -> None:
         rest = {name: command.short_help for name, command in self.commands.items() if not command.hidden}

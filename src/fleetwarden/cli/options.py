@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Sequence
+from itertools import pairwise, takewhile
 from typing import TYPE_CHECKING, Annotated
 
 import typer
@@ -10,15 +12,38 @@ from typer.core import TyperGroup
 from fleetwarden.cli.durations import span_s
 
 if TYPE_CHECKING:
-    from typer._click import Context
+    from typer._click import Command, Context
 
-__all__ = ["CursorOption", "Duration", "LimitOption", "SinceOption", "group"]
+__all__ = ["CursorOption", "Duration", "LimitOption", "SinceOption", "group", "repeated_selection"]
 
 SinceOption = Annotated[
     str | None, typer.Option("--since", metavar="TIME", help="Start time: 2h (ago) or 2027-01-31T12:00:00Z.")
 ]
 LimitOption = Annotated[int, typer.Option("--limit", min=1, max=500, help="Page size.")]
 CursorOption = Annotated[int | None, typer.Option("--cursor", metavar="N", help="Cursor from the previous page.")]
+# These options choose what a command works on. Any other may be given again, and its last value counts.
+_SELECTING = ("from", "endpoint", "context", "selector", "service", "services", "target", "group", "replica", "teams")
+
+
+def repeated_selection(command: Command, args: Sequence[str]) -> str | None:
+    """Find an option that selects one thing and was given several, of which the parser would keep only the last."""
+    words = list(takewhile(lambda word: word != "--", args))
+    repeatable = set(_repeatable_options(command))
+    for option in (f"--{name}" for name in _SELECTING):
+        values = {value for word, value in pairwise(words) if word == option}
+        values |= {word.partition("=")[2] for word in words if word.startswith(f"{option}=")}
+        if len(values) > 1 and option not in repeatable:
+            return option
+    return None
+
+
+def _repeatable_options(command: Command) -> Iterator[str]:
+    for parameter in command.params:
+        if parameter.multiple:
+            yield from parameter.opts
+    if isinstance(command, TyperGroup):
+        for subcommand in command.commands.values():
+            yield from _repeatable_options(subcommand)
 
 
 def group(name: str, default: str, about: str) -> typer.Typer:
