@@ -69,6 +69,7 @@ def test_without_variables_everything_asks(tmp_path):
         ({"FLEET_AUTO": "true"}, "expected heal, update or both"),
         ({"FLEET_NOTIFY": "https://h.example/a nosuch://hunter2secret@h"}, "entry 2 of FLEET_NOTIFY"),
         ({"FLEET_NOTIFY": "smtp://h:hunter2secret/"}, "entry 1 of FLEET_NOTIFY"),
+        ({"FLEET_NOTIFY": "telegram://1:hunter2secret@telegram?chats=1, 2"}, "entry 2 of FLEET_NOTIFY"),
         ({"FLEET_NOTIFY": "hunter2secret"}, "entry 1 of FLEET_NOTIFY"),
         ({"WATCHTOWER_DISABLE_CONTAINERS": "*db"}, "invalid WATCHTOWER_DISABLE_CONTAINERS"),
         ({"WATCHTOWER_LABEL_ENABLE": "1", "FLEET_UNLABELLED": "update"}, "remove one of them"),
@@ -100,6 +101,7 @@ def test_the_variables_of_watchtower_and_autoheal_are_named_without_their_values
     assert list(carried.warnings()) == [
         "WATCHTOWER_DEBUG has no effect",
         "WATCHTOWER_NOTIFICATION_URL, WEBHOOK_URL have no effect: put its URL into FLEET_NOTIFY",
+        "WATCHTOWER_LABEL_ENABLE is neither true nor false, so it counts as true",
     ]
 
 
@@ -116,6 +118,10 @@ def update_rules(tmp_path, **watchtower):
         ("0 30 23 ? * MON-WED,6", {"hours": "23:30-01:30", "days": ["mon", "tue", "wed", "sat"]}),
         ("@weekly", {"hours": "00:00-02:00", "days": ["sun"]}),
         ("0 0 22 * * *", {"hours": "22:00-00:00"}),
+        ("0 4 * * *", {"hours": "04:00-06:00"}),
+        ("30 4 * * sun", {"hours": "04:30-06:30", "days": ["sun"]}),
+        ("*/30 * * * *", None),
+        ("@hourly", None),
         ("0 */5 * * * *", None),
         ("@every 6h", None),
     ],
@@ -131,6 +137,20 @@ def test_the_schedule_of_watchtower_becomes_a_window(tmp_path, schedule, window)
         ({"SCHEDULE": "0 0 4 1 * *"}, False),
         ({"SCHEDULE": "0 0 4 * * 5-1"}, False),
         ({"SCHEDULE": "nightly"}, False),
+        ({"SCHEDULE": "0 4 1 * *"}, False),
+        ({"SCHEDULE": "@every 168h"}, False),
+        ({"LABEL_ENABLE": "false", "SKIP_IMAGE_NAMES": "postgres:.*"}, False),
+        ({"DISABLE_CONTAINERS_BY_LABEL": "tier=db"}, False),
+        ({"ENABLE_CONTAINERS_BY_LABEL": "tier=web"}, False),
+        ({"MONITOR_IMAGE_NAMES": "postgres"}, False),
+        ({"HTTP_API_ENDPOINTS": "metrics,update"}, False),
+        ({"HTTP_API_ENDPOINTS": "metrics"}, True),
+        ({"HTTP_API_ENDPOINTS": "update", "HTTP_API_PERIODIC_POLLS": "yes"}, True),
+        ({"HTTP_API_UPDATE": "true", "HTTP_API_PERIODIC_POLLS": "flase"}, False),
+        ({"OF_A_LATER_RELEASE": "false"}, False),
+        ({"INCLUDE_ONLY": "web"}, False),
+        ({"LOG_LEVEL": "debug", "NOTIFICATION_NEW": "1", "CLEANUP": "true", "POLL_INTERVAL": "300"}, True),
+        ({"COOLDOWN_DELAY": "3d"}, False),
         ({"TIMEOUT": "2m"}, False),
         ({"TIMEOUT": "10s"}, True),
         ({"RUN_ONCE": "true"}, False),
@@ -141,6 +161,46 @@ def test_the_schedule_of_watchtower_becomes_a_window(tmp_path, schedule, window)
 )
 def test_a_restriction_that_is_not_honoured_makes_updates_require_approval(tmp_path, variables, automatic):
     assert bool(update_rules(tmp_path, **variables)) == automatic
+
+
+def warnings_of(tmp_path, **variables):
+    findings = examine_generated(load_settings(None, variables, working_dir=tmp_path), variables, Fleet())
+    return "\n".join(each.told for each in findings if each.level == "warning")
+
+
+def test_an_unknown_variable_of_watchtower_is_named_as_the_reason_for_approvals(tmp_path):
+    assert "WATCHTOWER_NEW is not honoured, so every update requires" in warnings_of(tmp_path, WATCHTOWER_NEW="1")
+
+
+@pytest.mark.parametrize("pattern", ["{}, {}", "{} , {},", "{};{}", "{};\n{}", '"{}, {}"', "'{}','{}'", '"{}" "{}"'])
+def test_a_separator_is_never_part_of_a_url(tmp_path, pattern):
+    urls = ["http://127.0.0.1:9000/a?key=abc,def", "gotifys://push.example/TOKEN"]
+    files = generated(tmp_path, FLEET_NOTIFY=pattern.format(*urls))
+    assert [text.strip() for name, text in files.items() if name.endswith(".url")] == urls
+
+
+def test_a_target_without_a_safe_translation_is_disabled_and_reported(tmp_path):
+    refused = "bark://:hunter2secret@b.example/below"
+    files = generated(tmp_path, FLEET_NOTIFY=f"{refused} https://h.example/hook")
+    assert list(yaml.safe_load(files["notify.yml"])["targets"]) == ["notify-2"]
+    assert "notify.yml" not in generated(tmp_path, FLEET_NOTIFY=refused)
+    warnings = warnings_of(tmp_path, FLEET_NOTIFY=refused)
+    assert "entry 1 of FLEET_NOTIFY is disabled" in warnings
+    assert ("nobody is notified" in warnings, "hunter2secret" in warnings) == (True, False)
+
+
+@pytest.mark.parametrize(
+    "typed",
+    [
+        {"FLEET_AUTO": '"heal,update"', "TZ": '"Europe/Berlin"', "FLEET_NOTIFY": '""'},
+        {"FLEET_AUTO": "[heal, update]", "FLEET_UPDATE_HOURS": "4:00-6:00"},
+        {"FLEET_UPDATE_HOURS": "'4am - 6am'", "FLEET_UPDATE_INTERVAL": '"1 day"', "FLEET_TRUST_CLONE": '"Yes"'},
+    ],
+)
+def test_other_spellings_generate_the_same_files(tmp_path, typed):
+    plain = {"FLEET_AUTO": "heal,update", "FLEET_UPDATE_HOURS": "04:00-06:00", "TZ": "Europe/Berlin"}
+    plain |= {"FLEET_UPDATE_INTERVAL": "86400", "FLEET_TRUST_CLONE": "true"}
+    assert generated(tmp_path, **plain | typed) == generated(tmp_path, **plain)
 
 
 def test_the_certificate_is_kept_until_it_lacks_a_host_or_is_about_to_expire(tmp_path):

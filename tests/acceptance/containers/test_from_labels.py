@@ -78,6 +78,19 @@ def test_unlabelled_containers_are_managed_unless_they_are_casual_or_were_stoppe
     assert "add --from" in bare.run("up").err
 
 
+def test_labels_and_variables_are_taken_as_typed_and_an_unsafe_target_is_left_out(bare, rig):
+    for name, protected in {"open": "no", "guarded": "True", "mistyped": "ture"}.items():
+        labels = ("--label=fleetwarden.heal=True", f"--label=fleetwarden.protected={protected}")
+        rig.docker("run", "--detach", "--network=none", f"--name={name}", *labels, IMAGE)
+    with serving(Webhook()) as webhook:
+        notify = f"bark://:key@127.0.0.1:1/below, {webhook.url},"
+        plane = bare.up("--from", "docker", until="is disabled", FLEET_AUTO='"heal,update"', FLEET_NOTIFY=notify)
+        eventually(lambda: webhook.accepted)
+    assert "Heals unasked: open\n" in plane.text
+    assert names(bare) == {"open", "mistyped"}
+    assert "fleetwarden.protected is not honoured" in " ".join(bare.run("status").out.split())
+
+
 @pytest.mark.needs("registry")
 def test_each_cautious_label_keeps_its_container_from_an_update(bare, rig, tmp_path):
     labels = {

@@ -1,5 +1,6 @@
 """A real plane and the CLI against a real cluster, under the chart's RBAC."""
 
+import json
 import shutil
 import sys
 from contextlib import suppress
@@ -249,6 +250,19 @@ def test_a_rule_still_applies_to_a_selected_workload_after_a_namesake_appears(pl
     uid = kube.get("ledger", "StatefulSet")["metadata"]["uid"]
     plane.until(lambda: (plane.ask("/services/ledger")["observed"] or {}).get("uid") == uid)
     assert "forbidden" in plane.post("/actions", kind="start_service", target="ledger", reason="test").text
+
+
+def test_each_given_namespace_is_discovered_and_protection_takes_any_spelling(plane, kube, tmp_path):
+    with kube.cluster.namespace(tmp_path) as other:
+        kube.create("web", 0)
+        for name, value in {"jobs": "no", "store": "True", "mistyped": "ture"}.items():
+            other.create(name, 0)
+            other.patch({"metadata": {"labels": {"fleetwarden.protected": value}}}, name)
+        namespaces = ("--namespace", kube.name, "--namespace", other.name)
+        found = plane.run("discover", "kubernetes", *namespaces, "--json", KUBECONFIG=str(kube.cluster.kubeconfig))
+    listing = json.loads(found.out)
+    assert [service["name"] for service in listing["services"]] == ["jobs", "mistyped", "web"]
+    assert "mistyped: label fleetwarden.protected: expected true or false" in str(listing["notes"])
 
 
 @pytest.mark.deep

@@ -179,7 +179,7 @@ def test_the_env_file_cannot_name_its_own_folder(folder: Path) -> None:
         ("FLEET_STORE_URL", "sqlite:///:memory:", "would lose the ledger"),
         ("FLEET_ACTUATOR", "prozess", "'prozess' is not a known actuator; known: dryrun, process, docker, kubernetes"),
         ("FLEET_ACTUATOR", "process,dryrun", "dryrun cannot be combined"),
-        ("FLEET_ACTUATOR", "process,", "'' is not a known actuator"),
+        ("FLEET_ACTUATOR", ",", "',' is not a known actuator"),
     ],
 )
 def test_an_invalid_value_is_refused_with_its_name_location_and_reason(

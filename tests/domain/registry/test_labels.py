@@ -61,6 +61,7 @@ def test_every_setting_in_either_spelling():
         ("watch.http", "http://localhost/", "cannot set watch.http"),
         ("watch", "{http: 'http://localhost/'}", "cannot set watch.http"),
         ("watch", "5m", "expected a block"),
+        ("watch.window_s", "5M", "expected a number"),
         ("scaling.max", "3", "is missing"),
         ("quorum", "2", "unknown key"),
     ],
@@ -70,6 +71,48 @@ def test_an_invalid_label_keeps_the_service_and_stops_its_updates(label, value, 
     web = fleet.services["web"]
     assert (web.follow, web.mode, web.group, web.spec.health.kind) == (None, "live", "", "alive")
     assert (web.rollout.order, reason in warnings, "no updates" in warnings) == ("start-first", True, True), warnings
+
+
+@pytest.mark.parametrize(
+    ("typed", "plain"),
+    [
+        ({"follow": "True"}, {"follow": "digest"}),
+        ({"follow": '"Minor"'}, {"follow": "minor"}),
+        ({"follow": "no", "follow.min_age_s": "3d"}, {"follow": "off"}),
+        ({"follow": "digest", "follow.min_age_s": "3d"}, {"follow": "{track: digest, min_age_s: 259200}"}),
+        ({"follow": "yes", "follow.notify_only": "yes"}, {"follow": "{track: digest, notify_only: true}"}),
+        (
+            {"follow": "minor", "follow.exclude": "*-rc*, 1.10"},
+            {"follow": "{track: minor, exclude: ['*-rc*', '1.10']}"},
+        ),
+        ({"follow": "minor", "follow.include": '"[12]"'}, {"follow": "{track: minor, include: ['[12]']}"}),
+        ({"rollout.snapshot": "/data"}, {"rollout.snapshot": "[/data]"}),
+        ({"rollout.snapshot": '"[/data]"'}, {"rollout.snapshot": "[/data]"}),
+        (
+            {"rollout.snapshot": "/data,/config", "rollout.snapshot.keep": '"2"'},
+            {"rollout.snapshot": "{paths: [/data, /config], keep: 2}"},
+        ),
+        ({"rollout.steps": "1, 50%"}, {"rollout.steps": "[1, 50%]"}),
+        ({"rollout": "{reversible: no}"}, {"rollout.reversible": "false"}),
+        ({"watch.window_s": "10 minutes"}, {"watch.window_s": "600"}),
+    ],
+)
+def test_a_spelling_with_one_meaning_is_accepted(typed, plain):
+    (fleet, warnings), (expected, _) = (labelled(each, selector=", hooks: true") for each in (typed, plain))
+    assert (fleet.services["web"], warnings) == (expected.services["web"], "")
+
+
+@pytest.mark.parametrize(
+    ("key", "value", "reason"), [("track", "minor", "set twice"), ("notify_only", "maybe", "expected true or false")]
+)
+def test_an_invalid_key_beside_the_short_form_is_reported(key, value, reason):
+    fleet, warnings = labelled({"follow": "digest", f"follow.{key}": value})
+    assert (fleet.services["web"].follow, reason in warnings) == (None, True)
+
+
+def test_follow_true_takes_the_track_of_the_selector():
+    fleet, warnings = labelled({"follow": "true"}, selector=", follow: minor")
+    assert (fleet.services["web"].follow.track, warnings) == ("minor", "")
 
 
 def test_a_label_that_the_substrate_rejects_keeps_the_service():
@@ -112,7 +155,7 @@ def test_an_invalid_follow_block(entry, reason):
     assert reason in problem.reason
 
 
-@pytest.mark.parametrize(("value", "read"), [("false", False), ("true", None)])
+@pytest.mark.parametrize(("value", "read"), [("false", False), ("true", None), ("Yes", None)])
 def test_a_label_can_only_make_releases_irreversible(value, read):
     fleet, warnings = labelled({"rollout.reversible": value})
     assert (fleet.services["web"].rollout.reversible, "cannot set reversible" in warnings) == (read, read is None)

@@ -1,145 +1,307 @@
-"""Translate the common notification URLs of Watchtower, which are Shoutrrr's, into Apprise's. Others stay as they are.
+"""Translate the notification URLs of Watchtower, which are Shoutrrr's, into Apprise's. Others stay as they are.
 
-Both use `ntfy://` and `gotify://`: Shoutrrr for HTTPS, and Apprise for HTTP. Unless the URL says which, only a host
-on a private network is reached without TLS.
+A translation keeps its TLS and its recipients, or is refused. Some URLs of ntfy, Gotify and Signal are valid in both
+libraries, and mean HTTPS to Shoutrrr and HTTP to Apprise. Those are sent without TLS only to a private host.
 """
 
 from __future__ import annotations
 
 import ipaddress
 import re
-from collections.abc import Callable, Mapping
-from urllib.parse import SplitResult, parse_qsl, quote, unquote, urlencode, urlsplit
+from collections.abc import Callable, Collection, Iterable, Mapping
+from typing import NamedTuple
+from urllib.parse import parse_qsl, quote, unquote, urlencode, urlsplit
 
-__all__ = ["translated"]
+from fleetwarden.domain.parsing.spellings import as_boolean
 
-Query = Mapping[str, str]
+__all__ = ["Translation", "Untranslatable", "translate"]
+
 _LOCAL_NAME = re.compile(r"[^.]+|.+\.(local|lan|internal|localhost|home\.arpa)")
-_YES = ("yes", "y", "true", "1")
+_SKIP_VERIFY = ("disabletlsverification", "insecureskipverify", "skiptlsverify")
+_STYLES = re.compile(  # dropped without a warning
+    r"title|subject|template|contenttype|color.*|icon.*|avatar.*|username|botname|splitlines|parsemode|markdown|usehtml"
+)
+_OPSGENIE_REGIONS = {"api.opsgenie.com": "us", "api.eu.opsgenie.com": "eu"}
+_OPSGENIE_RESPONDERS = {"user": "@", "team": "#"}
 
 
-def translated(url: str) -> str:
-    """Raises ValueError for one that is malformed."""
-    parts = urlsplit(url)
-    query = {key.lower(): value for key, value in parse_qsl(parts.query)}
-    translate = _SERVICES.get(parts.scheme.partition("+")[0])
-    return (translate(parts, query).removesuffix("?") if translate else "") or url
+class Translation(NamedTuple):
+    url: str
+    notes: tuple[str, ...] = ()  # what differs from Shoutrrr, although TLS and recipients do not
 
 
-def _is_private(parts: SplitResult) -> bool:
-    try:
-        return not ipaddress.ip_address(parts.hostname or "").is_global
-    except ValueError:
-        return _LOCAL_NAME.fullmatch(parts.hostname or "") is not None
+class Untranslatable(Exception):
+    """A URL of Shoutrrr that Apprise cannot send securely to the same recipients. The reason quotes no secret."""
 
 
-def _tls(parts: SplitResult, query: Query) -> str:
-    """The letter that Apprise's schemes have for it."""
-    if "scheme" in query or "disabletls" in query:
-        plain = query.get("scheme", "").lower() == "http" or query.get("disabletls", "").lower() in _YES
-    else:
-        plain = _is_private(parts) and parts.port != 443
-    return "" if plain else "s"
+class _Url:
+    """A URL whose options are removed as they are translated, so that the remaining ones can be reported."""
+
+    def __init__(self, text: str) -> None:
+        self.parts = urlsplit(text)
+        self.path = self.parts.path.strip("/")
+        self.notes: list[str] = []
+        self.options: dict[str, str] = {}
+        # People leave the + of an address and the # of a room unescaped.
+        query = urlsplit(text, allow_fragments=False).query.replace("+", "%2B")
+        for key, value in parse_qsl(query):
+            self.options.setdefault(key.lower(), value)
+
+    def has(self, *keys: str) -> bool:
+        return any(key in self.options for key in keys)
+
+    def take(self, *keys: str) -> str:
+        """Remove an option under all its names, and return its value or ""."""
+        values = [self.options.pop(key) for key in keys if key in self.options]
+        return values[0] if values else ""
+
+    def take_rest(self, *, but: Collection[str]) -> dict[str, str]:
+        return {key: self.take(key) for key in list(self.options) if key not in but}
+
+    def take_verify(self) -> dict[str, str]:
+        """Apprise's option for a certificate that is not to be checked."""
+        return {"verify": "no"} if as_boolean(self.take(*_SKIP_VERIFY)) else {}
+
+    def take_tls(self, *, by_default: bool = True) -> str:
+        """The letter that Apprise's schemes have for TLS, or ""."""
+        if not self.has("scheme", "disabletls"):
+            return "s" if by_default else ""
+        scheme, disabled = self.take("scheme"), self.take("disabletls")
+        return "" if scheme.lower() == "http" or as_boolean(disabled) else "s"
+
+    def take_shared_tls(self, *, only_shoutrrr: bool) -> str:
+        """The same for a scheme that both libraries have."""
+        return self.take_tls(by_default=only_shoutrrr or not self.is_private or self.parts.port == 443)
+
+    def refuse(self, *keys: str) -> None:
+        """Raise Untranslatable for an option that Apprise lacks, and that secures or addresses the message."""
+        for key in keys:
+            if self.has(key):
+                raise Untranslatable(f"its option {key} cannot be translated")
+
+    @property
+    def is_private(self) -> bool:
+        try:
+            return not ipaddress.ip_address(self.parts.hostname or "").is_global
+        except ValueError:
+            return _LOCAL_NAME.fullmatch(self.parts.hostname or "") is not None
 
 
-def _path(items: str) -> str:
-    return "/".join(quote(each.strip(), safe="@") for each in items.split(",") if each.strip())
+def translate(text: str) -> Translation:
+    """Raises Untranslatable, or ValueError for a URL that is malformed."""
+    url = _Url(text)
+    service = url.parts.scheme.partition("+")[0]
+    if service in _UNTRANSLATED and _UNTRANSLATED[service](url):
+        raise Untranslatable(f"Watchtower's URLs for {service} are not translated")
+    translated = _SERVICES[service](url) if service in _SERVICES else None
+    if translated is None:
+        return Translation(text)
+    dropped = [key for key in url.options if not _STYLES.fullmatch(key)]
+    names = (key if re.fullmatch(r"[a-z_]{1,24}", key) else "with an invalid name" for key in dropped)
+    return Translation(translated, (*url.notes, *(f"the option {name} has no effect" for name in names)))
 
 
-def _ntfy(parts: SplitResult, query: Query) -> str:
-    if not parts.path.strip("/") or query.get("mode") == "cloud":
-        return ""  # only topics, at the public server
-    kept = {key: value for key, value in query.items() if key not in ("scheme", "disabletls", "title")}
-    netloc = parts.netloc.removeprefix(":")  # a token without a user
-    if netloc != parts.netloc:
-        kept["auth"] = "token"
-    return f"ntfy{_tls(parts, query)}://{netloc}{parts.path}?{urlencode(kept | {'mode': 'private'})}"
+def _path(items: Iterable[str]) -> str:
+    return "/".join(quote(each.strip(), safe="@") for each in items if each.strip())
 
 
-def _gotify(parts: SplitResult, query: Query) -> str:
-    kept = {key: value for key, value in query.items() if key not in ("disabletls", "title")}
-    return f"gotify{_tls(parts, query)}://{parts.netloc}{parts.path}?{urlencode(kept)}"
+def _query(options: Mapping[str, str]) -> str:
+    given = {key: value for key, value in options.items() if value}
+    return f"?{urlencode(given, quote_via=quote)}" if given else ""
 
 
-def _discord(parts: SplitResult, _query: Query) -> str:
-    return f"discord://{parts.hostname}/{parts.username}" if parts.username and not parts.path.strip("/") else ""
+# Each function returns Apprise's URL, or None if the URL is Apprise's already.
 
 
-def _slack(parts: SplitResult, _query: Query) -> str:
-    user, _, channel = parts.netloc.rpartition("@")
-    if parts.path.strip("/") or not (token := re.fullmatch(r"(hook|xox.)[:-](.+)", unquote(user))):
-        return ""
-    return f"slack://{token[2].replace('-', '/')}" if token[1] == "hook" else f"slack://{token[1]}-{token[2]}/{channel}"
+def _ntfy(url: _Url) -> str | None:
+    if not url.path or url.options.get("mode") == "cloud":
+        return None  # only topics, at the public server
+    unknown_to_apprise = ("title", "icon", "markdown", "cache", "firebase", "at", "in")
+    netloc = url.parts.netloc.removeprefix(":")
+    has_token = netloc != url.parts.netloc  # a password without a user
+    tls = url.take_shared_tls(only_shoutrrr=has_token or url.has(*unknown_to_apprise, *_SKIP_VERIFY))
+    options = url.take_verify() | url.take_rest(but=unknown_to_apprise)
+    if has_token:
+        options["auth"] = "token"
+    return f"ntfy{tls}://{netloc}{url.parts.path}{_query(options | {'mode': 'private'})}"
 
 
-def _telegram(parts: SplitResult, query: Query) -> str:
-    return f"tgram://{parts.username}:{parts.password}/{_path(query.get('chats') or query.get('channels', ''))}"
+def _gotify(url: _Url) -> str:
+    unknown_to_apprise = ("title", "useheader", "date")
+    tls = url.take_shared_tls(only_shoutrrr=url.has(*unknown_to_apprise, *_SKIP_VERIFY))
+    options = url.take_verify() | url.take_rest(but=unknown_to_apprise)
+    return f"gotify{tls}://{url.parts.netloc}{url.parts.path}{_query(options)}"
 
 
-def _pushover(parts: SplitResult, query: Query) -> str:
-    return f"pover://{parts.netloc.rpartition('@')[2]}@{parts.password}/{_path(query.get('devices', ''))}"
+def _signal(url: _Url) -> str | None:
+    url.refuse("token", "apikey", "recipients", "source", "host", "port")
+    numbers = unquote(url.path).split("/")
+    if len(numbers) < 2 or url.has("from", "to", "status", "batch"):
+        return None
+    if not url.has("disabletls") and url.is_private and url.parts.port != 443:
+        return None
+    if not all(re.fullmatch(r"\+?\d+|(group\.|@)[\w=-]+", number) for number in numbers):
+        raise Untranslatable("Apprise would shorten the id of its group")
+    netloc = url.parts.netloc if url.parts.port else f"{url.parts.netloc}:8080"
+    return f"signal{url.take_tls()}://{netloc}/{url.path}{_query(url.take_rest(but=()))}"
 
 
-def _pushbullet(parts: SplitResult, _query: Query) -> str:
-    return f"pbul://{parts.netloc}{parts.path}"
+def _bark(url: _Url) -> str | None:
+    if not url.parts.password or (url.parts.username and (url.path or url.has("to"))):
+        return None
+    if url.path:
+        raise Untranslatable("Apprise cannot reach a Bark server below a path")
+    options = {key: url.take(key) for key in ("sound", "badge", "icon", "group", "category", "copy")}
+    options["click"] = url.take("url")
+    host = url.parts.netloc.rpartition("@")[2]
+    return f"bark{url.take_tls()}://{host}/{url.parts.password}{_query(options)}"
 
 
-def _matrix(parts: SplitResult, query: Query) -> str:
-    if not (rooms := query.get("rooms") or query.get("room")):
-        return ""
-    named = ",".join(room if room[:1] in "!#" else f"#{room}" for room in rooms.split(","))
-    netloc = parts.netloc.removeprefix(":")
-    return f"matrix{_tls(parts, {'disabletls': 'no', **query})}://{netloc}/{_path(named)}"
+def _opsgenie(url: _Url) -> str | None:
+    host = url.parts.hostname or ""
+    if host and "." not in host:
+        return None  # Apprise has the key in the place of the host
+    if host not in _OPSGENIE_REGIONS:
+        raise Untranslatable("Apprise reaches only Opsgenie's own hosts")
+    url.refuse("visibleto")
+    responders = []
+    for responder in filter(None, url.take("responders").split(",")):
+        kind, _, name = responder.partition(":")
+        if kind not in _OPSGENIE_RESPONDERS:
+            raise Untranslatable("only responders that are users or teams are translated")
+        responders.append(_OPSGENIE_RESPONDERS[kind] + name.replace("+", " "))
+    options = {"region": _OPSGENIE_REGIONS[host], **{key: url.take(key) for key in ("priority", "tags", "entity")}}
+    return f"opsgenie://{url.path}/{_path(responders)}{_query(options)}"
 
 
-def _mattermost(parts: SplitResult, query: Query) -> str:
-    token, _, channel = parts.path.strip("/").partition("/")
-    return f"mmost{_tls(parts, {'disabletls': 'no', **query})}://{parts.netloc}/{token}?channel={channel}"
+def _discord(url: _Url) -> str | None:
+    if not url.parts.username or url.path not in ("", "raw"):
+        return None
+    return f"discord://{url.parts.hostname}/{url.parts.username}{_query({'thread': url.take('thread_id')})}"
 
 
-def _smtp(parts: SplitResult, query: Query) -> str:
-    port, encryption = parts.port or 25, query.get("encryption", "auto").lower()
-    starttls = query.get("usestarttls", query.get("starttls", "no" if _is_private(parts) else "yes")).lower() in _YES
-    implicit = encryption == "implicittls" or (encryption == "auto" and port == 465)
+def _slack(url: _Url) -> str | None:
+    user, _, channel = url.parts.netloc.rpartition("@")
+    if url.path or not (token := re.fullmatch(r"(hook|xox.)[:-](.+)", unquote(user))):
+        return None
+    if channel != "webhook" and (thread := url.take("thread_ts")):
+        channel += f":{thread}"
+    url.refuse("thread_ts")
+    if token[1] != "hook":
+        return f"slack://{token[1]}-{token[2]}/{channel}"
+    hook = token[2].replace("-", "/")
+    return f"slack://{hook}" if channel == "webhook" else f"slack://{hook}/{channel}"
+
+
+def _telegram(url: _Url) -> str:
+    chats = _path(url.take("chats", "channels").split(","))
+    silent = as_boolean(url.take("notification")) is False
+    options = {"preview": url.take("preview"), "silent": "yes" if silent else ""}
+    return f"tgram://{url.parts.username}:{url.parts.password}/{chats}{_query(options)}"
+
+
+def _pushover(url: _Url) -> str:
+    url.refuse("encryptionkey", "key")
+    user, devices = url.parts.netloc.rpartition("@")[2], _path(url.take("devices").split(","))
+    return f"pover://{user}@{url.parts.password}/{devices}{_query({'priority': url.take('priority')})}"
+
+
+def _pushbullet(url: _Url) -> str:
+    targets = f"{url.path}/#{url.parts.fragment}" if url.parts.fragment else url.path
+    return f"pbul://{url.parts.netloc}/{_path(unquote(targets).split('/'))}"
+
+
+def _matrix(url: _Url) -> str | None:
+    rooms = url.take("rooms", "room")
+    names_targets = url.path or url.parts.fragment or url.has("to", "mode")
+    if not rooms and (names_targets or not url.parts.password):
+        return None
+    named = [room if room[0] in "!#" else f"#{room}" for room in rooms.split(",") if room]
+    netloc = url.parts.netloc.removeprefix(":")
+    return f"matrix{url.take_tls()}://{netloc}/{_path(named)}{_query(url.take_rest(but=('title',)))}"
+
+
+def _mattermost(url: _Url) -> str:
+    token, _, channel = url.path.partition("/")
+    return f"mmost{url.take_tls()}://{url.parts.netloc}/{token}{_query({'channel': unquote(channel)})}"
+
+
+def _smtp(url: _Url) -> str:
+    mode = _smtp_security(url)
+    url.take("auth")  # Python's client chooses among the methods that the server offers
     options = {
-        "smtp": parts.hostname,
-        "mode": "ssl" if implicit else "starttls" if starttls or encryption == "explicittls" else "insecure",
-        "from": query.get("fromaddress") or query.get("from"),
-        "name": query.get("fromname"),
-        "to": query.get("toaddresses") or query.get("to"),
-        "user": unquote(parts.username or ""),
-        "pass": unquote(parts.password or ""),
+        "smtp": url.parts.hostname or "",
+        "mode": mode,
+        "from": url.take("fromaddress", "from"),
+        "name": url.take("fromname").replace("+", " "),
+        "to": url.take("toaddresses", "to"),
+        "user": unquote(url.parts.username or ""),
+        "pass": unquote(url.parts.password or ""),
     }
-    given = urlencode({key: value for key, value in options.items() if value}, quote_via=quote)
-    return f"mailto{'s' * (options['mode'] != 'insecure')}://_:{port}?{given}"
+    scheme = "mailto" if mode == "insecure" else "mailtos"
+    return f"{scheme}://_:{url.parts.port or 25}{_query(options | url.take_verify())}"
 
 
-def _generic(parts: SplitResult, query: Query) -> str:
+def _smtp_security(url: _Url) -> str:
+    """Shoutrrr uses STARTTLS if the server offers it, whereas Apprise must be told in advance."""
+    encryption, starttls = url.take("encryption").lower() or "auto", url.take("usestarttls", "starttls")
+    required = as_boolean(url.take("requirestarttls") or "no") is not False
+    if encryption == "implicittls" or (encryption == "auto" and url.parts.port == 465):
+        return "ssl"
+    if required or encryption == "explicittls":
+        return "starttls"
+    if starttls:
+        return "insecure" if as_boolean(starttls) is False else "starttls"
+    if url.parts.password or url.parts.port == 587 or url.has(*_SKIP_VERIFY) or not url.is_private:
+        return "starttls"
+    url.notes.append("mail to a private relay without a login is sent without TLS; add starttls=yes or starttls=no")
+    return "insecure"
+
+
+def _generic(url: _Url) -> str:
     """A JSON object with `title` and `message`."""
-    scheme = {"scheme": parts.scheme.partition("+")[2]} if "+" in parts.scheme else {"disabletls": "no"}
     own = ("disabletls", "template", "contenttype", "title", "titlekey", "messagekey", "method")
     marks = {"@": "+", "$": ":"}  # of a header, and of a further field
-    options = {
-        marks.get(key[0], f"-{key[0]}") + key[1:]: value
-        for key, value in parse_qsl(parts.query)
-        if key.lower() not in own
-    }
-    options |= {f":{key}": query[f"{key}key"] for key in ("title", "message") if f"{key}key" in query}
-    options |= {"method": query["method"]} if "method" in query else {}
-    given = urlencode(options, safe="+:", quote_via=quote)
-    return f"json{_tls(parts, scheme | dict(query))}://{parts.netloc}{parts.path}?{given}"
+    options = {}
+    for key, value in parse_qsl(url.parts.query):
+        if key[:1] in marks:
+            options[marks[key[0]] + key[1:]] = value
+        elif key.lower() not in own:
+            options[f"-{key.removeprefix('__')}"] = value
+    options |= {f":{field}": url.take(f"{field}key") for field in ("title", "message") if url.has(f"{field}key")}
+    if url.has("method"):
+        options["method"] = url.take("method")
+    disabled = as_boolean(url.take("disabletls")) and url.parts.scheme != "generic+https"
+    scheme = "json" if disabled or url.parts.scheme == "generic+http" else "jsons"
+    url.options.clear()  # all others are passed on to the webhook
+    query = urlencode(options, safe="+:", quote_via=quote)
+    return f"{scheme}://{url.parts.netloc}{url.parts.path}?{query}".removesuffix("?")
 
 
-_SERVICES: Mapping[str, Callable[[SplitResult, Query], str]] = {
+_SERVICES: Mapping[str, Callable[[_Url], str | None]] = {
+    "bark": _bark,
     "discord": _discord,
     "generic": _generic,
     "gotify": _gotify,
     "matrix": _matrix,
     "mattermost": _mattermost,
     "ntfy": _ntfy,
+    "opsgenie": _opsgenie,
     "pushbullet": _pushbullet,
     "pushover": _pushover,
+    "signal": _signal,
     "slack": _slack,
     "smtp": _smtp,
     "telegram": _telegram,
+}
+# Shoutrrr's other services. Where Apprise has the scheme too, the function recognises Shoutrrr's form.
+_UNTRANSLATED: Mapping[str, Callable[[_Url], bool]] = {
+    **dict.fromkeys(("googlechat", "hangouts", "logger", "rocketchat", "teams"), lambda _: True),
+    "ifttt": lambda url: url.has("events"),
+    "join": lambda url: bool(url.parts.password),
+    "lark": lambda url: "." in url.parts.netloc,
+    "notifiarr": lambda url: not (url.path or url.parts.fragment or url.has("to")),
+    "pagerduty": lambda url: not (url.parts.username or url.has("integrationkey")),
+    "wecom": lambda url: url.parts.netloc.count("-") == 4 or url.has("key"),  # Apprise would send it to PushPlus
+    "zulip": lambda url: bool(url.parts.password),
 }

@@ -52,7 +52,17 @@ class Discovered:
     @property
     def notes(self) -> list[str]:
         unused = f"The labels of {', '.join(self._labelled)} apply only under a discover selector."
-        return [*self.found.notes, *[unused] * self.has_labels]
+        return [*self.found.notes, *self.mistyped_labels, *[unused] * self.has_labels]
+
+    @property
+    def mistyped_labels(self) -> list[str]:
+        """A note for each label of ours whose value cannot be read."""
+        return [
+            f"{name}: label {label}: {problem}."
+            for name, requests in sorted(self.found.requests.items())
+            for label, problem in requests.unhonoured.items()
+            if label.startswith("fleetwarden.")
+        ]
 
     def as_selector(self, source: str, flags: Mapping[str, str | None]) -> str:
         """fleet.yml in dry-run mode, with one selector that heals all workloads and updates the labelled ones."""

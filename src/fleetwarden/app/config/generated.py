@@ -4,23 +4,20 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterator, Mapping, Sequence
-from pathlib import Path
+from collections.abc import Mapping, Sequence
 
 from fleetwarden.adapters.files.yaml_tree import parse
-from fleetwarden.adapters.notifications.channel import destination
-from fleetwarden.adapters.notifications.shoutrrr import translated
 from fleetwarden.app.config.discover import opt_in_providers
+from fleetwarden.app.config.notify_variable import notify_targets
 from fleetwarden.app.config.predecessors import CarriedOver
 from fleetwarden.app.settings import CLIENT_VARIABLES, ENV_FILE, Settings
 from fleetwarden.domain.errors import Misconfigured
-from fleetwarden.domain.notifications.parser import Target
+from fleetwarden.domain.parsing.spellings import unquoted
 from fleetwarden.domain.policy.parser import read_policy
 from fleetwarden.domain.registry.labels import HEAL, UPDATE
 
-__all__ = ["generate", "notify_urls", "time_zone"]
+__all__ = ["generate", "time_zone"]
 
-_URL_SEPARATOR = re.compile(r"\s+|,(?=[A-Za-z][\w+.-]*://)")
 _TRUST_CLONE = "trust_clone"
 _PLAIN = re.compile(r"[\w/.:,@-]+")
 _TWENTY = "rate_limit: {max: 20, window_s: 1h}, blast_radius: {max_targets: 20, window_s: 1h}"
@@ -37,7 +34,7 @@ def generate(source: str, settings: Settings, environment: Mapping[str, str]) ->
     if settings.fleet_trust_clone and _TRUST_CLONE not in flags:
         raise Misconfigured(f"FLEET_TRUST_CLONE does not apply to {source}", hint="remove it")
     carried = CarriedOver(settings, environment)
-    urls = {f"notify-{number}": url for number, url in enumerate(notify_urls(settings), 1)}
+    urls = notify_targets(settings).urls
     targets = "".join(f"  {name}: {{url_file: {name}.url, repeats: false}}\n" for name in urls)
     notify = f"version: 1\n\ntargets:\n{targets}\nroutes:\n  - {{to: [{', '.join(urls)}]}}\n"
     return {
@@ -50,22 +47,7 @@ def generate(source: str, settings: Settings, environment: Mapping[str, str]) ->
 
 
 def time_zone(environment: Mapping[str, str]) -> str:
-    return environment.get("TZ", "").removeprefix(":") or "UTC"
-
-
-def notify_urls(settings: Settings) -> Iterator[str]:
-    """Those of FLEET_NOTIFY, in the syntax of notify.yml. Raises Misconfigured, and never quotes one."""
-    given = "" if settings.fleet_notify is None else settings.fleet_notify.get_secret_value().strip("\"'")
-    for number, written in enumerate(filter(None, _URL_SEPARATOR.split(given)), 1):
-        name = f"entry {number} of FLEET_NOTIFY"
-        try:
-            url = translated(written)
-        except ValueError:
-            url = ""
-        if "://" not in url:
-            raise Misconfigured(f"{name} is not a valid URL", hint="such as ntfy://HOST/TOPIC")
-        destination(Path(), Target(name=name, url=url))
-        yield url
+    return unquoted(environment.get("TZ", "")).removeprefix(":") or "UTC"
 
 
 def _registry(source: str, flags: Sequence[str], settings: Settings, carried: CarriedOver) -> str:

@@ -1,6 +1,7 @@
 """Carry over the variables of Watchtower and docker-autoheal.
 
-One that restricts updates is honoured, or else makes every update require approval. Any other is named.
+One that restricts updates is honoured, or else makes every update require approval. So does an unknown variable of
+Watchtower, since it may restrict them. Any other is named.
 """
 
 from __future__ import annotations
@@ -8,50 +9,65 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping
 
+from fleetwarden.app.config import watchtower_schedule
 from fleetwarden.app.settings import Settings
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.identifiers import JsonValue
+from fleetwarden.domain.parsing.spellings import as_boolean, as_list, as_seconds
 from fleetwarden.domain.registry.labels import HEAL, UPDATE, name_patterns
 
 __all__ = ["CarriedOver"]
 
-WINDOW_HOURS = 2  # from the time of a schedule
 _SCHEDULE, _LABEL_ENABLE, _SCOPE, _EXCEPT = (
     f"WATCHTOWER_{name}" for name in ("SCHEDULE", "LABEL_ENABLE", "SCOPE", "DISABLE_CONTAINERS")
 )
 _HEAL_LABEL = "AUTOHEAL_CONTAINER_LABEL"
 _NOTIFY_ONLY = ("WATCHTOWER_MONITOR_ONLY", "WATCHTOWER_NO_RESTART", "WATCHTOWER_NO_PULL")
 _HONOURED = (_LABEL_ENABLE, _SCOPE, _EXCEPT, _HEAL_LABEL, *_NOTIFY_ONLY, "DOCKER_SOCKET")
-_DAYS = ("sun", "mon", "tue", "wed", "thu", "fri", "sat")
-_NAMED_SCHEDULES = {"@daily": "0 0 0 * * *", "@midnight": "0 0 0 * * *", "@weekly": "0 0 0 * * 0"}
-_AT_A_TIME = re.compile(r"\d+ ([0-5]?\d) ([01]?\d|2[0-3]) [*?] \* ([*?]|[0-6](?:-[0-6])?(?:,[0-6](?:-[0-6])?)*)")
-_ALL_DAY = re.compile(r"@hourly|@every .*|\S+ \S+ \*(/[1-6])? [*?] \*( [*?])?|")
-_SHORT_TIMEOUT = re.compile(r"((\d|10)s?)?")  # at most the engine's default
+_API_UPDATE, _API_POLLS, _API_ENDPOINTS = (
+    f"WATCHTOWER_HTTP_API_{name}" for name in ("UPDATE", "PERIODIC_POLLS", "ENDPOINTS")
+)
+_TIMEOUT, _RUN_ONCE, _COOLDOWN = (f"WATCHTOWER_{name}" for name in ("TIMEOUT", "RUN_ONCE", "COOLDOWN_DELAY"))
+_ENGINE_TIMEOUT_S = 10
 _NOTIFY = "put its URL into FLEET_NOTIFY"
-_SUBSTITUTES = {  # by the start of a name, the longest first
-    "WATCHTOWER_NOTIFICATION": _NOTIFY,
+_BY_NAME = "use WATCHTOWER_DISABLE_CONTAINERS or FLEET_UPDATE_ONLY"
+_API = "use POST /api/fleet/updates/check"
+_STOPPED = "a stopped container is never updated"
+# By a pattern of its name: the substitute of a variable, or "".
+_HARMLESS = {
+    "WATCHTOWER_NOTIFICATION.*": _NOTIFY,
+    "WATCHTOWER_(LOG_.*|DEBUG|TRACE|PORCELAIN|NO_COLOR|NO_STARTUP_MESSAGE|WARN_ON_HEAD_FAILURE)": "",
     "WATCHTOWER_POLL_INTERVAL": "use FLEET_UPDATE_INTERVAL",
-    "WATCHTOWER_SCHEDULE": "use FLEET_UPDATE_HOURS, such as 04:00-06:00",
     "WATCHTOWER_CLEANUP": "old images are always removed, except the rollback target",
     "WATCHTOWER_ROLLING_RESTART": "replicas are always replaced one by one",
     "WATCHTOWER_LIFECYCLE_HOOKS": "a pre-update label always runs",
-    "WATCHTOWER_INCLUDE_": "a stopped container is never updated",
-    "WATCHTOWER_REVIVE_STOPPED": "a stopped container is never updated",
-    "WATCHTOWER_TIMEOUT": "use the container's stop_grace_period",
-    "WATCHTOWER_HTTP_API": "use POST /api/fleet/updates/check",
-    "WATCHTOWER_COOLDOWN_DELAY": "use the label fleetwarden.follow.min_age_s",
-    "WATCHTOWER_RUN_ONCE": "use fleetwarden updates check",
-    "WATCHTOWER_": "",
+    "WATCHTOWER_(INCLUDE_STOPPED|INCLUDE_RESTARTING|REVIVE_STOPPED)": _STOPPED,
+    "WATCHTOWER_HTTP_API_(TOKEN|HOST|PORT|METRICS|PERIODIC_POLLS)": _API,
+    "WATCHTOWER_(REMOVE_VOLUMES|UPDATE_ON_START|LABEL_TAKE_PRECEDENCE)": "",
     "AUTOHEAL_INTERVAL": "the engine's events start a repair",
     "AUTOHEAL_START_PERIOD": "use the health check's start_period",
     "AUTOHEAL_DEFAULT_STOP_TIMEOUT": "use the container's stop_grace_period",
-    "AUTOHEAL_": "",
+    "AUTOHEAL_.*": "",
     "POST_RESTART_SCRIPT": "use Compose's post_start",
-    "WEBHOOK_URL": _NOTIFY,
-    "APPRISE_URL": _NOTIFY,
+    "WEBHOOK_URL|APPRISE_URL": _NOTIFY,
     "DOCKER_SOCK": "use DOCKER_HOST",
     "REPO_USER": "mount the config.json of docker login",
 }
+_RESTRICTING = {
+    _SCHEDULE: "use FLEET_UPDATE_HOURS, such as 04:00-06:00",
+    _TIMEOUT: "use the container's stop_grace_period",
+    _API_UPDATE: _API,
+    _API_ENDPOINTS: _API,
+    _COOLDOWN: "use the label fleetwarden.follow.min_age_s",
+    _RUN_ONCE: "use fleetwarden updates check",
+    "WATCHTOWER_(SKIP_IMAGE_NAMES|(DISABLE|ENABLE)_CONTAINERS_BY_LABEL)": _BY_NAME,
+    "WATCHTOWER_MONITOR_IMAGE_NAMES": "use the label fleetwarden.follow.notify_only=true",
+}
+
+
+def _substitute(name: str, table: Mapping[str, str]) -> str | None:
+    """The entry of the first pattern that matches a variable's name."""
+    return next((text for pattern, text in table.items() if re.fullmatch(pattern, name)), None)
 
 
 class CarriedOver:
@@ -60,12 +76,11 @@ class CarriedOver:
     def __init__(self, settings: Settings, environment: Mapping[str, str]) -> None:
         self._settings = settings
         self._values = {name: text for name, value in environment.items() if (text := value.strip().strip("\"'"))}
-        schedule = " ".join(self._values.get(_SCHEDULE, "").lower().split())
-        self._schedule = "" if settings.fleet_update_hours else _NAMED_SCHEDULES.get(schedule, schedule)
+        self._schedule = "" if settings.fleet_update_hours else self._values.get(_SCHEDULE, "")
 
     def _is_on(self, name: str) -> bool:
         """A mistyped value restricts too."""
-        return self._values.get(name, "0").lower() not in ("0", "f", "false")
+        return name in self._values and as_boolean(self._values[name]) is not False
 
     @property
     def unlabelled(self) -> set[str]:
@@ -101,40 +116,49 @@ class CarriedOver:
         """The maintenance window of updates, without its zone."""
         if self._settings.fleet_update_hours:
             return {"hours": self._settings.fleet_update_hours}
-        numeric = re.sub("|".join(_DAYS), lambda day: str(_DAYS.index(day[0])), self._schedule)
-        if (found := _AT_A_TIME.fullmatch(numeric)) is None:
-            return {}
-        minute, hour = int(found[1]), int(found[2])
-        hours = f"{hour:02}:{minute:02}-{(hour + WINDOW_HOURS) % 24:02}:{minute:02}"
-        if found[3] in "*?":
-            return {"hours": hours}
-        days = dict.fromkeys(day for part in found[3].split(",") for day in _DAYS[int(part[0]) : int(part[-1]) + 1])
-        return {"hours": hours, "days": list(days)} if days else {}
+        return watchtower_schedule.window(self._schedule)
 
     @property
     def guards(self) -> list[str]:
-        """The variables that restrict updates in a way that is not honoured."""
-        restricts = {
-            _SCHEDULE: not (self.window or _ALL_DAY.fullmatch(self._schedule)),
-            "WATCHTOWER_TIMEOUT": not _SHORT_TIMEOUT.fullmatch(self._values.get("WATCHTOWER_TIMEOUT", "")),
-            "WATCHTOWER_HTTP_API_UPDATE": not self._is_on("WATCHTOWER_HTTP_API_PERIODIC_POLLS"),
-            "WATCHTOWER_RUN_ONCE": True,
-            "WATCHTOWER_COOLDOWN_DELAY": True,
-        }
-        return [name for name, applies in restricts.items() if applies and self._is_on(name)]
+        """The variables that may restrict updates in a way that is not honoured."""
+        return [name for name in sorted(self._values) if name.startswith("WATCHTOWER_") and self._restricts(name)]
+
+    def _restricts(self, name: str) -> bool:
+        if name in _HONOURED or _substitute(name, _HARMLESS) is not None:
+            return False
+        value = self._values[name]
+        polls = as_boolean(self._values.get(_API_POLLS)) is True
+        if name == _SCHEDULE:
+            return not (self.window or watchtower_schedule.is_frequent(self._schedule))
+        if name == _TIMEOUT:
+            seconds = as_seconds(value)
+            return seconds is None or seconds > _ENGINE_TIMEOUT_S
+        if name == _API_UPDATE:
+            return self._is_on(name) and not polls
+        if name == _API_ENDPOINTS:
+            return not polls and not {"update", "all"}.isdisjoint(as_list(value.lower()))
+        if name == _RUN_ONCE:
+            return self._is_on(name)
+        if name == _COOLDOWN:
+            return self._is_on(name) and as_seconds(value) != 0
+        return True
 
     def warnings(self) -> Iterator[str]:
         """They name no value, which may be a secret."""
         honoured, guards = {*_HONOURED, *[_SCHEDULE] * bool(self._schedule and self.window)}, self.guards
         by_substitute: dict[str, list[str]] = {}
         for name in sorted(self._values.keys() - honoured):
-            substitute = next((text for start, text in _SUBSTITUTES.items() if name.startswith(start)), None)
+            substitute = _substitute(name, _HARMLESS | _RESTRICTING)
             if name in guards:
-                yield f"{name} is not honoured, so every update requires approval until it is removed: {substitute}"
+                remedy = substitute or "fleetwarden does not know it, and it may restrict updates"
+                yield f"{name} is not honoured, so every update requires approval until it is removed: {remedy}"
             elif substitute is not None:
                 by_substitute.setdefault(substitute, []).append(name)
         for substitute, names in by_substitute.items():
             yield f"{', '.join(names)} {'have' if names[1:] else 'has'} no effect: {substitute}".removesuffix(": ")
+        for name in (_LABEL_ENABLE, *_NOTIFY_ONLY):
+            if name in self._values and as_boolean(self._values[name]) is None:
+                yield f"{name} is neither true nor false, so it counts as true"
         had_watchtower = any(name.startswith("WATCHTOWER_") for name in self._values)
         if had_watchtower and _LABEL_ENABLE not in self._values and UPDATE not in self.unlabelled:
             yield (

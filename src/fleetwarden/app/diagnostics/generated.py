@@ -6,9 +6,11 @@ from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path
 
 from fleetwarden.app.config.generated import time_zone
+from fleetwarden.app.config.notify_variable import notify_targets
 from fleetwarden.app.config.predecessors import CarriedOver
 from fleetwarden.app.diagnostics.checks import Finding
 from fleetwarden.app.settings import Settings
+from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.registry.labels import HEAL, UPDATE
 from fleetwarden.ports.substrates import ApprovalAdvice
@@ -26,7 +28,8 @@ def examine_generated(
     carried = CarriedOver(settings, environment)
     warnings = [
         *["no container is managed"] * (not fleet.services),
-        *_unset(settings, environment),
+        *_notifications(settings),
+        *_unused_logins(environment),
         *carried.warnings(),
     ]
     guarded = {each.service for each in problems if isinstance(each, ApprovalAdvice)}
@@ -74,11 +77,20 @@ def _listed(names: list[str]) -> str:
     return ", ".join(names[:NAMED_MAX]) + f" and {len(names) - NAMED_MAX} more" * (len(names) > NAMED_MAX)
 
 
-def _unset(settings: Settings, environment: Mapping[str, str]) -> Iterator[str]:
-    if settings.fleet_notify is None:
+def _notifications(settings: Settings) -> Iterator[str]:
+    try:
+        targets = notify_targets(settings)
+    except Misconfigured as error:  # `doctor` may run with other variables than the plane
+        yield error.message
+        return
+    yield from targets.warnings
+    if not targets.urls:
         yield "nobody is notified of an outage or an approval: set FLEET_NOTIFY"
     elif settings.fleet_public_url is None:
         yield "messages have no link to the console: set FLEET_PUBLIC_URL"
+
+
+def _unused_logins(environment: Mapping[str, str]) -> Iterator[str]:
     used = Path(environment.get("DOCKER_CONFIG") or Path(environment.get("HOME", "~"), ".docker"), "config.json")
     if WATCHTOWER_LOGINS.is_file() and used != WATCHTOWER_LOGINS:
         yield f"the logins in {WATCHTOWER_LOGINS} are not used: mount that file at {used}"

@@ -41,8 +41,8 @@ from fleetwarden.app.settings.sections import (
 )
 from fleetwarden.app.settings.validators import ACTUATORS, WEAK_TOKEN_CHARACTERS
 from fleetwarden.domain.errors import Misconfigured, Problem
-from fleetwarden.domain.parsing.durations import parse_duration
 from fleetwarden.domain.parsing.env_file import parse_env
+from fleetwarden.domain.parsing.spellings import as_boolean, as_seconds, unquoted
 from fleetwarden.domain.sharding import SHARDS_MAX
 
 __all__ = [
@@ -500,7 +500,7 @@ def _from_environment(environ: Mapping[str, str], working_dir: Path, warnings: l
     written: dict[str, _Written] = {}
     for name, value in environ.items():
         if name in ALIASES or name in CLIENT_VARIABLES:
-            if value.strip() and name != "FLEET_CONFIG":
+            if unquoted(value) and name != "FLEET_CONFIG":
                 written[name] = _Written(value.strip(), ENVIRONMENT, 0, working_dir)
         elif name.startswith(OURS_IN_ENVIRONMENT):
             warnings.append(Problem(ENVIRONMENT, 0, f"{name} is not a setting and has no effect{_close(name)}"))
@@ -537,9 +537,16 @@ def _from_env_file(folder: Path, problems: list[Problem], warnings: list[Problem
     return written
 
 
-def _as_value(name: str, text: str) -> str | float:
-    seconds = parse_duration(text) if name.endswith(DURATIONS) else None
-    return text if seconds is None else seconds
+def _as_value(name: str, text: str) -> str | float | bool:
+    """Read a switch or a duration. Any other text is left to validation, without its quotes unless it is a secret."""
+    if name in SECRETS:
+        return text
+    value: float | bool | None = None
+    if Settings.model_fields[ALIASES[name]].annotation is bool:
+        value = as_boolean(text)
+    elif name.endswith(DURATIONS):
+        value = as_seconds(text)
+    return unquoted(text) if value is None else value
 
 
 def _as_path(one: _Written, environ: Mapping[str, str]) -> Path:

@@ -218,7 +218,7 @@ class LabelSettings(BaseModel):
     fleet_notify: SecretStr | None = Field(
         default=None,
         alias="FLEET_NOTIFY",
-        description="With `up --from`: the URLs that get every notification, with spaces between them.",
+        description="With `up --from`: the URLs that get every notification, with spaces or commas between them.",
     )
     fleet_notify_file: Path | None = Field(
         default=None, alias="FLEET_NOTIFY_FILE", description="A file that has them on one line, read at startup."
@@ -235,7 +235,7 @@ class LabelSettings(BaseModel):
         alias="FLEET_UPDATE_ONLY",
         description="With `up --from`: the names of the containers to update, with commas. They need no label.",
     )
-    fleet_update_hours: str = Field(
+    fleet_update_hours: Annotated[str, AfterValidator(validators.hours)] = Field(
         default="",
         alias="FLEET_UPDATE_HOURS",
         description="With `up --from`: when automatic updates begin, such as `04:00-06:00`, in the zone `TZ`. "

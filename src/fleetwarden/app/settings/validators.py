@@ -6,6 +6,7 @@ import ipaddress
 from typing import Protocol, TypeVar
 
 from fleetwarden.domain.identifiers import host_problem, name_problem
+from fleetwarden.domain.parsing.spellings import as_hours, as_list
 from fleetwarden.domain.registry.labels import HEAL, UPDATE
 
 __all__ = [
@@ -14,6 +15,7 @@ __all__ = [
     "actuators",
     "fleet_name",
     "host",
+    "hours",
     "long_enough",
     "lower",
     "networks",
@@ -41,7 +43,7 @@ def actuators(value: object) -> object:
     """`process`, `dryrun`, or a comma list of substrates that may act."""
     if not isinstance(value, str):
         return value
-    words = [word.strip().lower() for word in value.split(",")]
+    words = _names(value.lower()) or [value]
     words = [SPELLINGS[word] if word in SPELLINGS and word not in _plugged() else word for word in words]
     for word in words:
         if word not in ACTUATORS and word not in (plugged := _plugged()):
@@ -58,15 +60,23 @@ def _plugged() -> tuple[str, ...]:
     return (*discovery.installed(discovery.ACTUATORS), *discovery.installed(discovery.SUBSTRATES))
 
 
+def _names(text: str) -> list[str]:
+    """Split a list of names, which may be in brackets as in YAML."""
+    return as_list(text[1:-1] if text.startswith("[") and text.endswith("]") else text)
+
+
 def words(value: object) -> object:
-    """Parse a comma-separated list of names, which may be empty."""
-    if not isinstance(value, str):
-        return value
-    return tuple(dict.fromkeys(word for part in value.split(",") if (word := part.strip())))
+    """Parse a list of names, which may be empty."""
+    return tuple(dict.fromkeys(_names(value))) if isinstance(value, str) else value
+
+
+def hours(value: str) -> str:
+    """Normalise a range of the day. The policy that is made of an invalid one reports it."""
+    return as_hours(value) or value
 
 
 def duties(value: object) -> object:
-    listed = words(value.lower().replace(" ", ",")) if isinstance(value, str) else value
+    listed = words(lower(value))
     if isinstance(listed, tuple) and not set(listed) <= {HEAL, UPDATE}:
         raise ValueError(f"expected {HEAL}, {UPDATE} or both, with a comma")
     return listed
@@ -119,7 +129,7 @@ def networks(value: object) -> object:
     """A comma list of addresses and networks: `10.0.0.2, 172.28.0.0/24`."""
     if not isinstance(value, str):
         return value
-    words = [word.strip() for word in value.split(",") if word.strip()]
+    words = _names(value)
     for word in words:
         try:
             network = ipaddress.ip_network(word, strict=False)

@@ -14,6 +14,7 @@ from fleetwarden.controllers.updates import cleanup
 from fleetwarden.controllers.updates.controller import CADENCE, UpdateController
 from fleetwarden.controllers.updates.poller import RepositoryPoller
 from fleetwarden.domain.actions import LeaseFence
+from fleetwarden.domain.parsing.spellings import as_list
 
 __all__ = ["Updates"]
 
@@ -26,7 +27,7 @@ class Updates(Component):
     def __init__(self, parts: ComponentContext) -> None:
         self._parts = parts
         environment = {**os.environ, **parts.settings.client_variables}
-        insecure = parts.settings.fleet_insecure_registries.replace(",", " ").lower().split()
+        insecure = as_list(parts.settings.fleet_insecure_registries.lower())
         self.registry = RegistryClient(config_file(environment), environment, insecure=insecure)
         self._poller = RepositoryPoller(parts.clock, self.registry, self._wake, inline=parts.by_hand)
         self.operations = UpdateOperations(parts.store, self._wake)

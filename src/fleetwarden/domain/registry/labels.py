@@ -8,20 +8,23 @@ their own container.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 
-from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.identifiers import JsonValue
-from fleetwarden.domain.parsing.nodes import Node
+from fleetwarden.domain.parsing.spellings import as_boolean, as_list
 from fleetwarden.domain.parsing.values import close
 from fleetwarden.domain.records import Record
+from fleetwarden.domain.registry.label_values import VALUE_MAX, ParseYaml, label_value
+from fleetwarden.domain.specs.follow import Track
 
 __all__ = [
     "HEAL",
     "OF_SERVICE",
+    "PROTECTED",
     "UPDATE",
     "LabelRequests",
-    "ParseYaml",
+    "invalid_switches",
+    "is_protected",
     "name_patterns",
     "settings_among",
     "settings_from",
@@ -29,10 +32,10 @@ __all__ = [
 
 HEAL, UPDATE = "heal", "update"  # what a selector's `opt_in` can leave to labels
 
-ParseYaml = Callable[[str, str], Node]  # from a text and its name; raises Misconfigured
+PROTECTED = "fleetwarden.protected"  # on a workload that the plane must never change
 SETTINGS = ("follow", "health", "scaling", "watch", "rollout", "quorum")
 OF_SERVICE = ("follow", "scaling", "watch", "rollout")  # the others are keys of the substrate block
-VALUE_MAX = 4_096
+_SHORT_FORMS = {"follow": "track", "snapshot": "paths"}  # by block: the key that a plain value sets
 _LABEL = re.compile(r"fleetwarden[./](.+)")
 _OWN_ADDRESS = re.compile(r"https?://\{address\}(:\d+)?([/?].*)?")
 
@@ -51,7 +54,19 @@ class LabelRequests(Record, omit_defaults=True):
 
 def name_patterns(text: str) -> list[re.Pattern[str]]:
     """Names or regular expressions, with commas or spaces between them. Raises re.error."""
-    return [re.compile(each.strip("\"'").removeprefix("/")) for each in re.split(r"[,\s]+", text) if each]
+    return [re.compile(each.removeprefix("/")) for each in as_list(text)]
+
+
+def is_protected(labels: Mapping[str, str]) -> bool:
+    """Whether the labels forbid changes. A mistyped value does, since it was probably meant to."""
+    return PROTECTED in labels and as_boolean(labels[PROTECTED]) is not False
+
+
+def invalid_switches(labels: Mapping[str, str], *names: str) -> dict[str, str]:
+    """A warning for each of these yes-or-no labels that has another value."""
+    invalid = [name for name in names if name in labels and as_boolean(labels[name]) is None]
+    consequences = {PROTECTED: ", so the workload is not changed until you correct it"}
+    return {name: f"expected true or false{consequences.get(name, '')}" for name in invalid}
 
 
 def settings_among(labels: Mapping[str, str], reserved: frozenset[str]) -> dict[str, str]:
@@ -61,15 +76,20 @@ def settings_among(labels: Mapping[str, str], reserved: frozenset[str]) -> dict[
 
 
 def settings_from(
-    labels: Mapping[str, str], parse: ParseYaml, *, hooks: bool = False
+    labels: Mapping[str, str], parse: ParseYaml, *, hooks: bool = False, track: JsonValue = None
 ) -> tuple[dict[str, JsonValue], dict[str, str]]:
-    """The value of each setting, and the problem of each that is left out. `watch.window_s` sets one key of `watch`."""
+    """The value of each setting, and the problem of each that is left out. `watch.window_s` sets one key of `watch`.
+
+    `track` is the selector's, which `follow=true` takes. Without one, it takes `digest`.
+    """
     values: dict[str, JsonValue] = {}
     problems: dict[str, str] = {}
     for label, text in sorted(labels.items()):
         name = label.partition(".")[0]
         if problem := _put(values, label, text, parse) if name in SETTINGS else _unknown(name):
             problems.setdefault(name, problem)
+    if "follow" in values:
+        values["follow"] = _switched(values["follow"], track or Track.DIGEST.value)
     if isinstance(health := values.get("health"), dict):
         if "command" in health:
             problems["health"] = "a label cannot set a command: use http or tcp, or declare the service in fleet.yml"
@@ -80,6 +100,14 @@ def settings_from(
     if isinstance(rollout := values.get("rollout"), dict) and (problem := _beyond_labels(rollout, hooks=hooks)):
         problems["rollout"] = f"a label cannot set {problem}"
     return {name: value for name, value in values.items() if name not in problems}, problems
+
+
+def _switched(follow: JsonValue, default_track: JsonValue) -> JsonValue:
+    """Resolve a yes or no in the place of the track."""
+    block = follow if isinstance(follow, dict) else {"track": follow}
+    if block.get("track") is True:
+        return block | {"track": default_track}
+    return False if block.get("track") is False else follow
 
 
 def _beyond_labels(rollout: Mapping[str, JsonValue], *, hooks: bool) -> str:
@@ -100,28 +128,19 @@ def _unknown(name: str) -> str:
 
 
 def _put(values: dict[str, JsonValue], label: str, text: str, parse: ParseYaml) -> str:
-    if len(text) > VALUE_MAX or ("&" in text and "*" in text):  # aliases could multiply it
-        return f"its value has YAML aliases or more than {VALUE_MAX} characters"
+    """Add one label's value at its path. Returns the problem, or ""."""
     *parents, key = label.split(".")
     for parent in parents:
-        if not isinstance(inner := values.setdefault(parent, {}), dict):
+        inner = values.setdefault(parent, {})
+        if not isinstance(inner, dict) and parent in _SHORT_FORMS:
+            inner = values[parent] = {_SHORT_FORMS[parent]: inner}
+        if not isinstance(inner, dict):
             return f"{label} extends a label that is not a block: write one block, or one label for each key"
         values = inner
     if key in values:
         return f"{label} is set twice"
     try:
-        node = parse(text, label)
-    except Misconfigured as error:
-        return f"invalid YAML: {error.problems[0].reason if error.problems else error}"
-    if twice := _repeated(node):
-        return f"key {twice!r} appears twice"
-    values[key] = node.plain()
+        values[key] = label_value(label, text, parse)
+    except ValueError as error:
+        return str(error)
     return ""
-
-
-def _repeated(node: Node) -> str:
-    if not node.mapping:
-        return next(filter(None, map(_repeated, node.items())), "") if node.is_list else ""
-    names = [key.text for key, _ in node.pairs()]
-    nested = (_repeated(value) for _, value in node.pairs())
-    return next((name for name in names if names.count(name) > 1), "") or next(filter(None, nested), "")

@@ -15,12 +15,12 @@ from fleetwarden.domain.parsing.values import text, word
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.registry.caution import cautious_follow, cautious_watch, overruled
 from fleetwarden.domain.registry.contract import contract_of
+from fleetwarden.domain.registry.label_values import ParseYaml
 from fleetwarden.domain.registry.labels import (
     HEAL,
     OF_SERVICE,
     UPDATE,
     LabelRequests,
-    ParseYaml,
     name_patterns,
     settings_from,
 )
@@ -271,11 +271,11 @@ def _labelled(
     so the service follows no registry until it is corrected.
     """
     requests, hooks = msgspec.convert(values.get(REQUESTS, {}), LabelRequests), selector.settings.get("hooks") is True
-    wanted, problems = settings_from(values.get(LABELS, {}), parse, hooks=hooks)
+    wanted, problems = settings_from(values.get(LABELS, {}), parse, hooks=hooks, track=_track(selector))
     accepted, own = dict(selector.settings), dict[str, Service]()
     partial = isinstance(wanted.get("follow"), dict) and "track" not in wanted["follow"]
     if partial and requests.no_update:  # a delay or a filter switches nothing on
-        problems["follow"] = "it names no track, and no other label asks for updates"
+        problems["follow"] = "it names no track, and no other label asks for updates; add fleetwarden.follow=digest"
         del wanted["follow"]
     elif partial and (track := _track(selector)):
         wanted["follow"] = {"track": track, **wanted["follow"]}

@@ -29,8 +29,8 @@ def selected(watchtower, selector="selector: a, follow: digest", own=None, other
         ("lifecycle.pre-check", "/dump.sh"),
         ("stop-signal", "SIGHUP"),
         ("monitor_only", "true"),
-        ("monitor-only", "yes"),
-        ("enable", "no"),
+        ("monitor-only", "perhaps"),
+        ("enable", "disabled"),
     ],
 )
 def test_a_label_that_may_guard_an_update_holds_it(label, value):
@@ -52,6 +52,12 @@ def test_the_labels_that_are_honoured_cause_no_warning():
         labels | {"lifecycle.pre-update-timeout": "5"}, "opt_in: [heal, update], hooks: true", None, other
     )
     assert (web.follow.notify_only, web.follow.held, web.mode, warnings) == (True, "", "live", "")
+
+
+def test_a_mistyped_protection_is_reported_and_holds_updates():
+    web, warnings = selected({}, other={"fleetwarden.protected": "ture"})
+    assert "fleetwarden.protected" in web.follow.held
+    assert "expected true or false, so the workload is not changed" in warnings
 
 
 def test_enable_false_ends_updates_unless_our_own_label_asks_for_them():
@@ -81,6 +87,10 @@ def test_under_opt_in_a_label_chooses_the_track(watchtower, own, track):
         ({"enable": "true"}, {}, "selector: a", "the selector has no follow"),
         ({}, {"autoheal": "true"}, "selector: a, mode: observe", "its mode is observe"),
         ({}, {"autoheal": "false"}, "selector: a", "use fleetwarden.heal=false"),
+        ({}, {"fleetwarden.job": "maybe"}, "selector: a", "fleetwarden.job is not honoured: expected true or false"),
+        ({}, {"fleetwarden.output": ""}, "selector: a", "fleetwarden.output is not honoured: expected true or false"),
+        ({}, {"autoheal.stop.timeout": "long"}, "selector: a", "expected seconds"),
+        ({"lifecycle.pre-update-timeout": "5m"}, {}, "selector: a", "a whole number of minutes"),
         ({}, {"autoheal.notify": "x"}, "selector: a", "does not know it"),
         ({"lifecycle.pre-update": "x"}, {}, "selector: a, follow: digest", "only with hooks: true"),
     ],
@@ -96,6 +106,9 @@ def test_a_request_that_the_selector_does_not_meet_is_named(watchtower, other, s
         ({}, ["update"], True),
         ({"autoheal": "True"}, BOTH, True),
         ({"autoheal": "False"}, [], False),
+        ({"fleetwarden.heal": '"yes"', "fleetwarden.protected": "No"}, BOTH, True),
+        ({"fleetwarden.heal": "True", "fleetwarden.protected": "True"}, BOTH, False),
+        ({"fleetwarden.heal": "True", "fleetwarden.protected": "ture"}, BOTH, False),
         ({"autoheal": "false"}, None, True),
         ({"autoheal": "true", "autoheal.restart.enable": "false"}, BOTH, False),
         ({"autoheal": "true", "fleetwarden.heal": "false"}, None, False),

@@ -135,7 +135,7 @@ def test_unschedulable_tasks_and_zero_replicas_are_not_failures(bench, rig):
         ("--publish=mode=host,published=8099,target=8080", 1, Kind.SCALE, {"replicas": 2}, "not_scalable"),
         ("--quiet", 1, Kind.DEPLOY, {"version": "localhost/absent:1"}, "image_missing"),
         ("--update-failure-action=continue", 1, Kind.DEPLOY, {"version": NEXT_IMAGE}, "unsafe_update"),
-        ("--label=fleetwarden.protected=true", 1, Kind.STOP, {}, "self_target"),
+        ("--label=fleetwarden.protected=True", 1, Kind.STOP, {}, "self_target"),
     ],
 )
 def test_an_action_that_cannot_work_writes_nothing(bench, proxy, option, replicas, kind, params, code):

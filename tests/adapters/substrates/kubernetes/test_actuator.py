@@ -304,7 +304,7 @@ def test_the_plane_takes_down_neither_itself_nor_its_store(bench, kube, tmp_path
         assert bench.act(Kind.SCALE, service, replicas=2).ok, "growth takes no pod down"
         run_as("web-0", "other", "web")
         assert bench.act(Kind.RESTART, service).ok, "the same names in another namespace"
-        kube.patch({"metadata": {"labels": {"fleetwarden.protected": "true"}}}, kind=STATEFUL)
+        kube.patch({"metadata": {"labels": {"fleetwarden.protected": "True"}}}, kind=STATEFUL)
         refused(bench, bench.call(Kind.RESTART, service), "self_target", "labelled")
 
 

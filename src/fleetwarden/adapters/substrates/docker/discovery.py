@@ -15,7 +15,6 @@ from fleetwarden.adapters.substrates.docker.client.engine import Engine, EngineE
 from fleetwarden.adapters.substrates.docker.client.own_container import own_container_id
 from fleetwarden.adapters.substrates.docker.label_requests import (
     WATCHTOWER,
-    as_boolean,
     heals,
     requests_of,
 )
@@ -27,6 +26,7 @@ from fleetwarden.adapters.substrates.docker.workloads.inventory import Inventory
 from fleetwarden.adapters.substrates.docker.workloads.swarm import SwarmService
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.identifiers import SECOND, Micros, digest, name_problem
+from fleetwarden.domain.parsing.spellings import as_boolean
 from fleetwarden.domain.reconciliation.dependencies import DEPENDENCIES_MAX, refuse_cycles
 from fleetwarden.domain.registry.labels import LabelRequests, settings_among
 from fleetwarden.domain.registry.selectors import NARROWING, OPT_IN
@@ -273,7 +273,8 @@ def _matches(term: str, found: Mapping[str, str]) -> bool:
     key, equals, value = term.partition("=")
     name = key.removesuffix("!")
     actual = found.get(name)
-    if name.startswith(WATCHTOWER) and value in ("true", "false") and (flag := as_boolean(actual)) is not None:
+    is_switch = name.startswith(WATCHTOWER) or name == labels.HEAL
+    if is_switch and value in ("true", "false") and (flag := as_boolean(actual)) is not None:
         actual = str(flag).lower()
     return (actual == value) == (name == key) if equals else key in found
 
@@ -291,7 +292,7 @@ def _containers(listed: Sequence[Listed], *, stopped_too: bool) -> Iterator[Cand
         found = entry.labels or {}
         spec = labels.specs_of(entry.name, found)[-1]
         reasons = {
-            "it is part of the plane": entry.id == own or found.get(labels.PROTECTED) == "true",
+            "it is part of the plane": entry.id == own or as_boolean(found.get(labels.PROTECTED)),
             "list it with discover swarm": labels.SWARM_SERVICE in found,
             "it is a one-off container": found.get(f"{labels.COMPOSE}oneoff") == "True"
             or labels.is_on_trial(entry.name, found),
@@ -307,7 +308,7 @@ def _swarm(services: Sequence[Json]) -> Iterator[Candidate]:
         spec = body["Spec"]
         found = spec.get("Labels") or {}
         reasons = {
-            "it is part of the plane": found.get(labels.PROTECTED) == "true",
+            "it is part of the plane": as_boolean(found.get(labels.PROTECTED)),
             "it is a job": not spec["Mode"].keys() & {"Replicated", "Global"},
         }
         yield DockerSpec(swarm=spec["Name"]), found, next(filter(reasons.get, reasons), "")

@@ -5,20 +5,23 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 
 from fleetwarden.adapters.substrates.docker import labels
-from fleetwarden.domain.registry.labels import HEAL, UPDATE, LabelRequests
+from fleetwarden.domain.parsing.spellings import as_boolean
+from fleetwarden.domain.redaction import OUTPUT_LABEL
+from fleetwarden.domain.registry.labels import HEAL, UPDATE, LabelRequests, invalid_switches, is_protected
 
-__all__ = ["WATCHTOWER", "as_boolean", "heals", "requests_of"]
+__all__ = ["WATCHTOWER", "heals", "requests_of"]
 
 WATCHTOWER = "com.centurylinklabs.watchtower."
 _AUTOHEAL, _AUTOHEAL_RESTARTS = "autoheal", "autoheal.restart.enable"
 _ENABLE, _MONITOR_ONLY, _NO_PULL = (WATCHTOWER + name for name in ("enable", "monitor-only", "no-pull"))
-_BOOLEANS = dict.fromkeys(("1", "t", "true"), True) | dict.fromkeys(("0", "f", "false", "off"), False)
 _HONOURED = (_AUTOHEAL, labels.AUTOHEAL_TIMEOUT, labels.PRE_UPDATE)
+_PRE_UPDATE_TIMEOUT = f"{labels.PRE_UPDATE}-timeout"
 _FLAGS = (_ENABLE, _MONITOR_ONLY, _NO_PULL)
 _WITHOUT_EFFECT = {  # on whether an update is safe; any other label of Watchtower may guard one
     "depends-on": "use Compose's depends_on with restart: true",
     "scope": "no scope is selected; set WATCHTOWER_SCOPE, or update_scope in a selector",
     "lifecycle.post-check": "no command runs at a poll",
+    "lifecycle.pre-update-timeout": "expected a whole number of minutes",
 }
 _SUBSTITUTES = {
     "no-pull": "an update is always pulled",
@@ -28,13 +31,10 @@ _SUBSTITUTES = {
 }
 
 
-def as_boolean(text: str | None) -> bool | None:
-    """In any of Watchtower's spellings."""
-    return None if text is None else _BOOLEANS.get(text.strip().lower())
-
-
 def heals(found: Mapping[str, str], opt_in: Collection[str] | None) -> bool:
     """`opt_in` is the selector's: what only a label switches on. Without it, autoheal's labels only select."""
+    if is_protected(found):
+        return False
     if labels.HEAL in found or opt_in is None:
         return as_boolean(found.get(labels.HEAL, "true")) is True
     wanted = as_boolean(found.get(_AUTOHEAL, str(HEAL not in opt_in)))
@@ -49,25 +49,38 @@ def requests_of(
     asks_update = next((name for name in (_ENABLE, _MONITOR_ONLY) if as_boolean(found.get(name))), "")
     refuses = as_boolean(found.get(_ENABLE)) is False and _ENABLE not in selected_by
     notes = {name: _note(name, value, opt_in) for name, value in sorted(own.items()) if name not in selected_by}
-    if labels.HEAL in found and as_boolean(found[labels.HEAL]) is None:
-        notes[labels.HEAL] = "expected true or false, so it is not healed"
-    if opt_in is not None and _AUTOHEAL in found and as_boolean(found[_AUTOHEAL]) is None:
-        notes[_AUTOHEAL] = "expected true or false"
+    notes |= _invalid_values(found, opt_in)
     if opt_in is None and as_boolean(found.get(_AUTOHEAL)) is False and heals(found, None):
         notes[_AUTOHEAL] = f"use {labels.HEAL}=false" * (_AUTOHEAL not in selected_by)
     unhonoured = {name: note for name, note in notes.items() if note}
-    guards = (
-        name for name in unhonoured if name.startswith(WATCHTOWER) and name[len(WATCHTOWER) :] not in _WITHOUT_EFFECT
-    )
     return LabelRequests(
         heal=next((name for name in (labels.HEAL, _AUTOHEAL) if as_boolean(found.get(name))), ""),
         update=asks_update,
         no_update=refuses or (not asks_update and UPDATE in (opt_in or ())),
         notify_only=as_boolean(found.get(_MONITOR_ONLY)) is True,
         unhonoured=unhonoured,
-        guards=tuple(guards),
+        guards=tuple(filter(_may_guard_updates, unhonoured)),
         hook=labels.PRE_UPDATE if found.get(labels.PRE_UPDATE) else "",
     )
+
+
+def _may_guard_updates(name: str) -> bool:
+    if name.startswith(WATCHTOWER):
+        return name.removeprefix(WATCHTOWER) not in _WITHOUT_EFFECT
+    return name == labels.PROTECTED
+
+
+def _invalid_values(found: Mapping[str, str], opt_in: Collection[str] | None) -> dict[str, str]:
+    """A warning for each known label whose value cannot be read."""
+    of_autoheal = () if opt_in is None else (_AUTOHEAL, _AUTOHEAL_RESTARTS)
+    notes = invalid_switches(found, labels.PROTECTED, labels.HEAL, labels.JOB, OUTPUT_LABEL, *of_autoheal)
+    if labels.HEAL in notes:
+        notes[labels.HEAL] += ", so it is not healed"
+    if found.get(labels.AUTOHEAL_TIMEOUT) and labels.repair_timeout_s(found) is None:
+        notes[labels.AUTOHEAL_TIMEOUT] = "expected seconds, or a duration such as 2m"
+    if (minutes := found.get(_PRE_UPDATE_TIMEOUT)) and not minutes.isdecimal():
+        notes[_PRE_UPDATE_TIMEOUT] = _WITHOUT_EFFECT[_PRE_UPDATE_TIMEOUT.removeprefix(WATCHTOWER)]
+    return notes
 
 
 def _note(name: str, value: str, opt_in: Collection[str] | None) -> str:

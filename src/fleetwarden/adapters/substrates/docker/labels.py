@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping
 
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec
+from fleetwarden.domain.parsing.spellings import as_boolean, as_seconds, unquoted
 from fleetwarden.domain.redaction import OUTPUT_LABEL
+from fleetwarden.domain.registry import labels as common
 
 COMPOSE = "com.docker.compose."
 NUMBER = f"{COMPOSE}container-number"
@@ -15,7 +18,7 @@ STACK = "com.docker.stack.namespace"
 AUTOHEAL_TIMEOUT = "autoheal.stop.timeout"
 PRE_UPDATE = "com.centurylinklabs.watchtower.lifecycle.pre-update"
 
-PROTECTED = "fleetwarden.protected"  # set by users
+PROTECTED = common.PROTECTED  # set by users
 HEAL = "fleetwarden.heal"  # set by users
 JOB = "fleetwarden.job"  # set by users, and to false by a deploy that replaces a running container
 COMPLETED = "service_completed_successfully"  # the condition of a dependency that is a job
@@ -64,8 +67,20 @@ def is_on_trial(name: str, labels: Mapping[str, str]) -> bool:
     return name.endswith(NEW) and AWAITED_BY in labels and labels[AWAITED_BY] == labels.get(ACTION)
 
 
+def declared_job(labels: Mapping[str, str]) -> bool | None:
+    """Whether the labels declare a job or a server, or None if they do not say."""
+    return as_boolean(labels.get(JOB))
+
+
 def is_server(labels: Mapping[str, str]) -> bool:
-    return labels.get(JOB) == "false" or labels.get(HEAL) == "true"
+    return declared_job(labels) is False or as_boolean(labels.get(HEAL)) is True
+
+
+def repair_timeout_s(labels: Mapping[str, str]) -> int | None:
+    """Autoheal's stop timeout, where -1 is no limit. None if the label is missing or invalid."""
+    text = unquoted(labels.get(AUTOHEAL_TIMEOUT, ""))
+    seconds = -1 if text == "-1" else as_seconds(text)
+    return None if seconds is None else math.ceil(seconds)
 
 
 def config_hash(labels: Mapping[str, str]) -> str:

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
-from fleetwarden.adapters.substrates.docker.label_requests import WATCHTOWER, as_boolean
+from fleetwarden.adapters.substrates.docker.label_requests import WATCHTOWER
 from fleetwarden.adapters.substrates.docker.labels import replica_name
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec
 from fleetwarden.adapters.substrates.docker.workloads.inventory import Listed
+from fleetwarden.domain.parsing.spellings import as_boolean
 from fleetwarden.domain.registry.labels import name_patterns
 from fleetwarden.domain.registry.selectors import NARROWING
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import closing, suppress
 
 import msgspec
@@ -20,12 +20,12 @@ from fleetwarden.adapters.substrates.kubernetes.objects import (
     Resource,
     Workload,
 )
-from fleetwarden.adapters.substrates.kubernetes.self_target import PROTECTED
 from fleetwarden.adapters.substrates.kubernetes.spec import OBJECT_NAME
 from fleetwarden.domain.errors import Misconfigured, NotFound, Refused
 from fleetwarden.domain.identifiers import digest, name_problem
+from fleetwarden.domain.parsing.spellings import as_boolean, as_list
 from fleetwarden.domain.redaction import OUTPUT_LABEL
-from fleetwarden.domain.registry.labels import settings_among
+from fleetwarden.domain.registry.labels import PROTECTED, LabelRequests, invalid_switches, settings_among
 from fleetwarden.ports.substrates import Discovery
 
 __all__ = ["autoscaler_manifest", "discover"]
@@ -49,6 +49,13 @@ class _Annotated(Workload):
         found = {**self.spec.template.metadata.annotations, **self.metadata.labels, **self.metadata.annotations}
         return settings_among(found, _RESERVED)
 
+    @property
+    def requests(self) -> LabelRequests:
+        """The warnings about its yes-or-no labels."""
+        own = invalid_switches(self.metadata.labels, PROTECTED)
+        of_pods = invalid_switches(self.spec.template.metadata.labels, OUTPUT_LABEL)
+        return LabelRequests(unhonoured=own | of_pods, guards=tuple(own))
+
 
 _WORKLOADS = {kind: Resource(kind, each.api, each.plural, _Annotated) for kind, each in WORKLOADS.items()}
 
@@ -57,29 +64,39 @@ def discover(environment: Mapping[str, str], options: Mapping[str, str]) -> Disc
     """Entries omit `replicas` and `version`, so loading them changes nothing."""
     if "endpoint" in options:
         raise Misconfigured("--endpoint does not apply to Kubernetes", hint="use --context")
-    namespace = options.get("namespace") or environment.get("FLEET_ACTUATOR_K8S_NAMESPACE", "")
-    if namespace and not OBJECT_NAME.fullmatch(namespace):
-        raise Misconfigured(f"invalid namespace: {namespace!r}; expected lowercase letters, digits and '-'")
+    given = options.get("namespace") or environment.get("FLEET_ACTUATOR_K8S_NAMESPACE", "")
+    namespaces = list(dict.fromkeys(as_list(given) or filter(None, [given])))
+    for namespace in namespaces:
+        if not OBJECT_NAME.fullmatch(namespace):
+            raise Misconfigured(f"invalid namespace: {namespace!r}; expected lowercase letters, digits and '-'")
     with closing(Api(environment, options.get("context", ""))) as api:
         try:
-            return _discover(api, namespace, options.get("selector", ""))
+            return _discover(api, namespaces, options.get("selector", ""))
         except Refused as error:
-            if namespace or error.code != "missing_permission":
+            if namespaces or error.code != "missing_permission":
                 raise
             raise Refused(error.message, code=error.code, hint="select one namespace with --namespace") from error
 
 
-def _discover(api: Api, namespace: str, selector: str) -> Discovery:
-    context = api.context()
+def _discover(api: Api, namespaces: Sequence[str], selector: str) -> Discovery:
+    """Without `namespaces`, it lists all but those of the system."""
+    context, scopes = api.context(), namespaces or [""]
     modes = {
         (scaler.metadata.namespace, *scaler.index): mode
         for mode, resource in reversed(SCALERS.items())  # a ScaledObject outranks the HPA that KEDA creates for it
+        for namespace in scopes
         for scaler in api.list(resource, namespace)[0]
     }
-    listed = [(kind, item) for kind, found in _WORKLOADS.items() for item in api.list(found, namespace, selector)[0]]
+    listed = [
+        (kind, item)
+        for kind, found in _WORKLOADS.items()
+        for namespace in scopes
+        for item in api.list(found, namespace, selector)[0]
+    ]
     names = Counter(workload.metadata.name for _, workload in listed)
     services: dict[str, Mapping[str, object]] = {}
     notes, ids, unprobed, labels, images = [], {}, [], {}, {}
+    requests = {}
     for kind, workload in listed:
         found = workload.metadata
         label = f"{kind} {found.namespace}/{found.name}"
@@ -88,7 +105,7 @@ def _discover(api: Api, namespace: str, selector: str) -> Discovery:
             name += f".{kind.lower()}"
         if name_problem(name) and not name_problem(found.name):  # too long with its namespace
             name = f"{name[:54]}-{digest(label)[-8:]}"
-        if reason := _skipped(workload, namespace) or name_problem(name):
+        if reason := _skipped(workload, namespaces) or name_problem(name):
             notes.append(f"skipped {label}: {reason}")
             continue
         block = {"cluster": context.cluster_name, "context": context.name, "namespace": found.namespace}
@@ -101,12 +118,15 @@ def _discover(api: Api, namespace: str, selector: str) -> Discovery:
             notes.append(f"{label} has several containers: set kubernetes.container before deploying an image")
         services[name] = {"name": name, "kubernetes": block}
         ids[name], labels[name] = f"{context.cluster_name} {label}", workload.settings
+        if workload.requests.unhonoured:
+            requests[name] = workload.requests
         unprobed += [] if workload.spec.template.probed else [name]
     if unprobed:
         notes.append(f"without a probe, a hang goes unnoticed; add a readinessProbe to: {', '.join(sorted(unprobed))}")
     with suppress(Refused):  # the roles that we ship cannot list them
         notes += [
             f"skipped DaemonSet {item.metadata.namespace}/{item.metadata.name}: unsupported kind"
+            for namespace in scopes
             for item in api.list(_DAEMON_SETS, namespace, selector)[0]
         ]
     return Discovery(
@@ -115,16 +135,17 @@ def _discover(api: Api, namespace: str, selector: str) -> Discovery:
         ids=ids,
         labels=labels,
         images=images,
+        requests=requests,
     )
 
 
-def _skipped(workload: Workload, namespace: str) -> str:
+def _skipped(workload: Workload, namespaces: Sequence[str]) -> str:
     found = workload.metadata
-    if not namespace and found.namespace.startswith("kube-"):
+    if not namespaces and found.namespace.startswith("kube-"):
         return "system namespace; select it with --namespace"
     if found.owner_references:
         return f"managed by {found.owner_references[0].kind} {found.owner_references[0].name}"
-    own = found.labels.get("app.kubernetes.io/name") == "fleetwarden" or found.labels.get(PROTECTED) == "true"
+    own = found.labels.get("app.kubernetes.io/name") == "fleetwarden" or as_boolean(found.labels.get(PROTECTED))
     return "it is part of a fleetwarden plane" if own else ""
 
 

@@ -12,6 +12,7 @@ import msgspec
 from fleetwarden.adapters.substrates.kubernetes.api import Api
 from fleetwarden.adapters.substrates.kubernetes.objects import PODS, Pod
 from fleetwarden.domain.errors import FleetError, NotFound
+from fleetwarden.domain.parsing.spellings import as_boolean
 from fleetwarden.domain.redaction import OUTPUT_LABEL, withheld
 from fleetwarden.domain.secret_values import FILES_MAX, argument_variables, file_variables
 
@@ -42,7 +43,7 @@ class PodSecrets:
                 for name in sorted(set(_references(found["spec"])))[:FILES_MAX]:
                     variables |= self._secret(name)
                 return variables
-        return variables if pod.metadata.labels.get(OUTPUT_LABEL) == "true" else None
+        return variables if as_boolean(pod.metadata.labels.get(OUTPUT_LABEL)) else None
 
     def _secret(self, name: str) -> dict[str, str]:
         if name not in self._secrets:

@@ -10,10 +10,9 @@ from fleetwarden.adapters.substrates.kubernetes import kubeconfig
 from fleetwarden.adapters.substrates.kubernetes.objects import Pod, Workload
 from fleetwarden.adapters.substrates.kubernetes.spec import KubernetesSpec
 from fleetwarden.domain.errors import Refused
+from fleetwarden.domain.registry.labels import PROTECTED, is_protected
 
-__all__ = ["PROTECTED", "SelfTarget"]
-
-PROTECTED = "fleetwarden.protected"  # a label that users set on a workload
+__all__ = ["SelfTarget"]
 
 
 class SelfTarget:
@@ -34,7 +33,7 @@ class SelfTarget:
         """Raise Refused if the workload is part of the plane."""
         names = {pod.metadata.name for pod in pods}
         beside = spec.namespace == self._namespace
-        if workload.metadata.labels.get(PROTECTED) == "true":
+        if is_protected(workload.metadata.labels):
             role = f"labelled {PROTECTED}"
         elif beside and self._pod in names:
             role = "this plane"

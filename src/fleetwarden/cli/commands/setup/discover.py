@@ -13,7 +13,7 @@ __all__ = ["ContextOption", "EndpointOption", "NamespaceOption", "SelectorOption
 
 EndpointOption = Annotated[str | None, typer.Option(metavar="URL", help="Docker: the engine. Default: DOCKER_HOST.")]
 ContextOption = Annotated[str | None, typer.Option(metavar="NAME", help="Kubernetes: the kubeconfig context.")]
-NamespaceOption = Annotated[str | None, typer.Option(metavar="NAME", help="Kubernetes: the namespace.")]
+NamespaceOption = Annotated[list[str] | None, typer.Option(metavar="NAME", help="Kubernetes: a namespace. Repeatable.")]
 SelectorOption = Annotated[
     str | None, typer.Option(metavar="LABELS", help="Only workloads with these labels: KEY or KEY=VALUE, with commas.")
 ]
@@ -33,8 +33,10 @@ def discover(
     from fleetwarden.app.config.discover import discover as run
 
     environment = {**os.environ, **call.settings.client_variables}
-    result = run(source, environment, endpoint=endpoint, context=context, namespace=namespace, selector=selector)
+    namespaces = ",".join(namespace) if namespace else None
+    result = run(source, environment, endpoint=endpoint, context=context, namespace=namespaces, selector=selector)
     if call.as_json:
-        call.show_json({"services": list(result.found.services), "notes": list(result.found.notes)})
+        notes = [*result.found.notes, *result.mistyped_labels]
+        call.show_json({"services": list(result.found.services), "notes": notes})
     else:
         call.screen.raw(result.registry().rstrip("\n"))

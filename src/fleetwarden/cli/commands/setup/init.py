@@ -48,7 +48,8 @@ def init(
     ] = False,
 ) -> None:
     """Write a starter configuration: registry, policy and settings, commented."""
-    flags = {"endpoint": endpoint, "context": context, "namespace": namespace, "selector": selector}
+    namespaces = ",".join(namespace) if namespace else None
+    flags = {"endpoint": endpoint, "context": context, "namespace": namespaces, "selector": selector}
     given = [flag for flag, value in {**flags, "follow": follow}.items() if value is not None]
     if source is None and (given or by_label):
         raise Misconfigured(f"--{[*given, 'by-label'][0]} needs --from", hint="add --from docker, swarm or kubernetes")
@@ -56,9 +57,12 @@ def init(
         if given:
             raise Misconfigured(f"--by-label excludes --{given[0]}", hint="edit the selector in fleet.yml afterwards")
         from fleetwarden.app.config.generated import generate
+        from fleetwarden.app.config.notify_variable import notify_targets
 
-        texts = generate(source, Call().settings, os.environ)
-        _write_all(folder, texts, {}, ["Remove --from, and the variables that these files replace."])
+        settings = Call().settings
+        texts = generate(source, settings, os.environ)
+        summary = [*notify_targets(settings).warnings, "Remove --from, and the variables that these files replace."]
+        _write_all(folder, texts, {}, summary)
         return
     _refuse_existing(folder, [name for name, *_ in WRITTEN])
     shipped = files("fleetwarden") / "data" / "starter"

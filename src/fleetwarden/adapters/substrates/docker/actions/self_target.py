@@ -16,6 +16,7 @@ from fleetwarden.adapters.substrates.docker.spec import DockerSpec
 from fleetwarden.adapters.substrates.docker.workloads.swarm import SwarmService, container_of
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.records import Record
+from fleetwarden.domain.registry.labels import is_protected
 
 __all__ = ["check_not_self"]
 
@@ -45,7 +46,7 @@ def check_not_self(endpoint: Endpoint, spec: DockerSpec, swarm: SwarmService | N
         for role, (hosts, port) in servers.items():
             if not hosts.isdisjoint(footprint.addresses) or (hosts & engine_hosts and port in footprint.host_ports):
                 roles.append(role)
-        if footprint.labels.get(labels.PROTECTED) == "true":
+        if is_protected(footprint.labels):
             roles.append(f"labelled {labels.PROTECTED}")
         if roles:
             raise Refused(f"{spec.selector} is {roles[0]}; change it with docker", code="self_target")

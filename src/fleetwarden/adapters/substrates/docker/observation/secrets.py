@@ -27,6 +27,7 @@ from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.adapters.substrates.docker.workloads.folder_listing import read_here
 from fleetwarden.adapters.substrates.docker.workloads.folder_reader import creatable_folders, may_copy_out
 from fleetwarden.domain.identifiers import Micros
+from fleetwarden.domain.parsing.spellings import as_boolean
 from fleetwarden.domain.redaction import OUTPUT_LABEL
 from fleetwarden.domain.secret_values import (
     FILE_BYTES_MAX,
@@ -46,7 +47,7 @@ _SECRET_PATH = re.compile(r"(?i)(?<![a-z])(?:secret|password|credential|token)s?
 def task_variables(template: Json, labels: Mapping[str, str]) -> Mapping[str, str] | None:
     """Swarm reveals a secret through no request: in a task's container, the engine serves it as an empty file."""
     spec = template.get("ContainerSpec", {})
-    if spec.get("Secrets") and labels.get(OUTPUT_LABEL) != "true":
+    if spec.get("Secrets") and not as_boolean(labels.get(OUTPUT_LABEL)):
         return None
     return {**environment_of(spec), **argument_variables([*(spec.get("Command") or ()), *(spec.get("Args") or ())])}
 
@@ -84,7 +85,7 @@ def container_variables(
     missing = (name for path, name in files.items() if (path if path in outside else SECRETS) in unread)
     emptied = (files.get(path, "") for path in mounts if engine.is_podman and container.state != "running")
     incomplete = declared.pending or any(map(is_secret_name, (*missing, *emptied)))
-    return None if incomplete and container.labels.get(OUTPUT_LABEL) != "true" else variables
+    return None if incomplete and not as_boolean(container.labels.get(OUTPUT_LABEL)) else variables
 
 
 def _may_have_folder(container: Container, declared: Declared, paths: Iterable[str]) -> bool:

@@ -357,8 +357,8 @@ def _version(body: Mapping[str, Any]) -> str:
 def _stop_timeouts(config: Mapping[str, Any]) -> tuple[int, int]:
     """For any stop, and for the restart of an unhealthy container. Autoheal's label shortens only the latter."""
     own = STOP_TIMEOUT_S if config.get("StopTimeout") is None else config["StopTimeout"]
-    label = (config.get("Labels") or {}).get(labels.AUTOHEAL_TIMEOUT, "")
-    repair = int(label) if label.isdecimal() or label == "-1" else own
+    labelled = labels.repair_timeout_s(config.get("Labels") or {})
+    repair = own if labelled is None else labelled
     return -1 if min(own, repair) < 0 else max(own, repair), repair
 
 

@@ -95,7 +95,7 @@ def jobs_among(listed: Iterable[Listed]) -> set[DockerSpec]:
         found = entry.labels or {}
         needs = labels.dependencies(found)
         jobs.update(spec for spec, condition in needs.items() if condition == labels.COMPLETED)
-        if found.get(labels.JOB) == "true":
+        if labels.declared_job(found):
             jobs.update(labels.specs_of(entry.name, found))
     return jobs
 

@@ -114,7 +114,7 @@ class SwarmService:
 
     @property
     def is_job(self) -> bool:
-        return self.labels.get(labels.JOB) == "true" or not self.spec["Mode"].keys() & {"Replicated", "Global"}
+        return labels.declared_job(self.labels) or not self.spec["Mode"].keys() & {"Replicated", "Global"}
 
     @property
     def on_request_only(self) -> str:
@@ -145,7 +145,7 @@ class SwarmService:
 
     @property
     def _is_server(self) -> bool:
-        return bool(self._check) or self.labels.get(labels.JOB) == "false"
+        return bool(self._check) or labels.declared_job(self.labels) is False
 
     @property
     def _is_periodic(self) -> bool:

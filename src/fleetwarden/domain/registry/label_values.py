@@ -1,0 +1,89 @@
+"""Read a label's text as the value that fleet.yml would have for the same key.
+
+The text is YAML. Switches, lists, durations and keywords may also be spelled as in an environment variable.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+
+from fleetwarden.domain.errors import Misconfigured
+from fleetwarden.domain.identifiers import JsonValue
+from fleetwarden.domain.parsing.nodes import Node
+from fleetwarden.domain.parsing.spellings import as_boolean, as_list, as_seconds
+
+__all__ = ["VALUE_MAX", "ParseYaml", "label_value"]
+
+ParseYaml = Callable[[str, str], Node]  # from a text and its name; raises Misconfigured
+VALUE_MAX = 4_096
+_SWITCHES = ("follow", "track", "notify_only", "reversible", "share_volumes", "roll_back_external", "compare")
+_KEYWORDS = ("follow", "track", "jobs", "order")
+_LISTS = ("snapshot", "paths", "include", "exclude", "steps")
+_TEXTS = ("set", "at_most", "include", "exclude", "signal", "http")  # quotes keep these from being numbers or lists
+
+
+def label_value(label: str, text: str, parse: ParseYaml) -> JsonValue:
+    """Raises ValueError with the reason if the text cannot be read. Whether the value suits its key is not checked."""
+    if len(text) > VALUE_MAX or _may_have_aliases(text):
+        raise ValueError(f"its value has YAML aliases or more than {VALUE_MAX} characters")
+    key = label.rpartition(".")[2]
+    try:
+        node = parse(text, label)
+    except Misconfigured as error:
+        if key in _LISTS and not text.lstrip().startswith(("[", "{")):  # such as the glob *-rc
+            return _list(key, text)
+        raise ValueError(f"invalid YAML: {error.problems[0].reason if error.problems else error}") from error
+    if isinstance(node.value, str) and node.value != text.strip() and key not in _TEXTS:
+        node = _without_quotes(node, label, parse)
+    if twice := _repeated(node):
+        raise ValueError(f"key {twice!r} appears twice")
+    return _value(key, node)
+
+
+def _may_have_aliases(text: str) -> bool:
+    """YAML aliases could multiply a value's size."""
+    return "&" in text and "*" in text
+
+
+def _without_quotes(node: Node, label: str, parse: ParseYaml) -> Node:
+    """Find the number, list or block inside the quotes that Compose's list form has kept."""
+    if _may_have_aliases(node.value):  # written as escapes
+        return node
+    with suppress(Misconfigured):
+        inner = parse(node.value, label)
+        if inner.value is not None and not isinstance(inner.value, str):
+            return inner
+    return node
+
+
+def _value(key: str, node: Node) -> JsonValue:
+    if node.mapping:
+        return {str(name.value): _value(str(name.value), inner) for name, inner in node.pairs()}
+    if node.is_list:
+        return [_value("", item) for item in node.items()]
+    if node.value is None:
+        return None
+    text = node.value if isinstance(node.value, str) else node.text
+    if key in _SWITCHES and (switch := as_boolean(text)) is not None:
+        return switch
+    if key in _KEYWORDS:
+        return text.lower()
+    if key in _LISTS:
+        return _list(key, text)
+    if key.endswith("_s") and (seconds := as_seconds(text)) is not None:
+        return seconds
+    return node.value
+
+
+def _list(key: str, text: str) -> list[JsonValue]:
+    """A step is a count or a percentage, and every other item is text."""
+    return [int(item) if key == "steps" and item.isdecimal() else item for item in as_list(text)]
+
+
+def _repeated(node: Node) -> str:
+    if not node.mapping:
+        return next(filter(None, map(_repeated, node.items())), "") if node.is_list else ""
+    names = [key.text for key, _ in node.pairs()]
+    nested = (_repeated(value) for _, value in node.pairs())
+    return next((name for name in names if names.count(name) > 1), "") or next(filter(None, nested), "")
