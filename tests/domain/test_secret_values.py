@@ -144,10 +144,36 @@ def test_a_secret_is_masked_within_a_longer_base64_text(user):
         argument_variables(["redis-server", "--requirepass", "Zq7xK9Vd2", "--stage", "production"]),
         argument_variables(["sh", "-c", "app --token=Zq7xK9Vd2 production"]),
         argument_variables(["app", "--db=postgres://app:Zq7xK9Vd2@db/production"]),
+        argument_variables(["sh", "-c", "DB_PASSWORD=Zq7xK9Vd2 exec app production"]),
+        argument_variables(["sh", "-ec", "cd /srv;export API_KEY='Zq7xK9Vd2'&&STAGE=production app"]),
+        argument_variables(["sh", "-c", "echo it's production; PGPASSWORD=Zq7xK9Vd2 psql"]),
+        argument_variables(["sh", "-c", "su app -c 'env \"TOKEN=Zq7xK9Vd2\" app production'"]),
+        argument_variables(["sh", "-c", "app ${DB_PASSWORD:-Zq7xK9Vd2} ${STAGE:-production}"]),
+        argument_variables(["env", "STAGE=production", "DB_PASSWORD=Zq7xK9Vd2", "app"]),
+        argument_variables(["docker", "run", "--env=SECRET=Zq7xK9Vd2", "production"]),
+        argument_variables(["java", "-Ddb.password=Zq7xK9Vd2", "-Dstage=production"]),
+        argument_variables(["app", "--config", '{"stage": "production", "apiKey": "Zq7xK9Vd2"}']),
+        argument_variables(["app", "host=production password=Zq7xK9Vd2"]),
+        argument_variables(["curl", "https://production/?token=Zq7xK9Vd2&a=b"]),
+        argument_variables(["curl", "-H", "X-Api-Key: Zq7xK9Vd2", "production"]),
+        argument_variables(["sh", "-c", "curl -H 'Authorization: Bearer Zq7xK9Vd2' production"]),
     ],
 )
 def test_a_secret_is_found_within_a_value_a_file_or_a_command(variables):
     assert masked("production Zq7xK9Vd2", variables) == "production ***"
+
+
+@pytest.mark.parametrize(
+    "command", [["env", "PASSWORD=plum, orchard", "app"], ["sh", "-c", "app --password 'plum, orchard' &"]]
+)
+def test_a_passphrase_in_a_command_is_masked_whole(command):
+    assert masked("plum, orchard", argument_variables(command)) == "***"
+
+
+def test_the_rest_of_a_script_stays_readable():
+    script = "PWD=/srv/shop TOKEN_FILE=/run/token DB_PASSWORD=$FROM_ELSEWHERE KEY=Zq7xK9Vd2 exec ./shop-v2x --workers=4"
+    output = "/srv/shop /run/token FROM_ELSEWHERE ./shop-v2x --workers=4"
+    assert masked(output, argument_variables(["sh", "-c", script])) == output
 
 
 def test_a_passphrase_in_a_file_needs_no_quotes():

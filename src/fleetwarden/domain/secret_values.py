@@ -8,6 +8,7 @@ from __future__ import annotations
 import base64
 import codecs
 import re
+import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from functools import lru_cache
 from itertools import pairwise
@@ -66,6 +67,12 @@ _SETTING = re.compile(r"""([\w.-]++)[\s:=]++([^"'].*)|<([\w.-]++)[^>]*+>([^<]+)<
 _ITEM = re.compile(r"""[^\s,;:"'\[\]{}<>()@/|=]{8,}""")
 _LONG_RUN = re.compile(r"[A-Za-z0-9+]{16}")  # a key in base64 may begin like a path
 _PART = re.compile(r"[A-Za-z0-9_+-]{12,}")
+_SCRIPT_DEPTH_MAX = 3  # of quoted scripts within scripts
+_SCRIPT_OPTION = re.compile(r"-[a-z]{0,4}c|CMD-SHELL")  # as in `sh -ec SCRIPT`
+_ASSIGNMENT = re.compile(r"([\w.-]+)=(.+)", re.DOTALL)
+_DEFAULT_VALUE = re.compile(r"\$\{(\w+):?[-=]([^}]+)\}")  # ${NAME:-value}
+_AUTHORIZATION_SCHEME = re.compile(r"(?i)bearer|basic|token")
+_AUTHORIZATION = re.compile(r"(?i)authorization: ?(?:bearer|basic|token) ([^\s\"']+)")
 
 
 def names_secret(name: str) -> bool:
@@ -92,13 +99,46 @@ def files_named_in(environment: Mapping[str, str]) -> dict[str, str]:
 
 
 def argument_variables(arguments: Sequence[str]) -> dict[str, str]:
-    """A command's secret options and the passwords in its URLs, as variables. Its other words may be a script."""
-    words = [word.strip("\"';") for argument in arguments for word in argument.split()]
-    options = [*pairwise(arguments), *pairwise(words), *(word.partition("=")[::2] for word in words)]
-    found = [value for name, value in options if name.startswith("-") and "=" not in name and is_secret_name(name)]
-    found += [password for word in words if "://" in word for password in _LOGIN.findall(word)]
-    literal = (value for value in found if not value.startswith(("-", "$")))
-    return {f"argument {number}/secret": value for number, value in enumerate(literal)}
+    """The values that a command gives under a secret's name, and the passwords in its URLs, as variables.
+
+    Its other words may be a script, so they are no secrets.
+    """
+    literal = (each for each in _named_in_command(arguments, _SCRIPT_DEPTH_MAX) if not each[1].startswith(("$", "`")))
+    return {f"argument {number}/{name}": value for number, (name, value) in enumerate(dict.fromkeys(literal))}
+
+
+def _named_in_command(words: Sequence[str], depth: int) -> Iterator[tuple[str, str]]:
+    """Each secret with its name. A word with spaces may be a script, and is searched as a command too."""
+    for before, word in pairwise(["", *words]):
+        if before.startswith("-") and "=" not in before and is_secret_name(before) and not word.startswith("-"):
+            yield "secret", word
+        yield from _named_in_word(word, is_script=_SCRIPT_OPTION.fullmatch(before) is not None)
+        if depth and len(word.split()) > 1:
+            yield from _named_in_command(_shell_words(word), depth - 1)
+
+
+def _named_in_word(word: str, *, is_script: bool) -> Iterator[tuple[str, str]]:
+    """Assignments, options, headers, JSON fields and URLs. In `--env=NAME=value`, the value has a name itself."""
+    named = [*_fields(word), *_DEFAULT_VALUE.findall(word)]
+    named += [inner for _, value in named for inner in _fields(value)]
+    if not is_script and (assignment := _ASSIGNMENT.fullmatch(word)):
+        named.append((assignment[1], assignment[2]))
+    for name, value in named:
+        if is_secret_name(name) and not _AUTHORIZATION_SCHEME.fullmatch(value):
+            yield name, value.strip("\"'")
+    yield from (("secret", credentials) for credentials in _AUTHORIZATION.findall(word))
+    if "://" in word:
+        yield from (("secret", password) for password in _LOGIN.findall(word))
+
+
+def _shell_words(script: str) -> list[str]:
+    """The words as a shell would split them, or else by spaces if its quotes do not match."""
+    lexer = shlex.shlex(script, posix=True, punctuation_chars=True)
+    lexer.whitespace_split, lexer.commenters = True, ""
+    try:
+        return list(lexer)
+    except ValueError:
+        return [word.strip("\"';") for word in script.split()]
 
 
 def file_variables(name: str, content: bytes) -> dict[str, str]:

@@ -59,6 +59,8 @@ class ProcessSecrets:
                 self.read_files(service.name, cwd, {**self._inherited, **environment})
                 sources.append(environment)
             sources.append(argument_variables(launch.command))
+        if spec:
+            sources.append(argument_variables(spec.health.command))
         sources += [file_variables(name, content) for name, content in self._contents.get(service.name, ())]
         return {f"{number}/{name}": value for number, source in enumerate(sources) for name, value in source.items()}
 

@@ -61,7 +61,9 @@ def container_variables(
     """
     body = json.loads(container.inspection or b"{}")
     config = body.get("Config") or {}
-    variables = {**container.env, **argument_variables([*(config.get("Entrypoint") or ()), *(config.get("Cmd") or ())])}
+    command = [*(config.get("Entrypoint") or ()), *(config.get("Cmd") or ())]
+    health_check = (config.get("Healthcheck") or {}).get("Test") or ()
+    variables = {**container.env, **argument_variables([*command, *health_check])}
     declared = compose.known(container)  # an observation must not wait for files that have been resolved before
     if declared is None or declared.pending:
         declared = compose.declared(container) if may_declare_extras(container) else Declared()
