@@ -28,6 +28,7 @@ from fleetwarden.web.transport.drain import TakesTheRest
 from fleetwarden.web.transport.on_demand import OnDemand
 from fleetwarden.web.transport.protocol import Wire, reserve_descriptors
 from fleetwarden.web.transport.proxy import BehindProxy
+from fleetwarden.web.transport.wrong_tokens import WrongTokens
 
 __all__ = ["Beyond", "bind", "serve", "url_of"]
 
@@ -137,6 +138,7 @@ def _application(plane: ServedPlane, ends: threading.Event, beyond: Beyond, *, o
         return create_app(plane, on_shutdown=ends.set)
 
     app: ASGIApp = TakesTheRest(Bulkheads(OnDemand(plane, load) if on_demand else load(), PREFIX, root_of(plane)))
+    app = WrongTokens(app, plane.clock.monotonic)
     if not beyond.proxy:
         return app
     return BehindProxy(app, [ipaddress.ip_network(network, strict=False) for network in beyond.proxy])

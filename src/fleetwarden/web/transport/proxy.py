@@ -12,9 +12,10 @@ from typing import TypeAlias
 from starlette.responses import PlainTextResponse
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-__all__ = ["BehindProxy", "Network"]
+__all__ = ["BehindProxy", "Network", "client_address"]
 
 Network: TypeAlias = ipaddress.IPv4Network | ipaddress.IPv6Network
+_FORWARDED_FOR = "fleetwarden.forwarded_for"  # in the scope of a request that came through the proxy
 
 
 class BehindProxy:
@@ -36,13 +37,30 @@ class BehindProxy:
         told_schemes = [value for name, value in scope["headers"] if name == b"x-forwarded-proto"]
         if told_schemes == [b"https"]:
             scope = {**scope, "scheme": "https"}
+        if forwarded := [value for name, value in scope["headers"] if name == b"x-forwarded-for"]:
+            # The proxy appends its own peer. A client can write whatever comes before that.
+            scope = {**scope, _FORWARDED_FOR: forwarded[-1].decode("latin-1").rpartition(",")[2].strip()}
         await self._app(scope, receive, send)
 
     def _allowed(self, scope: Scope) -> bool:
-        try:
-            peer = ipaddress.ip_address((scope.get("client") or ("",))[0])
-        except ValueError:
-            return False
-        if isinstance(peer, ipaddress.IPv6Address) and peer.ipv4_mapped is not None:
-            peer = peer.ipv4_mapped
-        return peer.is_loopback or any(peer in network for network in self._networks)
+        peer = _parsed(_peer(scope))
+        return peer is not None and (peer.is_loopback or any(peer in network for network in self._networks))
+
+
+def client_address(scope: Scope) -> str:
+    """The IP address of a request's client, as the trusted proxy reports it if there is one."""
+    return str(_parsed(scope.get(_FORWARDED_FOR, "")) or _parsed(_peer(scope)) or "unknown")
+
+
+def _peer(scope: Scope) -> str:
+    return str((scope.get("client") or ("",))[0])
+
+
+def _parsed(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
+    try:
+        address = ipaddress.ip_address(text.partition("%")[0])
+    except ValueError:
+        return None
+    if isinstance(address, ipaddress.IPv6Address) and address.ipv4_mapped is not None:
+        return address.ipv4_mapped
+    return address
