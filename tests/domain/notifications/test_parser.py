@@ -37,7 +37,7 @@ def problems(text: str) -> list[str]:
 def test_every_route_that_matches_is_used_and_each_target_once() -> None:
     document = read(GOOD)
     assert document.targets["oncall"] == Target(name="oncall", url_file="oncall.url", line=3)
-    assert document.routes[1] == Route(to=("pager",), group="db-*")
+    assert document.routes[1] == Route(to=("pager",), group="db-*", line=8)
     assert document.recipients(["web"], "critical", "action") == ("oncall", "chat")
     assert document.recipients(["web"], "warning", "action") == ()
     assert document.recipients(["db-1"], "info", "action") == ("pager",)

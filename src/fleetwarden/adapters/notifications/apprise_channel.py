@@ -16,6 +16,7 @@ from contextlib import suppress
 from typing import Any, ClassVar, Self
 
 from fleetwarden.adapters.notifications import pagers
+from fleetwarden.adapters.notifications.markup import renders_markup, without_markup
 from fleetwarden.adapters.notifications.posting import REJECTIONS
 from fleetwarden.domain.errors import Misconfigured, Retryable
 from fleetwarden.domain.notifications.fitting import fit
@@ -112,6 +113,10 @@ class AppriseService:
         return [name for name in pagers.overridden_options(self._plugin) if self._options.get(name)]
 
     @property
+    def is_pager(self) -> bool:
+        return pagers.is_pager(self._plugin)
+
+    @property
     def cannot_resolve(self) -> bool:
         return pagers.is_keyless(self._plugin)
 
@@ -125,7 +130,7 @@ class AppriseService:
             if message.severity == CRITICAL and not self._options.get("priority"):
                 self._plugin.priority = "high"
         library = _library()
-        title, body = self._fitted(message)
+        title, body = self._fitted(without_markup(message) if renders_markup(self._plugin) else message)
         with _Listening(library) as captured:
             notify_type = "success" if message.resolved else _TYPES.get(message.severity, "info")
             if library.Apprise(self._plugin).notify(

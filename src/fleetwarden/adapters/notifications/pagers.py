@@ -19,7 +19,7 @@ from fleetwarden.domain.notifications.fitting import fit
 from fleetwarden.domain.notifications.grouping import CRITICAL
 from fleetwarden.ports.notices import Message
 
-__all__ = ["JIRA", "OPSGENIE", "PAGERDUTY", "SENDERS", "is_keyless", "overridden_options", "set_key"]
+__all__ = ["JIRA", "OPSGENIE", "PAGERDUTY", "SENDERS", "is_keyless", "is_pager", "overridden_options", "set_key"]
 
 PAGERDUTY: Final = {
     "us": "https://events.pagerduty.com/v2/enqueue",
@@ -53,6 +53,10 @@ def set_key(service: Any, message: Message) -> None:
         setattr(service, options[0], _key(message))
         if message.resolved:
             setattr(service, *options[1:])
+
+
+def is_pager(service: Any) -> bool:
+    return type(service).__name__ in (*SENDERS, *_KEYED, *_KEYLESS)
 
 
 def is_keyless(service: Any) -> bool:

@@ -6,12 +6,14 @@ It reads only files and uses the plane's own parsers, so a file that passes here
 from __future__ import annotations
 
 from collections.abc import Sequence, Sized
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 from fleetwarden.adapters.files.documents import find_yaml, read_document
 from fleetwarden.adapters.files.registry import REGISTRY, load_fleet
 from fleetwarden.adapters.files.reloading import NOTIFY, NotifyFile
+from fleetwarden.app.config.route_check import stray_routes
 from fleetwarden.app.plugins import discovery
 from fleetwarden.app.plugins.substrates import providers
 from fleetwarden.domain.errors import Misconfigured, Problem
@@ -22,7 +24,15 @@ from fleetwarden.domain.policy import lint, parser
 from fleetwarden.domain.policy.overlaps import overlap_warnings
 from fleetwarden.domain.records import Record
 
-__all__ = ["PlaybookFindings", "PolicyFindings", "check_notify", "check_playbooks", "check_policy", "notify_warnings"]
+__all__ = [
+    "PlaybookFindings",
+    "PolicyFindings",
+    "check_notify",
+    "check_playbooks",
+    "check_policy",
+    "notify_warnings",
+    "sends_to_pager",
+]
 
 UNREAD_MAX = 20  # registry findings reported alongside a policy's
 
@@ -107,13 +117,13 @@ def check_notify(folder: Path) -> dict[str, Any]:
     return {
         "file": str(find_yaml(folder / NOTIFY)),
         "problems": problems + unusable,
-        "warnings": notify_warnings(document, folder) + overridden,
+        "warnings": notify_warnings(document, folder, _fleet(folder)[0]) + overridden,
         "told": summary,
         "routes": [_describe_route(route) for route in document.routes],
     }
 
 
-def notify_warnings(document: NotifyDocument, folder: Path) -> list[str]:
+def notify_warnings(document: NotifyDocument, folder: Path, fleet: Fleet) -> list[str]:
     """Warn about valid configuration that cannot deliver or is unused."""
     # Imported on use: they load the HTTP client, which the other checks do without.
     from fleetwarden.adapters.notifications.apprise_channel import library_problem
@@ -122,6 +132,7 @@ def notify_warnings(document: NotifyDocument, folder: Path) -> list[str]:
     used = {name for route in document.routes for name in route.to}
     idle = [name for name in document.targets if name not in used]
     found = [f"{NOTIFY}  target {name} is in no route: it receives no notifications" for name in idle]
+    found += [f"{NOTIFY}:{line}  {warning}" for line, warning in stray_routes(document, fleet)]
     if any(needs_apprise(folder, target) for target in document.targets.values()) and (problem := library_problem()):
         found.append(f"{NOTIFY}  {problem}")
     for name, target in document.targets.items():
@@ -129,6 +140,22 @@ def notify_warnings(document: NotifyDocument, folder: Path) -> list[str]:
         if target.plugin and target.plugin not in discovery.installed(discovery.NOTIFIERS):
             found.append(f"{NOTIFY}:{target.line}  target {name}: no notifier {target.plugin!r} is installed")
     return found
+
+
+def sends_to_pager(folder: Path) -> bool:
+    """Whether a target of `notify.yml` is a paging service."""
+    from fleetwarden.adapters.notifications.apprise_channel import AppriseService
+    from fleetwarden.adapters.notifications.channel import destination
+
+    for target in NotifyFile(folder, log_problems=False).current().targets.values():
+        with suppress(Misconfigured):  # `check_notify` reports it
+            if (
+                not target.plugin
+                and isinstance(parsed := destination(folder, target), AppriseService)
+                and parsed.is_pager
+            ):
+                return True
+    return False
 
 
 def _absent(target: Target, folder: Path) -> list[str]:

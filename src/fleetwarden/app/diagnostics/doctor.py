@@ -224,7 +224,7 @@ def _notify(settings: Settings) -> list[Finding]:
     result = check_notify(settings.config_dir)
     hint = "correct it; until then a running plane keeps the last good one"
     found = [Finding(check="notify", level="error", told=problem, hint=hint) for problem in result["problems"]]
-    hint = "no notifications are sent until this is fixed"
+    hint = "notifications may be missed until this is fixed"
     found += [Finding(check="notify", level="warning", told=warning, hint=hint) for warning in result["warnings"]]
     return found or [Finding(check="notify", level="ok", told=result["told"])]
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 
 import msgspec
@@ -13,6 +13,7 @@ from fleetwarden.app.config.check import notify_warnings
 from fleetwarden.app.responses.notifications import Sent
 from fleetwarden.controllers.notifications.formatting import message_of
 from fleetwarden.domain.errors import FleetError, NotFound, StoreUnavailable
+from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.identifiers import JsonValue, rfc3339
 from fleetwarden.domain.notifications.grouping import Delivery, Fields, Line
 from fleetwarden.domain.redaction import redact
@@ -31,7 +32,10 @@ def failing_targets(tx: Tx) -> list[str]:
 class NotificationOperations:
     """Notification operations. `sender` is the plane's name in messages."""
 
-    def __init__(self, store: Store, file: NotifyFile, channel: Channel, sender: str) -> None:
+    def __init__(
+        self, store: Store, file: NotifyFile, channel: Channel, sender: str, fleet: Callable[[], Fleet] = Fleet
+    ) -> None:
+        self._fleet = fleet
         self._store = store
         self._file = file
         self._channel = channel
@@ -71,7 +75,7 @@ class NotificationOperations:
         rejections = [f"{NOTIFY} is rejected, {self._file.stays}: {problem}" for problem in self._file.problems]
         with suppress(StoreUnavailable):
             rejections += self._store.read(failing_targets) if self._file.current().targets else ()
-        return rejections + notify_warnings(self._file.current(), self._file.folder)
+        return rejections + notify_warnings(self._file.current(), self._file.folder, self._fleet())
 
     def counts(self) -> Sequence[TargetCount]:
         """Count messages by target and state.  Raises StoreUnavailable."""

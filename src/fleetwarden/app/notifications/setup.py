@@ -45,7 +45,13 @@ class Notifications(Component):
         self.sender = NotificationSender(
             parts.store, self.file, self.channel, self._dispatch, sender=parts.settings.fleet_host, link=self._link
         )
-        self.views = NotificationOperations(parts.store, self.file, self.channel, parts.settings.fleet_host)
+        self.views = NotificationOperations(
+            parts.store,
+            self.file,
+            self.channel,
+            parts.settings.fleet_host,
+            lambda: parts.configuration.current().last_good_fleet,
+        )
 
     def subscriptions(self) -> Sequence[Subscription]:
         return [

@@ -53,6 +53,7 @@ class Route(Record):
     group: str = ""
     severity: tuple[str, ...] = ()
     kind: tuple[str, ...] = ()
+    line: int = 0
 
     def matches(self, groups: Collection[str], severity: str, kind: str) -> bool:
         """Whether the route matches this severity and kind, and one of the groups ("" for none)."""
@@ -198,7 +199,7 @@ def _route(found: Findings, about: str, node: Node, names: set[str]) -> Route | 
             found.problem(item, f"{about}.to: {quoted(item)} is not a target in this file{close(name, names)}")
         elif name is not None:
             recipients.append(name)
-    return Route(to=tuple(recipients), group=group or "", severity=severities, kind=kinds)
+    return Route(to=tuple(recipients), group=group or "", severity=severities, kind=kinds, line=node.line)
 
 
 def _each(found: Findings, about: str, node: Node | None) -> tuple[Node, ...]:

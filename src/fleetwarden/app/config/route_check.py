@@ -1,0 +1,25 @@
+"""Finds routes of `notify.yml` that are valid, but can never match."""
+
+from __future__ import annotations
+
+from fleetwarden.domain.fleet import Fleet
+from fleetwarden.domain.globs import Glob
+from fleetwarden.domain.notifications.parser import NotifyDocument
+from fleetwarden.domain.parsing.values import close
+
+__all__ = ["stray_routes"]
+
+
+def stray_routes(document: NotifyDocument, fleet: Fleet) -> list[tuple[int, str]]:
+    """The line and a warning for each route whose group does not exist. None while the registry is unknown."""
+    grouped = [route for route in document.routes if route.group]
+    if not grouped or fleet.error or not (fleet.services or fleet.selectors or fleet.groups):
+        return []
+    services = (*fleet.services.values(), *(selector.template for selector in fleet.selectors))
+    groups = {*fleet.groups, *(service.group for service in services)} - {""}
+    strays = []
+    for route in grouped:
+        if not any(map(Glob(route.group).matches, groups)):
+            cause = f"{route.group!r} matches no group of this fleet{close(route.group, groups)}"
+            strays.append((route.line, f"the route to {', '.join(route.to)} notifies nobody: {cause}"))
+    return strays
