@@ -18,6 +18,7 @@ from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.autoscaling.status import ScalingViews
 from fleetwarden.app.fleet import overrides as fleet_overrides
 from fleetwarden.app.fleet.circuit_breaker import storm_warnings
+from fleetwarden.app.fleet.health_warnings import health_warnings
 from fleetwarden.app.fleet.pass_names import pass_names
 from fleetwarden.app.responses import core
 from fleetwarden.app.responses.overrides import ForeignChange
@@ -540,13 +541,7 @@ class FleetViews:
         if not self._stale():  # every pass would repeat it
             warnings += [f"{name}: {state.error}" for name, state in self._ticks.items() if state.error]
         warnings += [f"{name}: {state.late}" for name, state in self._ticks.items() if state.late]
-        warnings += [
-            f"{name} is {dependency.status.value}{_CONSEQUENCES.get(name, ', so nothing is proposed')}: "
-            f"{'; '.join(dependency.diagnostics) or 'no evidence'}"
-            for name, dependency in (health or self._health()).dependencies.items()
-            if dependency.status is not HealthStatus.HEALTHY and not name.startswith("controller:")
-        ]
-        return warnings
+        return warnings + health_warnings(health or self._health(), _CONSEQUENCES)
 
     def health(self) -> tuple[core.Health, bool]:
         """Return the fleet.health.v1 envelope and whether it is healthy. Needs no particular role."""

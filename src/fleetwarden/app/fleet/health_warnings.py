@@ -1,0 +1,44 @@
+"""The warnings that `status` and `up` show about the plane's own dependencies."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from fleetwarden.domain.health import DependencyEvidence, FleetHealthEvidence, HealthStatus
+from fleetwarden.domain.identifiers import seconds
+
+__all__ = ["health_warnings"]
+
+_DEFAULT_CONSEQUENCE = ", so nothing is proposed"
+
+
+def health_warnings(evidence: FleetHealthEvidence, consequences: Mapping[str, str]) -> list[str]:
+    """One line for each unhealthy dependency. `consequences` has those that do not stop the reconciler.
+
+    The reconciler's passes check the others. If these checks are only old, the pass is slow and no dependency has
+    failed, so they share one line.
+    """
+    unhealthy = {
+        name: dependency
+        for name, dependency in evidence.dependencies.items()
+        if dependency.status is not HealthStatus.HEALTHY and not name.startswith("controller:")
+    }
+    overdue = {name: each for name, each in unhealthy.items() if name not in consequences and _is_only_old(name, each)}
+    warnings = [
+        f"{name} is {dependency.status.value}{consequences.get(name, _DEFAULT_CONSEQUENCE)}: "
+        f"{'; '.join(dependency.diagnostics) or 'no evidence'}"
+        for name, dependency in unhealthy.items()
+        if name not in overdue
+    ]
+    if overdue:
+        age_s = seconds(evidence.generated_at - min(each.checked_at for each in overdue.values()))
+        warnings.append(
+            f"the reconciler is slow: its last pass began {age_s:.0f} s ago, and new actions wait for the next one; "
+            "if this lasts, check the load of the host"
+        )
+    return warnings
+
+
+def _is_only_old(name: str, dependency: DependencyEvidence) -> bool:
+    """An injected envelope comes from no pass."""
+    return dependency.error_class == "stale" and name != "injected"
