@@ -4,8 +4,8 @@ from contextlib import closing
 
 import pytest
 
-from fleetwarden.app.auth.identity import local_admin
-from fleetwarden.domain.errors import Conflict
+from fleetwarden.app.auth.identity import Caller, local_admin
+from fleetwarden.domain.errors import Conflict, Refused
 from tests.simulation.stepped_site import POLICY, SteppedSite
 from tests.simulation.stepped_substrate import Behaviour
 
@@ -63,10 +63,20 @@ def test_a_failed_release_is_done_even_if_a_freeze_defers_its_rollback(site):
     assert (site.progress()["done"], site.records("rollback")) == (True, [])
 
 
+def test_an_abort_halts_at_once_and_its_rollback_is_its_callers(site):
+    site.write("policy.yml", POLICY + "  - {target: web, source: operator, tier: approval_required, final: true}\n")
+    site.command("abort")
+    site.until(site.pending, within_s=10)
+    with pytest.raises(Refused, match="local admin requested A-1"):
+        site.plane.approving.answer(local_admin(), "A-1", decision="approved", reason="checked")
+    assert site.records("rollback") == []
+
+
 @pytest.mark.parametrize(("decision", "text"), [("denied", "was rejected (A-1)"), ("approved", "is approved (A-1)")])
 def test_a_decided_approval_is_no_longer_awaited(site, decision, text):
     site.write("policy.yml", POLICY + '  - {kind: rollback_service, target: "web", tier: approval_required}\n')
     site.command("abort")
     site.until(site.pending, within_s=10)
-    site.plane.approving.answer(local_admin(), "A-1", decision=decision, reason="checked")
+    second = Caller(person="ada", token="ada", roles=("approver",))
+    site.plane.approving.answer(second, "A-1", decision=decision, reason="checked")
     assert site.progress()["message"].endswith(f"its rollback {text}")

@@ -1,7 +1,9 @@
 """Seeded sequences of commands by several callers on several services, judged by the policy's reference model.
 
-A freeze is judged by the services that it covers, and an override by what then happens on the substrate. No vote is
-cast, so each such change must be automatic for its caller. To run seeds: `python -m tests.changes.commands FIRST END`.
+A freeze is judged by the services that it covers. A command that changes what should run is judged by what then happens
+on the substrate: each such change must be automatic for its caller, or be approved by somebody else.
+
+To run seeds: `python -m tests.changes.commands FIRST END`.
 """
 
 import sys
@@ -11,20 +13,24 @@ from contextlib import closing, suppress
 from pathlib import Path
 from random import Random
 
+from msgspec.structs import replace
+
 from fleetwarden.app.auth.identity import Caller, local_admin
 from fleetwarden.domain.errors import Conflict, NotFound, Refused
+from fleetwarden.domain.lifecycles import ApprovalState
 from fleetwarden.domain.parsing.nodes import located
 from fleetwarden.domain.policy.engine import read_policy
-from fleetwarden.testing import a_service
+from fleetwarden.testing import a_fleet, a_service
 from tests.acceptance.http.world import World
 from tests.domain.policy.reference_model import model
 
 STEPS = 12
 GROUPS = {"web": "front", "shop": "front", "db": "data"}
 CALLERS = [
-    Caller(person=person, token=token, roles=("operator",), teams=teams)
+    Caller(person=person, token=token, roles=("operator", "approver"), teams=teams)
     for person, token, teams in [("ann", "laptop", ()), ("ann", "bot", ("dev",)), ("bob", "phone", ("ext", "dev"))]
 ]
+SECOND = Caller(person="eve", token="desk", roles=("approver",))
 COMMAND_KINDS = ("set_freeze", "lift_freeze", "*_freeze", "clear_storm", "resolve_drift")
 KINDS = ("*", "*_service", *(f"{verb}_service" for verb in ("stop", "start", "scale", "deploy", "rollback")))
 WHO = (
@@ -86,6 +92,8 @@ class Sequence:
             step(rng.choice(CALLERS))
         if not self.findings:
             self.edit_while_overrides_wait()
+        if not self.findings:
+            self.set_off_an_action()
 
     def edit_while_overrides_wait(self):
         self.reset()
@@ -98,6 +106,76 @@ class Sequence:
         self.plane.administration.thaw(local_admin(), reason="test")
         self.audit()
 
+    def set_off_an_action(self):
+        """Play one command that changes what should run. Its caller votes on what follows, and then somebody else."""
+        self.reset()
+        name, caller = self.rng.choice(("web", "db")), self.rng.choice(CALLERS)
+        situation = self.rng.choice((self.overridden, self.drifted, self.watched, self.quarantined))
+        operation, *arguments, keywords = situation(name)
+        self.edit_policy(favour_actions=True)
+        self.trace.append(f"{name} is {situation.__name__}")
+        if not self.passes(caller, operation, name, *arguments, **keywords):
+            return
+        self.authors[name] = [caller]
+        self.audit()
+        self.approve_all(caller)
+        self.audit()
+        self.approve_all(SECOND)
+        self.audit(barring=("forbidden",))
+        self.seen[f"{situation.__name__} played"] += 1
+
+    def overridden(self, name):
+        """Return the command that ends an administrator's override, at once or by replacing it with a short one."""
+        overrides = self.plane.wishes
+        fields = {"replicas": None, "state": None} | self.rng.choice(({"state": "stopped"}, {"replicas": 3}))
+        overrides.put_override(local_admin(), name, **fields, for_s=None, reason="test")
+        self.converge()
+        return self.rng.choice([(overrides.clear_override, {}), (overrides.put_override, fields | {"for_s": 1})])
+
+    def drifted(self, name):
+        change, *values = self.rng.choice([("stopped",), ("scaled", 3), ("deployed", "foreign")])
+        getattr(self.world.substrate, change)(name, *values, by="somebody")
+        self.converge()
+        return self.plane.wishes.reassert, {}
+
+    def watched(self, name):
+        self.declare_next_version(name)
+        return self.plane.remedies.rollout_control.command, "abort", {}
+
+    def quarantined(self, name):
+        self.declare_next_version(name)
+        self.plane.remedies.rollout_control.command(local_admin(), name, "abort")
+        self.converge()
+        self.pass_watches()
+        return self.plane.remedies.quarantining.clear, {}
+
+    def declare_next_version(self, name):
+        services = dict(self.world.configuration.current().fleet.services)
+        services[name] = replace(services[name], version=str(int(services[name].version) + 1))
+        self.world.configuration.declare(fleet=a_fleet(*services.values()))
+        self.converge()
+
+    def pass_watches(self):
+        """Let every release get its verdict, so that only a situation gives a command something to abort."""
+        for _ in range(100):
+            watches = self.plane.store.read(lambda tx: [tx.watches.running(name) for name in GROUPS])
+            if not any(watch and watch.changes_version for watch in watches):
+                return
+            self.converge()
+        raise AssertionError("a watch does not end")
+
+    def pending(self):
+        return self.plane.store.read(lambda tx: tx.approvals.in_state(ApprovalState.PENDING))
+
+    def approve_all(self, voter):
+        for approval in self.pending():
+            self.trace.append(f"{voter.token}: grant {approval.request.kind} of {approval.request.requested_by}")
+            try:
+                self.plane.desk.grant(approval.seq, by=voter.person, reason="test", teams=voter.teams)
+                self.seen["vote counted"] += 1
+            except Refused as refusal:
+                self.seen[refusal.code] += 1
+
     def reset(self):
         self.freezes, self.scaled_to_zero = set(), set()
         self.authors = {name: [] for name in GROUPS}  # of the commands whose actions may be outstanding
@@ -106,11 +184,23 @@ class Sequence:
         for name in GROUPS:
             with suppress(NotFound):
                 self.plane.wishes.clear_override(local_admin(), name, reason="test")
+            with suppress(NotFound):
+                self.plane.wishes.reassert(local_admin(), name, reason="test")
         self.converge()
+        for quarantine in self.plane.store.read(lambda tx: tx.quarantines.standing()):
+            self.plane.remedies.quarantining.clear(local_admin(), quarantine.service, reason="test")
+            self.converge()
+        self.pass_watches()
+        assert not self.pending()
 
-    def edit_policy(self):
+    def edit_policy(self, *, favour_actions=False):
+        """`favour_actions` adds a rule that lets most commands pass, and holds their actions for one source or all."""
         rng = self.rng
-        self.set_policy(rng.choice(("auto", "auto", *RESTRICTIVE)), [self.rule() for _ in range(rng.randint(1, 6))])
+        tier, rules = rng.choice(("auto", "auto", *RESTRICTIVE)), [self.rule() for _ in range(rng.randint(1, 6))]
+        if favour_actions:
+            held = rng.choice(WHO[:2]) | {"kind": "*_service", "target": "*", "tier": "approval_required"}
+            rules = [*rules[:2], held | {"final": rng.random() < 0.5}]
+        self.set_policy(tier, rules)
 
     def rule(self):
         rng = self.rng
@@ -131,6 +221,7 @@ class Sequence:
             substrate.log.clear()
             before = {name: len(substrate.instances(name)) for name in GROUPS}
             self.world.clock.advance(10)
+            self.plane.tick("deploy_watch")
             self.world.look()
             made = [(each.target, each.kind) for each in substrate.log if each.what == "called"]
             calls += [(name, kind, before[name], len(substrate.instances(name))) for name, kind in made]
@@ -158,20 +249,21 @@ class Sequence:
             self.findings.append(f"{kind} was wrongly {'accepted' if passed else 'refused'}")
         return passed
 
-    def audit(self):
+    def audit(self, barring=RESTRICTIVE):
         for name, kind, before, after in self.converge():
             self.trace.append(f"  => {kind} {name}, from {before} to {after}")
             self.seen[kind] += 1
-            requests = [request_of(each, kind, name, "up" if after > before else "down") for each in self.authors[name]]
-            if all(self.restricted(request) for request in requests):
-                self.findings.append(f"an override led to {kind}, which its caller may not request")
+            direction = "up" if after > before else "down" if after < before else ""
+            requests = [request_of(each, kind, name, direction) for each in self.authors[name]]
+            if all(self.restricted(request, barring) for request in requests):
+                self.findings.append(f"a command led to {kind}, which its caller may not bring about alone")
 
-    def restricted(self, request):
+    def restricted(self, request, barring):
         """A default of approval does not hold a scale to or from 0."""
         bounds = model.binding(self.policy, {}, request)
         if request["kind"] != "scale_service" and request["target"] in self.scaled_to_zero:
             bounds = [each for each in bounds if each[:2] != ("approval_required", "defaults of policy.yml")]
-        return any(each.tier in RESTRICTIVE for each in bounds)
+        return any(each.tier in barring for each in bounds)
 
     def override(self, caller, name=None):
         rng, overrides = self.rng, self.plane.wishes
@@ -225,7 +317,8 @@ class Sequence:
 
 def play(folder, seeds):
     """Yield each seed's finished sequence. They share a plane, which each first returns to the declared state."""
-    with closing(World(folder, *(a_service(name, group=group, replicas=2) for name, group in GROUPS.items()))) as world:
+    services = [a_service(name, group=group, replicas=2, version="1") for name, group in GROUPS.items()]
+    with closing(World(folder, *services, settings={"DEPLOY_WATCH_WINDOW": "100"})) as world:
         for seed in seeds:
             sequence = Sequence(world, seed)
             sequence.play()

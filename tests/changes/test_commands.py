@@ -1,4 +1,4 @@
-"""No command in a random sequence passes a rule for its caller."""
+"""No command in a random sequence passes a rule for its caller, and neither does an action that it sets off."""
 
 from collections import Counter
 
@@ -19,4 +19,6 @@ def test_every_command_is_judged_as_its_callers(tmp_path, seeds):
         assert not sequence.findings, "\n".join(sequence.trace)
         seen += sequence.seen
     assert seen.keys() >= {f"{name} {result}" for name in OPERATIONS for result in ("passed", "refused")}
-    assert seen.keys() >= {"start_service", "stop_service", "scale_service"}
+    assert seen.keys() >= {"start_service", "stop_service", "scale_service", "deploy_service", "rollback_service"}
+    assert seen.keys() >= {f"{name} played" for name in ("overridden", "drifted", "watched", "quarantined")}
+    assert seen.keys() >= {"self_approval", "vote counted"}

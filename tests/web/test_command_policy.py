@@ -128,7 +128,7 @@ def test_a_waiting_override_obeys_a_rule_that_is_added_later(world, who):
     client.put("/services/db/override", json={"replicas": 3, "reason": "test"}).raise_for_status()
     ban = Rule(kind="scale_service", tier=Tier.FORBIDDEN, **who)
     assert replicas_under(ban) == 1
-    assert "would bypass a rule" in admin.get("/services/db").json()["block"]["reason"]
+    assert "a command of contractor-person" in admin.get("/services/db").json()["block"]["reason"]
     assert (replicas_under(), replicas_under(ban)) == (3, 3)
 
 

@@ -150,9 +150,9 @@ class ActionRequest(Record, gc=False):
     break_glass: bool = False  # administrators only: passes freezes, windows and rate limits above 0
     revision: Revision | None = None
     irreversible: bool = False  # a start or rollout of a version that is marked so
-    token: str = ""  # of a manual request: the name of the credential
-    teams: tuple[str, ...] = ()  # of a manual request: the caller's teams when it was made
-    aliases: tuple[str, ...] = ()  # of a manual request: the logins that are linked to its person
+    token: str = ""  # the name of the credential of its caller, or of the author whose command has set it off
+    teams: tuple[str, ...] = ()  # of that person, when they made the request or gave the command
+    aliases: tuple[str, ...] = ()  # the logins that are linked to that person
     run: Mapping[str, str] = {}  # of a CI job's request: the claims of its token that identify the run
 
     @property

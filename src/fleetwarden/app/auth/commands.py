@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from contextlib import contextmanager
 from typing import TypeVar
 
 from fleetwarden.app.auth.identity import Caller, Role
 from fleetwarden.app.auth.refusals import journaling_refusals
 from fleetwarden.controllers.admission.context import PolicyContext, PolicyInputs
+from fleetwarden.controllers.state.authors import record_author
+from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.domain.actions import ActionRequest, Source
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.fleet import Service
+from fleetwarden.domain.policy.authors import Goal, goals_of
 from fleetwarden.domain.policy.commands import Command, Pin, command_request
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
@@ -73,6 +77,22 @@ class CommandGate:
         except _CommandRefused as refusal:
             with journaling_refusals(self._store, caller, refusal.command.target, refusal.command.kind):
                 raise
+
+    @contextmanager
+    def authoring(self, tx: Tx, caller: Caller, name: str, *, also: Collection[Goal] = ()) -> Iterator[None]:
+        """Record the caller as the author of each goal that the block gives the service, and of `also` these."""
+        before = self.goals(tx, name)
+        yield
+        after, declared = self.goals(tx, name), self.services().get(name)
+        after_expiry = set() if declared is None else goals_of(declared)
+        record_author(tx, name, caller.author, {*(after - before), *also}, still_wanted=after | after_expiry)
+
+    def goals(self, tx: Tx, name: str) -> set[Goal]:
+        """The goals of the service's desired state now."""
+        if self._configuration is None:
+            return set()
+        service = effective_configuration(tx, self._configuration.current(), [name]).last_good_fleet.services.get(name)
+        return set() if service is None else goals_of(service)
 
     def require(self, caller: Caller, command: Command) -> None:
         """Judge a command that needs an observation or a transaction of its own. Raises like `run`."""

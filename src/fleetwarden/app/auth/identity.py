@@ -18,6 +18,7 @@ from msgspec.structs import replace
 from fleetwarden.domain.actions import ActionRequest
 from fleetwarden.domain.errors import Misconfigured, Refused
 from fleetwarden.domain.identifiers import name_problem
+from fleetwarden.domain.policy.authors import Author
 from fleetwarden.domain.records import Record
 from fleetwarden.ports.stores import Store, StoredToken
 
@@ -87,6 +88,11 @@ class Caller(Record):
     teams: tuple[str, ...] = ()
     aliases: tuple[str, ...] = ()
     run: Mapping[str, str] = {}
+
+    @property
+    def author(self) -> Author:
+        """The caller as the author of what their commands set off."""
+        return Author(person=self.person, token=self.token, teams=self.teams, aliases=self.aliases)
 
     def attribute(self, request: ActionRequest) -> ActionRequest:
         """The request with what rules and the ledger know of the caller besides the person."""

@@ -18,6 +18,7 @@ from fleetwarden.domain.identifiers import JsonValue, Micros
 from fleetwarden.domain.policy import cases, lint
 from fleetwarden.domain.policy import explain as explaining
 from fleetwarden.domain.policy.cases import Case
+from fleetwarden.domain.policy.command_cases import WHOLE_FLEET, read_command
 from fleetwarden.domain.policy.engine import SHIPPED, Policy, Situation, read_policy
 from fleetwarden.domain.policy.explain import Explained
 from fleetwarden.domain.policy.inputs import STAND_INS, Rows, micros_of, override_of, request_of, request_problem
@@ -47,10 +48,16 @@ def policy_of(path: Path | None) -> Policy:
 
 
 def known_services(folder: Path) -> dict[str, dict[str, JsonValue]]:
-    """Group, substrate and wanted replicas of the services of a configuration folder; empty where none can be read."""
+    """What rules and commands depend on, for each service of a configuration folder. Empty if none can be read."""
     fleet = load_fleet(folder, providers())
     return {
-        service.name: {"group": service.group, "substrate": service.substrate, "replicas": service.replicas}
+        service.name: {
+            "group": service.group,
+            "substrate": service.substrate,
+            "replicas": service.replicas,
+            "desired": service.desired.value,
+            "fixed_count": service.scaling is None and not service.count_as_found,
+        }
         for service in fleet.services.values()
     }
 
@@ -62,30 +69,47 @@ def explain(
     fleet: Fleet,
     overrides: Sequence[Mapping[str, Any]] = (),
     at: str = "",
+    as_action: bool = False,
 ) -> tuple[Explained, dict[str, JsonValue]]:
     """Explain the verdict on `fields` with unused budgets, and also return the completed request.
 
     `at` is an RFC 3339 time, or empty for now. Group and substrate default to those in `fleet`, and required params get
-    placeholders. Raises Misconfigured for an invalid request, time or override.
+    placeholders. With `as_action`, a kind that commands have is taken for a custom kind of action.
+    Raises Misconfigured for an invalid request, time or override.
     """
     known = fleet.get(str(fields["target"]), {})
     request = {name: value for name, value in fields.items() if value}
     for name in ("group", "substrate"):
         if name not in request and known.get(name):
             request[name] = known[name]
+    rules = [rule for override in overrides if (rule := override_of(override)) is not None]
+    try:
+        command = None if as_action else read_command(request, _with_selectors(fleet, request))
+    except ValueError as error:
+        raise Misconfigured(f"the command cannot be read: {error}") from error
+    if command is not None:
+        explained = explaining.explain_command(policy, rules, command, Rows(()), _moment(at))
+        return explained, {"kind": command.effects[0][1].kind, "params": {}, **request}
+    request.pop("admin", None)  # policy treats an administrator's actions like anyone's
     stand_in = STAND_INS.get(str(fields["kind"]), {})
     params = fields.get("params")
     request["params"] = {**stand_in, **params} if isinstance(params, dict) else dict(stand_in)
     if (problem := request_problem(request)) is not None:
         raise Misconfigured(f"the request cannot be read: {problem}")
-    rules = [rule for override in overrides if (rule := override_of(override)) is not None]
     explained = explaining.explain(policy, rules, request_of(request, {}), Rows(()), Situation(), _moment(at))
     return explained, request
 
 
+def _with_selectors(fleet: Fleet, request: Mapping[str, JsonValue]) -> Fleet:
+    """The fleet, where the request's group and substrate replace those of its target."""
+    target = str(request["target"])
+    given = {name: request[name] for name in ("group", "substrate") if name in request}
+    return {**fleet, target: {**fleet[target], **given}} if target in fleet else fleet
+
+
 def doubts(kind: str, target: str, fleet: Fleet) -> list[str]:
     """Warn about a mistyped kind or unknown target."""
-    unknown = fleet and target not in fleet
+    unknown = fleet and target not in (*fleet, WHOLE_FLEET)
     message = f"{target!r} is not in {REGISTRY}: its group and substrate come only from --group and --substrate"
     return [warning for warning in (lint.mistyped_kind(kind), message if unknown else "") if warning]
 

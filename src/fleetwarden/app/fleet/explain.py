@@ -19,6 +19,7 @@ from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.fleet import DesiredState, ObservedService, Service
 from fleetwarden.domain.identifiers import JsonValue, rfc3339
 from fleetwarden.domain.lifecycles import IntentState
+from fleetwarden.domain.policy.authors import author_named_in
 from fleetwarden.domain.policy.difference import IMPLIED_KIND, IMPLIES
 from fleetwarden.domain.policy.engine import DEFAULTS, Ruling
 from fleetwarden.domain.reconciliation.impact import summary_of
@@ -115,19 +116,26 @@ class Explainer:
         """The rules in force that match the request or a kind that it implies, and why each wins or loses."""
         if request is None:
             return []
-        inputs, kinds = (
-            PolicyInputs(self._configuration),
-            [request, *(each for each, _ in (ruling.implied if ruling else ()))],
-        )
+        inputs = PolicyInputs(self._configuration)
+        kinds = [request, *(each for each, _ in (ruling.implied if ruling else ()))]
+        if (author := author_named_in(request)) is not None:
+            kinds += [author.own(each) for each in kinds]
 
         def read(tx: Tx) -> list[JsonValue]:
             context = inputs.open(tx, [request.target])
-            return [
-                {"kind": str(each.kind), "source": rule.source, "rule": rule.rule, "role": rule.role, "why": rule.why}
-                for each in kinds
-                for rule in context.matching_rules(each)
-                if rule.level != DEFAULTS
-            ]
+            rules: list[JsonValue] = []
+            for each in kinds:
+                for rule in context.matching_rules(each):
+                    item = {
+                        "kind": str(each.kind),
+                        "source": rule.source,
+                        "rule": rule.rule,
+                        "role": rule.role,
+                        "why": rule.why,
+                    }
+                    if rule.level != DEFAULTS and item not in rules:
+                        rules.append(item)
+            return rules
 
         return self._store.read(read)
 

@@ -12,12 +12,11 @@ from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.controllers.state.desired import effective_configuration, end_drift
 from fleetwarden.controllers.state.handovers import record_handover
 from fleetwarden.controllers.state.intents import supersede
-from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.autoscaling.parser import NATIVE, controller_mode
 from fleetwarden.domain.errors import Misconfigured, NotFound, Refused, Retryable, TargetBusy
 from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.domain.lifecycles import IntentState
-from fleetwarden.domain.policy.commands import Command, Pin, override_commands
+from fleetwarden.domain.policy.commands import Command, Pin, handover_commands, override_commands
 from fleetwarden.domain.reconciliation.handover import check_handover
 from fleetwarden.domain.reconciliation.overrides import Baseline, ForeignField, ForeignState
 from fleetwarden.ports.configuration import ConfigurationSource
@@ -54,8 +53,9 @@ class HandoverOperations:
         require(caller, Role.OPERATOR, None if declared is None else declared.group)
         if declared is None:
             raise NotFound(f"no service {name!r} in the registry", hint="fleetwarden status lists them")
+        commands = CommandGate(self._store, self._configuration)
         for command in self._store.read(lambda tx: _effects(tx, declared)):
-            CommandGate(self._store, self._configuration).require(caller, command)
+            commands.require(caller, command)
         if (mode := controller_mode(to)) is None:
             raise Misconfigured(f"invalid mode: {to!r}; expected native, external_hpa or external_keda")
         self._check_support(declared, mode)
@@ -70,10 +70,11 @@ class HandoverOperations:
             held = any(drift.writer == REMOVED_BLOCK for drift in tx.foreign.standing([name]))
             if service.controller_mode == mode and not held:
                 return {**result, "message": f"{name} is already {mode}"}
-            _release(tx, name, caller.person)
-            record_handover(tx, declared, mode)
             message = f"{name} handed over from {service.controller_mode} to {mode} with replicas: {observed.total}"
-            message += _start_at(tx, declared, observed, mode, caller.person)
+            with commands.authoring(tx, caller, name):
+                _release(tx, name, caller.person)
+                record_handover(tx, declared, mode)
+                message += _start_at(tx, declared, observed, mode, caller.person)
             detail = {**result, "reason": reason, "uid": observed.uid}
             summary = f"{message} ({reason})" if reason else message
             tx.journal.write(
@@ -103,7 +104,7 @@ class HandoverOperations:
 def _effects(tx: Tx, declared: Service) -> list[Command]:
     """The new writer may move the count either way, and an overridden state returns to the declared one."""
     name = declared.name
-    effects = [Command(kind=Kind.SCALE, target=name, direction=direction) for direction in ("up", "down")]
+    effects = handover_commands(name)
     if any(each.state not in (None, declared.desired) for each in tx.service_overrides.standing([name])):
         effects += override_commands(name, Pin.CLEAR, declared.replicas, None, declared.desired)
     return effects

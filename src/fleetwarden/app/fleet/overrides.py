@@ -1,7 +1,8 @@
 """Operations for service overrides, and for adopting or reverting drift.
 
-They only store desired state; policy still decides the resulting actions. Each is one transaction under the admission
-lock, with a journal entry that records who and why. A request that could have no effect is refused.
+They only store desired state; policy decides the resulting actions as their caller's. Each is one transaction
+under the admission lock, with a journal entry that records who and why. A request that could have no effect is
+refused.
 """
 
 from __future__ import annotations
@@ -14,7 +15,6 @@ from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.auth.refusals import journaling_refusals
 from fleetwarden.app.plugins.substrates import check_count
 from fleetwarden.app.responses import overrides as responses
-from fleetwarden.controllers.admission.override_authors import Author, record_author
 from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.controllers.state.desired import effective_configuration, end_drift, resolve_drift
 from fleetwarden.controllers.state.handovers import with_handovers
@@ -24,10 +24,12 @@ from fleetwarden.domain.availability.judgement import is_stopped_by_hand
 from fleetwarden.domain.errors import FleetError, Misconfigured, NotFound, Refused
 from fleetwarden.domain.fleet import DesiredState, Mode, ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, JsonValue, rfc3339
+from fleetwarden.domain.policy.authors import goals_of, override_goals
 from fleetwarden.domain.policy.commands import (
     RESOLVE_DRIFT,
     Command,
     Pin,
+    clear_commands,
     override_commands,
 )
 from fleetwarden.domain.reconciliation.overrides import ForeignChange, ForeignState, Override
@@ -116,23 +118,16 @@ class OverrideOperations:
 
         def run(tx: Tx) -> responses.ServiceOverride:
             self._refuse_over_quota(tx, service, replicas)
-            judged = tuple(effects(tx))
             until = None if for_s is None else tx.now() + int(for_s * SECOND)
-            created = tx.service_overrides.put(
-                OverrideDraft(
-                    service=name, replicas=replicas, state=wanted, reason=reason, by=caller.person, until=until
-                )
+            draft = OverrideDraft(
+                service=name, replicas=replicas, state=wanted, reason=reason, by=caller.person, until=until
             )
-            author = Author(
-                override=created.id,
-                person=caller.person,
-                token=caller.token,
-                teams=caller.teams,
-                aliases=caller.aliases,
-                effects=judged,
-            )
-            record_author(tx, name, author)
-            ended = resolve_drift(tx, created)
+            goals = override_goals(replicas, wanted)
+            if until is not None:  # its expiry does not bring back the override that it replaces
+                goals |= goals_of(service) - self._commands.goals(tx, name)
+            with self._commands.authoring(tx, caller, name, also=goals):
+                created = tx.service_overrides.put(draft)
+                ended = resolve_drift(tx, created)
             note_override(tx, service, created)
             expiry = "" if until is None else f" until {rfc3339(until)}"
             self._note(
@@ -158,13 +153,8 @@ class OverrideOperations:
         override = next(iter(tx.service_overrides.standing([name])), None)
         if declared is None or override is None:
             return
-        current = self._count(tx, declared)
-        if count and override.replicas is not None:
-            moves = declared.scaling is None and not declared.count_as_found and current != declared.replicas
-            yield from override_commands(name, Pin.CLEAR if moves else Pin.NO_ACTION, current, declared.replicas, None)
-        if state and override.state is not None:
-            pin = Pin.NO_ACTION if override.state is declared.desired else Pin.CLEAR
-            yield from override_commands(name, pin, current, None, declared.desired)
+        cleared = (override.replicas if count else None, override.state if state else None)
+        yield from clear_commands(declared, self._count(tx, declared), *cleared)
 
     def _count(self, tx: Tx, service: Service) -> int:
         """The count that a scale would start from. A stopped or unobserved service has its desired count."""
@@ -195,7 +185,8 @@ class OverrideOperations:
             known = [override for override in tx.service_overrides.standing() if override.service == name]
             if not known:
                 raise NotFound(f"{name} has no override", hint="fleetwarden override list shows the active ones")
-            ended = tx.service_overrides.end(known[0].seq, how="cleared", by=caller.person)
+            with self._commands.authoring(tx, caller, name):
+                ended = tx.service_overrides.end(known[0].seq, how="cleared", by=caller.person)
             suffix = f": {reason}" if reason else ""
             summary = f"{caller.person} cleared override {ended.id} of {name} ({ended.words}){suffix}"
             self._note(
@@ -248,10 +239,11 @@ class OverrideOperations:
                     hint=f"fleetwarden history {name} shows past drift",
                 )
             fields = {change.field for change in chosen}
-            for old in active:
-                if old not in chosen and old.field in fields:
-                    end_drift(tx, old, ForeignState.REPLACED, by=caller.person, note="adopted again")
-            moved = [end_drift(tx, change, to, by=caller.person, note=reason) for change in chosen]
+            with self._commands.authoring(tx, caller, name):
+                for old in active:
+                    if old not in chosen and old.field in fields:
+                        end_drift(tx, old, ForeignState.REPLACED, by=caller.person, note="adopted again")
+                moved = [end_drift(tx, change, to, by=caller.person, note=reason) for change in chosen]
             verb = "keeps" if to is ForeignState.ADOPTED else "reverts"
             description = "; ".join(f"{change.words} ({change.id})" for change in moved)
             suffix = f": {reason}" if reason else ""

@@ -14,6 +14,7 @@ from fleetwarden.controllers.execution.rollout_policy import approvers_of, rulin
 from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.controllers.state import releases
 from fleetwarden.controllers.state.applications import split_of
+from fleetwarden.controllers.state.authors import record_rollback_author
 from fleetwarden.controllers.state.watch_finish import end_watch
 from fleetwarden.controllers.state.watch_start import step_of
 from fleetwarden.domain.actions import Kind, Needed, OutboxRecord
@@ -22,6 +23,7 @@ from fleetwarden.domain.fleet import Fleet, Service
 from fleetwarden.domain.identifiers import JsonValue, show_id
 from fleetwarden.domain.notifications.kinds import REPORTS, NoticeKind
 from fleetwarden.domain.policy.approvers import progress, vote_problem
+from fleetwarden.domain.policy.authors import Author
 from fleetwarden.domain.policy.commands import (
     Command,
 )
@@ -86,7 +88,7 @@ class RolloutControl:
                 message = _accept_rollback(tx, name)
             elif (running := tx.outbox.rollout_of(name)) is None:
                 require(caller, Role.OPERATOR, group)
-                message = _abort_watch(tx, service, command, why)
+                message = _abort_watch(tx, service, command, why, caller.author)
             else:
                 record = tx.outbox.get((_to_abort(tx, running) if command == "abort" else running).seq)
                 if record.rollout is None or record.rollout.halt is not None or record.finished_at is not None:
@@ -94,6 +96,8 @@ class RolloutControl:
                 rollout, message = _commanded(name, record.rollout, command, why, caller.person, full=full)
                 if command == "promote" and inputs is not None:
                     rollout, message = _approved(inputs.open(tx, [name]), record, service, caller, rollout, message)
+                if command == "abort" and (release := tx.releases.of(name).rolling) is not None:
+                    record_rollback_author(tx, name, release, caller.author)
                 tx.outbox.roll(replace(record, rollout=rollout))
                 tx.after_commit(self._wakes.waker(EXECUTOR))
             tx.journal.write(
@@ -197,7 +201,7 @@ def _accept_rollback(tx: Tx, name: str) -> str:
     return "is accepted as rolled back"
 
 
-def _abort_watch(tx: Tx, service: Service, command: str, why: str) -> str:
+def _abort_watch(tx: Tx, service: Service, command: str, why: str, author: Author) -> str:
     """Once the platform has the new template, or every replica is replaced, only the way back is left."""
     watch = tx.watches.running(service.name)
     if watch is None or watch.on_fail is not OnFail.ROLLBACK:
@@ -209,6 +213,8 @@ def _abort_watch(tx: Tx, service: Service, command: str, why: str) -> str:
     if command != "abort":
         cause = "every replica is replaced" if service.capabilities.stepped else "its platform replaces the replicas"
         raise Conflict(f"the rollout of {service.name} can only be aborted: {cause}", code="no_steps")
+    if (release := tx.releases.of(service.name).of_watch(watch.seq)) is not None:
+        record_rollback_author(tx, service.name, release, author)
     ended = end_watch(
         tx, watch, WatchVerdict(status=WatchStatus.FAILED, reason=f"aborted by {why}", cause=FailureCause.ABORTED)
     )

@@ -5,7 +5,7 @@ Each change is one transaction with a journal entry that records who and why.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 from fleetwarden.app.actions.freezes import REASON_MAX
 from fleetwarden.app.auth.commands import CommandGate
@@ -13,12 +13,14 @@ from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.responses import rollouts as responses
 from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.controllers.state import releases
+from fleetwarden.controllers.state.authors import record_author
 from fleetwarden.domain.actions import Kind, Revision
 from fleetwarden.domain.errors import Misconfigured, NotFound
 from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.identifiers import JsonValue, rfc3339, seconds, show_id
 from fleetwarden.domain.images import parse_reference
 from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.policy.authors import version_goal
 from fleetwarden.domain.policy.commands import (
     Command,
 )
@@ -119,9 +121,11 @@ class QuarantineOperations:
                     f"no version of {service!r} is in quarantine",
                     hint="fleetwarden quarantine list shows the quarantined versions",
                 )
-            cleared = [tx.quarantines.clear(quarantine.seq, by=caller.person, note=reason) for quarantine in active]
-            revisions = [Revision(version=each.version, definition=each.definition) for each in cleared]
-            releases.quarantine_cleared(tx, service, revisions)
+            self._record_updates(tx, caller, service, active)
+            with self._commands.authoring(tx, caller, service):
+                cleared = [tx.quarantines.clear(each.seq, by=caller.person, note=reason) for each in active]
+                revisions = [Revision(version=each.version, definition=each.definition) for each in cleared]
+                releases.quarantine_cleared(tx, service, revisions)
             named = ", ".join(quarantine.version for quarantine in cleared)
             tx.journal.write(
                 topic="notice",
@@ -141,6 +145,13 @@ class QuarantineOperations:
             return released
 
         return {"items": self._commands.run("quarantine_clear", caller, effects, run)}
+
+    def _record_updates(self, tx: Tx, caller: Caller, service: str, quarantines: Sequence[Quarantine]) -> None:
+        """Record the caller as the author of the updates that these quarantines have blocked."""
+        images, services = {version_goal(each.version) for each in quarantines}, self._fleet().services
+        for released in _released(tx, service):
+            if released.target in services and services[released.target].follow is not None:
+                record_author(tx, released.target, caller.author, images)
 
 
 def _released(tx: Tx, service: str) -> list[Command]:

@@ -43,7 +43,7 @@ def show_explained(call: Call, explained: Explained, body: dict[str, Any]) -> No
     ]
     selectors += [f"team {team}" for team in request.get("teams", ())]
     selectors += [f"{name}={value}" for name, value in request.get("params", {}).items()]
-    screen.line(f"{request['kind']} {request['target']} ({', '.join(selectors)})", indent=2)
+    screen.line(f"{request.get('command') or request['kind']} {request['target']} ({', '.join(selectors)})", indent=2)
     verdict, reason = verdict_word(ruling.verdict.value), ruling.reason.removesuffix(": approve or reject it")
     screen.line(reason if reason.startswith(verdict) else f"{verdict}: {reason}", indent=2)
     if ruling.approvers is not None:

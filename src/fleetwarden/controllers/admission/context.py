@@ -16,11 +16,11 @@ import msgspec
 from fleetwarden.controllers.admission.budget_cache import NOT_NUMBERED, BudgetCache, ExcludingUses, WithUses
 from fleetwarden.controllers.admission.callers import account_of_approval
 from fleetwarden.controllers.admission.change import Change, change_of, is_first_start, removed_twin
-from fleetwarden.controllers.admission.override_authors import requested_by_author
 from fleetwarden.controllers.admission.read_ahead import ReadAhead
 from fleetwarden.controllers.observation.circuit_breaker import read_storms
 from fleetwarden.controllers.observation.group_health import shortfall
 from fleetwarden.controllers.state.applications import covering_approval
+from fleetwarden.controllers.state.authors import authors_of
 from fleetwarden.controllers.state.capacity import CapacityCache, unit_refusal
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.image_verdicts import unverified
@@ -44,6 +44,7 @@ from fleetwarden.domain.lifecycles import ApprovalState
 from fleetwarden.domain.policy import engine as policies
 from fleetwarden.domain.policy import freezes
 from fleetwarden.domain.policy.approvers import counted, needed_for, progress
+from fleetwarden.domain.policy.authors import with_authors_ruling
 from fleetwarden.domain.policy.budgets import ACCOUNT, BudgetLedger, Use
 from fleetwarden.domain.policy.circuit_breaker import Storms
 from fleetwarden.domain.policy.commands import Command, decide_command
@@ -124,7 +125,7 @@ class PolicyContext:
     def decide(
         self, request: ActionRequest, *, approval: ActionApproval | None = None, exclude: int | None = None
     ) -> tuple[ActionRequest, Ruling]:
-        """Name the request's revision, and evaluate policy for each of its kinds, then the scaling contract.
+        """Name the request's revision and author, and evaluate policy for each of its kinds, then the scaling contract.
 
         `approval` waives the checks that it was requested for, if its votes satisfy the approvers in force.
         `exclude` is the decision being checked again, whose own use of a budget does not count. A ruling that does not
@@ -167,9 +168,7 @@ class PolicyContext:
             overrides = ()
         return account_of(self.configuration.policy, overrides, request)
 
-    def decide_command(
-        self, command: Command, request: ActionRequest, *, by_admin: bool = False, exclude: int | None = None
-    ) -> Ruling:
+    def decide_command(self, command: Command, request: ActionRequest, *, by_admin: bool) -> Ruling:
         """See `commands.decide_command`.
 
         An unreadable override raises Misconfigured only for a caller with own rules, since a freeze must still work.
@@ -186,9 +185,7 @@ class PolicyContext:
             if command.destroys:
                 return self._any_rollback(action)
             usual = policies.Situation()
-            return policies.decide(
-                policy, overrides, action, self.budgets, usual, self.tx.now(), waives=waives, exclude_decision=exclude
-            )
+            return policies.decide(policy, overrides, action, self.budgets, usual, self.tx.now(), waives=waives)
 
         return decide_command(policy, overrides, command, request, decide, by_admin=by_admin)
 
@@ -226,17 +223,14 @@ class PolicyContext:
         if change.quarantine:
             return request, self._refuse(request, Cause.QUARANTINE, "structure", change.quarantine, "quarantine")
         try:
-            pending = self._pending(request, [request, *(effect.request for effect in change.effects)])
-            ruling = self._own_kind(change, frozenset(approval.waives if approval else ()), exclude, pending)
+            ruling = self._every_kind(change, approval, exclude)
+            if service is not None:
+                request, ruling = self._with_authors(change, ruling, approval, exclude)
         except Misconfigured as error:
             reason = f"a stored policy override cannot be read: {error}"
             return request, self._refuse(request, Cause.POLICY_ERROR, "error", reason, "internal error")
-        if change.effects and ruling.verdict is not Verdict.DENY:
-            ruling = self._other_kinds(ruling, change, approval, pending)
         if request.application and request.kind == Kind.DEPLOY and exclude is None:  # later, each answers for itself
             ruling = self._other_members(ruling, request, frozenset(approval.waives if approval else ()))
-        if ruling.verdict is not Verdict.DENY and service and (reason := self._barred_author(service, change, exclude)):
-            return request, self._refuse(request, Cause.FORBIDDEN, "tier", reason, "rules of the override's author")
         if ruling.verdict is not Verdict.DENY and not stands_for_intent(request):  # an intent can wait for its window
             total = request.evidence.facts.get("total")
             fleet = self.configuration.last_good_fleet
@@ -244,15 +238,37 @@ class PolicyContext:
                 return request, self._refuse(request, Cause.CONTRACT, refused.code, refused.reason, "scaling contract")
         return request, ruling if ruling.allows else msgspec.structs.replace(ruling, block=self._block(request, ruling))
 
-    def _barred_author(self, service: Service, change: Change, exclude: int | None) -> str:
-        """Why the author of the override behind this change could not make it now, or ""."""
-        implied = [effect.request for effect in change.effects]
-        for command, request in requested_by_author(self.tx, service, change.request, implied):
-            if not (ruling := self.decide_command(command, request, exclude=exclude)).allows:
-                reason = ruling.reason
-                hint = f"propose the action, or run fleetwarden override clear {service.name}"
-                return f"override {service.override} of {request.requested_by} would bypass a rule: {reason}; {hint}"
-        return ""
+    def _every_kind(self, change: Change, approval: ActionApproval | None, exclude: int | None) -> Ruling:
+        """The strictest ruling on the request's own kind and its implied ones. Raises Misconfigured."""
+        request = change.request
+        pending = self._pending(request, [request, *(effect.request for effect in change.effects)])
+        ruling = self._own_kind(change, frozenset(approval.waives if approval else ()), exclude, pending)
+        if change.effects and ruling.verdict is not Verdict.DENY:
+            return self._other_kinds(ruling, change, approval, pending)
+        return ruling
+
+    def _with_authors(
+        self, change: Change, ruling: Ruling, approval: ActionApproval | None, exclude: int | None
+    ) -> tuple[ActionRequest, Ruling]:
+        """If a person's command has set the change off, name them as its requester and apply their rules too."""
+        request = change.request
+        authors = authors_of(self.tx, request, [effect.request for effect in change.effects])
+        if (requester := next(filter(None, authors), None)) is None:
+            return request, ruling
+        main_author, *effect_authors = authors
+        as_proposed = msgspec.structs.replace(
+            change,
+            request=main_author.own(request) if main_author else request,
+            effects=tuple(
+                msgspec.structs.replace(effect, request=author.own(effect.request)) if author else effect
+                for effect, author in zip(change.effects, effect_authors, strict=True)
+            ),
+        )
+        theirs = self._every_kind(as_proposed, approval, exclude)
+        if not theirs.allows:
+            reason = f"{theirs.reason} (it follows from a command of {requester.person})"
+            theirs = msgspec.structs.replace(theirs, reason=reason)
+        return requester.named_in(request), with_authors_ruling(ruling, theirs)
 
     def _pending(self, request: ActionRequest, kinds: Sequence[ActionRequest]) -> int:
         """Count the caller's pending approvals where a limit applies.

@@ -203,7 +203,7 @@ class Gate:
         if (done := simulated_already(tx, configuration, request)) is not None:
             return Admission(request=request, answer=AdmissionResult.REPEATED, reason=done)
         waiting = _open_approvals(tx, request, context.ahead)
-        account = "" if request.break_glass else ruling.numbers.get(ACCOUNT, "")
+        account = ruling.numbers.get(ACCOUNT, "") if request.is_manual and not request.break_glass else ""
         if ruling.verdict is Verdict.QUEUE_APPROVAL and waiting:
             pending = waiting[-1]
             if account and pending.digest != request.digest():

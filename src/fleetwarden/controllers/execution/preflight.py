@@ -28,7 +28,7 @@ from fleetwarden.controllers.execution.batching import ROW_WAIT_S
 from fleetwarden.controllers.execution.settlement import end_rollout
 from fleetwarden.controllers.observation.capture import keep
 from fleetwarden.controllers.state import releases
-from fleetwarden.controllers.state.applications import call_others_back, needed_snapshots
+from fleetwarden.controllers.state.applications import call_others_back, needed_snapshots, record_recall
 from fleetwarden.controllers.state.capacity import competes
 from fleetwarden.controllers.state.failure_streaks import is_retried_scale
 from fleetwarden.controllers.state.intent_chain import report_inconsistency
@@ -201,6 +201,7 @@ def _fence(
         negatives_by_person=plan.lateness_us is None,
         request=request,
     )
+    record_recall(tx, request)
     releases.action_began(tx, started)
     call_others_back(tx, request)
     if plan.stepped:

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from fleetwarden.controllers.admission.drift import record_baseline
 from fleetwarden.controllers.observation.capture import CAPTURED
 from fleetwarden.controllers.state import releases
+from fleetwarden.controllers.state.authors import goals_reached
 from fleetwarden.controllers.state.capacity import note_allocation
 from fleetwarden.controllers.state.failure_streaks import escalate, is_retried_scale
 from fleetwarden.controllers.state.intents import DEADLINE_S, record_ended
@@ -116,6 +117,8 @@ def end_record(
         record_baseline(tx, record, to, outcome, settled_by=settled_by)
     note_version(tx, record, to, outcome)
     note_allocation(tx, record, to)
+    if to is OutboxState.SUCCEEDED:
+        goals_reached(tx, record)
     record_ended(tx, record, to, deadline_s=converge_s)
     _notify(tx, record, to, outcome, settled_by)
     if to is OutboxState.FAILED and not (outcome.dry_run or request.dry_run):

@@ -7,11 +7,13 @@ from collections.abc import Collection, Iterator, Sequence
 from msgspec.structs import replace
 
 from fleetwarden.controllers.state import releases
+from fleetwarden.controllers.state.authors import record_rollback_author
 from fleetwarden.controllers.state.watch_finish import end_watch
 from fleetwarden.controllers.state.watch_start import follow_up_again, open_watch, step_of
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, OutboxRecord, Source
 from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.lifecycles import Phase
+from fleetwarden.domain.policy.authors import Author
 from fleetwarden.domain.rollouts.applications import Application, Member, application_of
 from fleetwarden.domain.rollouts.members import Others, Progress, left_job, missed_release, others_of, split_from
 from fleetwarden.domain.rollouts.releases import FailureCause, History, Release
@@ -28,6 +30,7 @@ __all__ = [
     "others",
     "parts_of",
     "record_of",
+    "record_recall",
     "removed_snapshot",
     "restores",
     "split_of",
@@ -159,6 +162,15 @@ def take_back_others(tx: Tx, history: History) -> None:
     by_hand = release.recalled and history.current is not None and history.current.is_rollback
     if by_hand or release.phase is Phase.ROLLED_BACK:
         _end_on_others(tx, name, release, restoring=False)
+
+
+def record_recall(tx: Tx, request: ActionRequest) -> None:
+    """A person who rolls back one member of an application is the author of the others' rollbacks. Part of commit 1."""
+    if request.kind != Kind.ROLLBACK or not request.is_manual:
+        return
+    history = tx.releases.of(request.target)
+    if (left := history.rolling or history.current) is not None and left.application:
+        record_rollback_author(tx, request.target, left, Author.of(request))
 
 
 def call_others_back(tx: Tx, rollback: ActionRequest) -> None:

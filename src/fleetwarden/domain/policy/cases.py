@@ -18,6 +18,7 @@ from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import is_version_1, number, quoted, text, whole, word
 from fleetwarden.domain.policy import engine as policies
 from fleetwarden.domain.policy.budgets import MAX_USES
+from fleetwarden.domain.policy.command_cases import CommandCase, judge_command, read_command
 from fleetwarden.domain.policy.engine import Policy, Ruling, Situation
 from fleetwarden.domain.policy.inputs import Rows, micros_of, override_of, request_of, request_problem
 from fleetwarden.domain.policy.rules import Rule
@@ -34,7 +35,7 @@ _ROW_KEYS = ("kind", "target", "verdict", "at", "ago_s", "dry_run", "caller")
 _EXPECT_KEYS = ("verdict", "code", "rule", "source")
 _CODES = ("structure", "freeze", "tier", "rate", "storm", "min_healthy", "blast", "window", "pending", "ok", "error")
 _CALLER_KEYS = ("caller", "requested_by", "token", "teams")
-_FLEET_KEYS = ("group", "substrate", "replicas")
+_FLEET_KEYS = ("group", "substrate", "replicas", "desired", "fixed_count")
 Fleet = Mapping[str, Mapping[str, JsonValue]]
 
 
@@ -50,6 +51,7 @@ class Case(Record):
     situation: Situation
     now: Micros
     expect: dict[str, str]
+    command: CommandCase | None = None  # `request` is then that of its first effect
 
 
 class CasesFile(Record):
@@ -73,7 +75,10 @@ def read_cases(tree: Node, fleet: Fleet) -> CasesFile:
 
 def judge(policy: Policy, case: Case) -> tuple[Ruling, Problem | None]:
     """Evaluate a case. Return the ruling, and the mismatch if it is not as expected."""
-    ruling = policies.decide(policy, case.overrides, case.request, case.ledger, case.situation, case.now)
+    if case.command is None:
+        ruling = policies.decide(policy, case.overrides, case.request, case.ledger, case.situation, case.now)
+    else:
+        _, ruling = judge_command(policy, case.overrides, case.command, case.ledger, case.situation, case.now)
     got = {"verdict": ruling.verdict.value, "code": ruling.code, "rule": ruling.rule, "source": ruling.rule_source}
     mismatches = [name for name, wanted in case.expect.items() if not _meets(name, wanted, got[name])]
     if not mismatches:
@@ -153,7 +158,8 @@ def _case(node: Node, place: int, usual: Micros | None, fleet: Fleet, findings: 
     if now is None and len(findings.problems) == before:
         findings.problem(node, "now: no time, neither in the case nor in the file (such as 2026-12-02T12:00:00Z)")
     expect = _expect(parts.get("expect"), node, findings)
-    request = _request(parts.get("request"), node, fleet, findings)
+    subject = _request(parts.get("request"), node, fleet, findings)
+    command, request = (subject, subject.effects[0][1]) if isinstance(subject, CommandCase) else (None, subject)
     overrides = _overrides(parts.get("overrides"), findings)
     fields = {
         key: text(findings, key, parts[key], longest=TEXT_MAX) or ""
@@ -177,6 +183,7 @@ def _case(node: Node, place: int, usual: Micros | None, fleet: Fleet, findings: 
         situation=Situation(freezes=(freeze,) if freeze else (), pending=pending or 0, **fields),
         now=now,
         expect=expect,
+        command=command,
     )
 
 
@@ -203,11 +210,17 @@ def _expect(node: Node | None, case: Node, findings: Findings) -> dict[str, str]
     return found
 
 
-def _request(node: Node | None, case: Node, fleet: Fleet, findings: Findings) -> ActionRequest | None:
+def _request(node: Node | None, case: Node, fleet: Fleet, findings: Findings) -> ActionRequest | CommandCase | None:
     if node is None:
         findings.problem(case, "request: is missing, such as {kind: restart_service, target: web}")
         return None
     value = node.plain()
+    try:
+        if isinstance(value, Mapping) and (command := read_command(value, fleet)) is not None:
+            return command
+    except ValueError as error:
+        findings.problem(node, f"request: {error}")
+        return None
     if (problem := request_problem(value)) is not None:
         findings.problem(node, f"request: {problem}")
         return None

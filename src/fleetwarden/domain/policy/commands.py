@@ -13,7 +13,7 @@ from enum import StrEnum, auto
 from msgspec.structs import replace
 
 from fleetwarden.domain.actions import ACTUATED_KINDS, ActionRequest, Kind, Source, Tier, Verdict
-from fleetwarden.domain.fleet import DesiredState
+from fleetwarden.domain.fleet import DesiredState, Service
 from fleetwarden.domain.policy.document import Policy, caller_rule, deciding_rule
 from fleetwarden.domain.policy.engine import BUILT_IN, Ruling
 from fleetwarden.domain.policy.inputs import STAND_INS
@@ -29,8 +29,10 @@ __all__ = [
     "Command",
     "Pin",
     "addresses_operators",
+    "clear_commands",
     "command_request",
     "decide_command",
+    "handover_commands",
     "override_commands",
     "removal_command",
 ]
@@ -48,7 +50,6 @@ class Pin(StrEnum):
 
     NONE = auto()
     SET = auto()
-    APPLY = auto()  # one of its actions is being decided
     CLEAR = auto()
     NO_ACTION = auto()  # it is cleared, and the value stays or returns to the autoscaler
 
@@ -90,6 +91,24 @@ def override_commands(
         )
     elif state is not None or (replicas and not current):
         yield Command(kind=Kind.START, target=target, direction="up", pin=pin, by_count=state is None)
+
+
+def clear_commands(
+    declared: Service, current: int, replicas: int | None, state: DesiredState | None
+) -> Iterator[Command]:
+    """The effects of returning an overridden count, state or both to the declared values."""
+    if replicas is not None:
+        moves = declared.scaling is None and not declared.count_as_found and current != declared.replicas
+        pin = Pin.CLEAR if moves else Pin.NO_ACTION
+        yield from override_commands(declared.name, pin, current, declared.replicas, None)
+    if state is not None:
+        pin = Pin.NO_ACTION if state is declared.desired else Pin.CLEAR
+        yield from override_commands(declared.name, pin, current, None, declared.desired)
+
+
+def handover_commands(target: str) -> list[Command]:
+    """The effects of giving the count to another writer, which may move it either way."""
+    return [Command(kind=Kind.SCALE, target=target, direction=direction) for direction in ("up", "down")]
 
 
 def removal_command(target: str) -> Command:
@@ -171,7 +190,7 @@ def _refusing_rule(policy: Policy, overrides: Sequence[Rule], command: Command, 
     """The strictest rule that refuses the command to its caller."""
     deciding, *finals = _binding(policy, overrides, request)
     own = [rule for rule in (caller_rule(policy, overrides, request), *finals) if rule and rule.per_caller]
-    # Under an automatic rule of its own, a caller could spend the shared budget by setting overrides in a loop.
+    # A caller with rules of its own must propose its actions, since an override would escape the limits on its queue.
     refusing = [rule for rule in own if _restricts(rule) or command.pin is Pin.SET]
     if command.decided:
         refusing = [rule for rule in own if rule.tier is Tier.FORBIDDEN]

@@ -8,18 +8,21 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
+import msgspec
+
 from fleetwarden.domain.actions import OBSERVING_KINDS, ActionRequest, Tier, Verdict
 from fleetwarden.domain.identifiers import JsonValue, Micros
 from fleetwarden.domain.policy import engine as policies
 from fleetwarden.domain.policy.approvers import Approvers, describe_approvers
 from fleetwarden.domain.policy.budgets import BudgetLedger
 from fleetwarden.domain.policy.caller_rules import Binding
+from fleetwarden.domain.policy.command_cases import CommandCase, judge_command
 from fleetwarden.domain.policy.document import caller_rules, general_rule, quorum_rules
 from fleetwarden.domain.policy.engine import DEFAULTS, SHIPPED, Policy, Ruling, Situation
 from fleetwarden.domain.policy.rules import SHIPPED_NAME, STRICTNESS, Rule, ranked
 from fleetwarden.domain.records import Record
 
-__all__ = ["Considered", "Explained", "explain"]
+__all__ = ["Considered", "Explained", "explain", "explain_command"]
 
 OVERRIDES, FILE, SHIPPED_RULES = "override", "file", "shipped"
 _LEVELS = {OVERRIDES: "runtime override", FILE: "rule in the policy file", SHIPPED_RULES: "built-in rule"}
@@ -123,6 +126,29 @@ def explain(
         )
         before = None if rule is None else (level, rule)
     return Explained(ruling=ruling, considered=tuple(found))
+
+
+def explain_command(
+    policy: Policy, overrides: Sequence[Rule], command: CommandCase, ledger: BudgetLedger, now: Micros
+) -> Explained:
+    """Evaluate a command. Most rules do not bind commands, so only the one that decides is reported, if any."""
+    request, ruling = judge_command(policy, overrides, command, ledger, Situation(), now)
+    matching = explain(policy, overrides, request, ledger, Situation(), now).considered
+    deciding = (
+        msgspec.structs.replace(
+            each,
+            role="decides",
+            why="it applies to this command",
+            limits={},
+            verdict=ruling.verdict,
+            code=ruling.code,
+            reason=ruling.reason,
+            compared="same",
+        )
+        for each in matching
+        if (each.rule, each.source) == (ruling.rule, ruling.rule_source)
+    )
+    return Explained(ruling=ruling, considered=tuple(deciding))
 
 
 def _in_order(policy: Policy, overrides: Sequence[Rule], request: ActionRequest) -> Iterator[tuple[str, Rule | None]]:

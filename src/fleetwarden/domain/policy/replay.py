@@ -13,6 +13,7 @@ import msgspec
 
 from fleetwarden.domain.actions import ActionDecision, ActionRequest, Evidence, Kind, Verdict
 from fleetwarden.domain.identifiers import JsonValue, Micros
+from fleetwarden.domain.policy.authors import author_named_in, with_authors_ruling
 from fleetwarden.domain.policy.budgets import SHARED, Accounts, Use
 from fleetwarden.domain.policy.difference import (
     IMPLIED_KIND,
@@ -115,25 +116,34 @@ class Replay:
         """Like `decide`, for a decision as the store returns it."""
         request, at, code = recorded.request, recorded.at, recorded.code
         key, allowed = (request.kind, request.target), recorded.verdict in (Verdict.ALLOW, Verdict.ALLOW_NOTIFY)
+        author = author_named_in(request)
+        as_proposed = request if author is None else author.own(request)
+        account = account_of(self._policy, (), as_proposed)
         granted = code == "grant" or (allowed and recorded.approval_seq is not None)
         if granted or code not in _POLICY_CODES or recorded.rule_source.startswith("override:"):
             if allowed and not (granted and key in self._charged):
-                self._budgets.add(request, account_of(self._policy, (), request), at)
+                self._budgets.add(request, account, at)
             return None
         irreversible = request.irreversible or (code, recorded.rule_source) == ("tier", BUILT_IN)
         situation = Situation(
             min_healthy=recorded.reason if code == "min_healthy" else "",
             irreversible="as recorded" if irreversible else "",
         )
+        ruling = self._every_kind(request, recorded, situation)
+        if author is not None:
+            ruling = with_authors_ruling(ruling, self._every_kind(as_proposed, recorded, situation))
+        if ruling.allows:
+            self._budgets.add(request, account, at)
+        (self._charged.discard if ruling.verdict is Verdict.QUEUE_APPROVAL else self._charged.add)(key)
+        return ruling
+
+    def _every_kind(self, request: ActionRequest, recorded: ActionDecision, situation: Situation) -> Ruling:
         waives = frozenset({"window"} if request.break_glass else ())
-        ruling = decide(self._policy, (), request, self._budgets, situation, at, waives=waives)
+        ruling = decide(self._policy, (), request, self._budgets, situation, recorded.at, waives=waives)
         for effect in _effects(request, recorded.numbers):
             waived = waives | effect.waives(self._policy, ())
-            implied = decide(self._policy, (), effect.request, self._budgets, Situation(), at, waives=waived)
+            implied = decide(self._policy, (), effect.request, self._budgets, Situation(), recorded.at, waives=waived)
             ruling = strictest(ruling, implied, effect)
-        if ruling.allows:
-            self._budgets.add(request, account_of(self._policy, (), request), at)
-        (self._charged.discard if ruling.verdict is Verdict.QUEUE_APPROVAL else self._charged.add)(key)
         return ruling
 
 

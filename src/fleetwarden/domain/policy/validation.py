@@ -24,6 +24,7 @@ __all__ = [
     "is_irreversible",
     "may_ask",
     "replica_param",
+    "target_problem",
 ]
 
 MAX_PARAMS_BYTES = 8192  # of the canonical JSON of all params
@@ -41,7 +42,7 @@ _TypeCheck = Callable[[JsonValue], str | None]
 
 def check(request: ActionRequest) -> str | None:
     """Why `request` is malformed, naming the part and what would be right; None if it is well formed."""
-    return _source_problem(request) or _target_problem(request) or _params_problem(request)
+    return _source_problem(request) or target_problem(request) or _params_problem(request)
 
 
 def may_ask(source: str, kind: str) -> bool:
@@ -72,7 +73,8 @@ def _source_problem(request: ActionRequest) -> str | None:
     return None
 
 
-def _target_problem(request: ActionRequest) -> str | None:
+def target_problem(request: ActionRequest) -> str | None:
+    """Why the request's target or direction is malformed, or None."""
     target = request.target
     if request.direction not in ("", "up", "down"):
         return f"direction {request.direction!r} is neither up nor down"

@@ -49,7 +49,10 @@ def chosen(call: Call, path: Path | None) -> tuple[Path | None, Path | None]:
 
 def explain(
     call: Call,
-    kind: Annotated[str, typer.Argument(metavar="KIND", help="Action kind, such as restart_service.")],
+    kind: Annotated[
+        str,
+        typer.Argument(metavar="KIND", help='Action kind or command: restart_service, "freeze off", …'),
+    ],
     target: Annotated[str, typer.Argument(metavar="TARGET", help="Service name.")],
     policy: FileOption = None,
     group: Annotated[str, typer.Option("--group", help="Default: the group in fleet.yml.")] = "",
@@ -64,13 +67,15 @@ def explain(
     ] = None,
     at: Annotated[str, typer.Option("--at", metavar="TIME", help="Evaluation time (RFC 3339). Default: now.")] = "",
     own: Annotated[bool, typer.Option("--own", help="Treat KIND literally, as an external kind.")] = False,
+    admin: Annotated[bool, typer.Option("--admin", help="The caller of a command is an administrator.")] = False,
 ) -> None:
     """Show which rules match a request and which one decides."""
     from fleetwarden.app.config import policy_test
 
     file, folder = chosen(call, policy)
     fields: dict[str, Any] = {
-        "kind": kind if own else SHORT.get(kind, kind),
+        **({"kind": kind} if own else _kind_or_command(kind)),
+        "admin": admin,
         "target": target,
         "group": group,
         "source": source,
@@ -86,6 +91,7 @@ def explain(
         token = _job_named(call, caller)
     if token is not None:
         fields |= {"requested_by": token["person"], "teams": team or token["teams"]}
+        fields["admin"] = admin or "admin" in token.get("roles", ())
     fleet = policy_test.known_services(folder or (file or Path()).parent)
     explained, request = policy_test.explain(
         policy_test.policy_of(None if file is None else Path(from_here(file))),
@@ -93,9 +99,10 @@ def explain(
         fleet=fleet,
         overrides=running or (),
         at=at,
+        as_action=own,
     )
     body = {"request": request, "at": at or None, "overrides_of_a_plane": running is not None}
-    doubts = [] if own else policy_test.doubts(fields["kind"], target, fleet)
+    doubts = [] if own else policy_test.doubts(str(request["kind"]), target, fleet)
     if caller and token is None:
         doubts.append(f"the person and teams of a token {caller!r} are unknown here: only the name and --team match")
     show_explained(call, explained, {**body, "warnings": doubts})
@@ -126,6 +133,18 @@ def try_cases(
     show_tried(call, tried)
     if tried.failed:
         raise typer.Exit(1)
+
+
+def _kind_or_command(words: str) -> dict[str, str]:
+    """A command that names an action is followed by its kind, as in `recover settle restart_service`."""
+    from fleetwarden.domain.policy.command_cases import COMMANDS
+
+    command, _, kind = words.rpartition(" ")
+    if command in COMMANDS:
+        return {"command": command, "kind": SHORT.get(kind, kind)}
+    if command or words in COMMANDS:
+        return {"command": words}
+    return {"kind": SHORT.get(words, words)}
 
 
 def _params(given: list[str]) -> dict[str, Any]:
