@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 
 import structlog
 
+import fleetwarden
 from fleetwarden.adapters.deadlines import DeadlineActuator, DeadlineObserver
 from fleetwarden.adapters.files.checkpoints import CheckpointFile
 from fleetwarden.adapters.files.folder import ConfigurationFolder
@@ -36,6 +37,7 @@ from fleetwarden.app.auth.sessions import Sessions
 from fleetwarden.app.auth.sso.service import SingleSignOn
 from fleetwarden.app.autoscaling.setup import Autoscaling, approval_validity_of, intent_limits
 from fleetwarden.app.cluster import cluster_peers_of, require_shardable
+from fleetwarden.app.config.check import sends_to_pager
 from fleetwarden.app.config.selection import SelectedConfiguration
 from fleetwarden.app.context import ComponentContext
 from fleetwarden.app.diagnostics.callers import examine_callers
@@ -44,6 +46,7 @@ from fleetwarden.app.diagnostics.corrections import examine_corrections
 from fleetwarden.app.diagnostics.outgoing import examine_deliveries, examine_updates
 from fleetwarden.app.diagnostics.overrides import examine_overrides
 from fleetwarden.app.diagnostics.sso import examine_running
+from fleetwarden.app.diagnostics.upgrades import note_release
 from fleetwarden.app.fleet.circuit_breaker import condition_of
 from fleetwarden.app.fleet.explain import Explainer
 from fleetwarden.app.fleet.handover import HandoverOperations
@@ -176,9 +179,9 @@ class Plane:
         self._admin_token = initial_token.watched(self.store, settings)
         self._join_cluster()
         self.push: ReconcileTrigger | None = None  # not available while the substrates are built
+        self._upgraded_from = note_release(self.store, fleetwarden.__version__)
         self._fleet_id = fleet_id(settings, self.store, self.ids)
-        built = substrates.Substrates(settings, self.clock, self._fleet_id, self._ended)
-        self._substrates = built
+        self._substrates = built = substrates.Substrates(settings, self.clock, self._fleet_id, self._ended)
         if self.neighbours is not None and built.observers:
             self.neighbours.register(self.ids.new())
         served = {**built.actuators, **put.actuators} if actuators is None else dict(actuators)
@@ -625,7 +628,7 @@ class Plane:
                 *examine_overrides(tx, self.configuration.current()),
                 *examine_updates(tx),
                 *examine_deliveries(tx),
-                *(() if self.settings.generated else self._corrections()),  # no earlier release has generated one
+                *self._corrections(),
             ],
             store_failure=self.remedies.monitoring.store_failure,
         )
@@ -740,8 +743,12 @@ class Plane:
             log.warning("liveness lock unavailable: recovery after a crash waits for deadlines", error=str(error))
 
     def _corrections(self) -> Iterator[Finding]:
-        signals = self.autoscaling.sources.document()
-        return examine_corrections(self.configuration.current(), signals, self.sightings.last())
+        """Files that meet a new store may have been written for any release, unless the plane has generated them."""
+        if self._upgraded_from is None and self.settings.generated:
+            return iter(())
+        signals, seen = self.autoscaling.sources.document(), self.sightings.last()
+        has_pager = partial(sends_to_pager, self.settings.config_dir)
+        return examine_corrections(self.configuration.current(), signals, seen, self._upgraded_from, has_pager)
 
     def stop(self, timeout_s: float = 30.0) -> bool:
         """Shut down gracefully: drain passes and calls, release leases and close. Services keep running.

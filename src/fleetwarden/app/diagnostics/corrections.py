@@ -7,14 +7,17 @@ can recognise in its own diagnosis.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
+from pathlib import Path
 
 from fleetwarden.app.diagnostics.checks import Finding
+from fleetwarden.app.diagnostics.upgrades import release_number
 from fleetwarden.domain.actions import Source
 from fleetwarden.domain.autoscaling import averages
 from fleetwarden.domain.availability.judgement import Availability, judge
 from fleetwarden.domain.fleet import Mode, ObservedService, Service
 from fleetwarden.domain.policy.commands import addresses_operators
 from fleetwarden.domain.records import Record
+from fleetwarden.domain.secret_values import argument_variables
 from fleetwarden.domain.signals.model import Aggregation, Definition
 from fleetwarden.domain.signals.parser import PUSHED, SignalsDocument
 from fleetwarden.ports.configuration import Configuration
@@ -31,6 +34,7 @@ class Subject(Record):
     observed: ObservedService | None
     configuration: Configuration
     signals: SignalsDocument
+    has_pager: bool = False  # among the notification targets
 
 
 class Correction(Record):
@@ -84,6 +88,29 @@ def _may_refuse_commands(subject: Subject) -> bool:
     )
 
 
+def _is_live(subject: Subject) -> bool:
+    return subject.service.mode is Mode.LIVE
+
+
+def _has_pager(subject: Subject) -> bool:
+    return subject.has_pager
+
+
+def _is_followed(subject: Subject) -> bool:
+    return subject.service.follow is not None
+
+
+def _has_linked_folder(subject: Subject) -> bool:
+    folder = Path(getattr(subject.service.spec, "cwd", "/"))
+    return folder.resolve() != folder
+
+
+def _gives_secrets_in_command(subject: Subject) -> bool:
+    """Any workload may do so if its command is not declared here."""
+    command = getattr(subject.service.spec, "command", None)
+    return command is None or bool(argument_variables(command))
+
+
 CORRECTIONS = (
     Correction(
         code="last_sender",
@@ -125,7 +152,7 @@ CORRECTIONS = (
         release="0.4.0",
         wrong="an outage without a failed replica sent no page, and could pass a watch",
         right="it pages after 60 seconds, and passes none",
-        affects=lambda subject: subject.service.mode is Mode.LIVE,
+        affects=_is_live,
     ),
     Correction(
         code="lost_network",
@@ -162,7 +189,7 @@ CORRECTIONS = (
         release="0.4.0",
         wrong="restarts that did not help used up their rate limit within a minute",
         right="the last ones are saved for later",
-        affects=lambda subject: subject.service.mode is Mode.LIVE,
+        affects=_is_live,
     ),
     Correction(
         code="presumed_job",
@@ -290,7 +317,7 @@ CORRECTIONS = (
         release="0.4.0",
         wrong="an update that the engine kept failing could stop the service again and again",
         right="it is held for a day after two such failures",
-        affects=lambda subject: subject.service.follow is not None,
+        affects=_is_followed,
     ),
     Correction(
         code="unpinned_rollback",
@@ -330,17 +357,110 @@ CORRECTIONS = (
             for each in subject.configuration.last_good_fleet.selectors
         ),
     ),
+    Correction(
+        code="pager_keys",
+        release="0.4.0",
+        wrong="a resolve could open an alert or close another, and critical alerts had the priority of any other",
+        right="each alert has its own key, and a critical one is P1 in Opsgenie and Jira unless the URL sets priority",
+        affects=_has_pager,
+    ),
+    Correction(
+        code="misleading_incident",
+        release="0.4.0",
+        wrong="slow crash loops went unreported, and an incident could open for a job or end while its scale failed",
+        right="notifications follow what the service does, and a quick rollback pages nobody",
+        affects=_is_live,
+    ),
+    Correction(
+        code="full_disk",
+        release="0.4.0",
+        wrong="its logs could fill the disk, and an unwritable store stopped repairs in silence",
+        right="logs are trimmed below 64 MiB of free disk, and an unwritable store pages",
+        affects=lambda subject: subject.service.capabilities.sole_writer,
+    ),
+    Correction(
+        code="blocked_fix",
+        release="0.4.0",
+        wrong="a service that stayed down did not get the version that could fix it",
+        right="it takes a newer image after five minutes, and a container that stays exited is deployed",
+        affects=lambda subject: _runs_containers(subject) or _is_followed(subject),
+    ),
+    Correction(
+        code="second_writer",
+        release="0.4.0",
+        wrong="Compose could start the old container on the data of the new one during a deploy",
+        right="the old container cannot be started until the deploy ends",
+        affects=_has_container_data,
+    ),
+    Correction(
+        code="engine_error",
+        release="0.4.0",
+        wrong="one error of the engine failed a rollback, or left a replacement unfinished",
+        right="the step is retried for up to ten minutes",
+        affects=_runs_containers,
+    ),
+    Correction(
+        code="foreign_images",
+        release="0.4.0",
+        wrong="images of a repository that nothing follows could be removed",
+        right="they stay",
+        affects=_runs_containers,
+    ),
+    Correction(
+        code="linked_cwd",
+        release="0.4.0",
+        wrong="a repair followed a moved link in its cwd, and so released other code without a deploy",
+        right="it uses the folder in which the revision was ready",
+        affects=_has_linked_folder,
+    ),
+    Correction(
+        code="leaked_output",
+        release="0.4.0",
+        wrong="a secret that it printed without a name could be stored and sent",
+        right="its output is masked by value, or withheld if its secrets cannot be read",
+        affects=lambda _: True,
+    ),
+    Correction(
+        code="unauthored_action",
+        release="0.5.0",
+        wrong="an action that a command set off could pass its caller's rules, and be approved by that caller",
+        right="it is judged as that caller's too, and needs another approver unless allow_self_approval is set",
+        affects=_is_live,
+    ),
+    Correction(
+        code="unguarded_removal",
+        release="0.5.0",
+        wrong="snapshots remove passed rules, defaults and freezes that stop a rollback",
+        right="they stop it too, and it needs an administrator where a rollback needs approval",
+        affects=lambda subject: _runs_containers(subject) and bool(subject.service.rollout.snapshot),
+    ),
+    Correction(
+        code="command_secret",
+        release="0.5.0",
+        wrong="a secret that its command gives as NAME=value could be stored and sent with its output",
+        right="it is masked",
+        affects=_gives_secrets_in_command,
+    ),
 )
 
 
 def examine_corrections(
-    configuration: Configuration, signals: SignalsDocument, observed: Mapping[str, ObservedService]
+    configuration: Configuration,
+    signals: SignalsDocument,
+    observed: Mapping[str, ObservedService],
+    since: str | None,
+    has_pager: Callable[[], bool],
 ) -> Iterator[Finding]:
+    """The corrections after the release `since` that affect a service. Without that release, those of all releases."""
+    due = [each for each in CORRECTIONS if since is None or release_number(each.release) > release_number(since)]
+    pages = any(each.affects is _has_pager for each in due) and has_pager()  # it loads the notification library
     subjects = [
-        Subject(service=service, observed=observed.get(name), configuration=configuration, signals=signals)
+        Subject(
+            service=service, observed=observed.get(name), configuration=configuration, signals=signals, has_pager=pages
+        )
         for name, service in sorted(configuration.last_good_fleet.services.items())
     ]
-    for correction in CORRECTIONS:
+    for correction in due:
         if names := [subject.service.name for subject in subjects if correction.affects(subject)]:
             more = f" and {len(names) - NAMED_MAX} more" if len(names) > NAMED_MAX else ""
             change = f"before {correction.release}, {correction.wrong}; now {correction.right}"
