@@ -58,6 +58,8 @@ MAIL = "smtp://me%40a.example:p%26%2B%20w@mail.example:{}/?fromAddress=me@a.exam
         ("generic://h.example/hook", "JSON", {"secure": True, "fullpath": "/hook"}),
         ("generic://h.example/hook?scheme=http", "JSON", {"secure": True, "params": {"scheme": "http"}}),
         ("matrix://u:p@m.example", "Matrix", {"secure": True, "password": "p", "rooms": []}),
+        ("matrix://:ToKen@m.example", "Matrix", {"secure": True, "password": "ToKen", "mode": "off"}),
+        ("mattermost://m.example/toKen/#ops", "Mattermost", {"targets": [("#", "ops")]}),
         ("matrix://u:p@m.lan/?disableTLS=yes", "Matrix", {"secure": False}),
         ("matrix://u:p@m.example/?rooms=#ops,#dev", "Matrix", {"secure": True, "rooms": ["#dev", "#ops"]}),
         (
@@ -135,6 +137,8 @@ def test_a_url_of_apprise_stays(url):
         "opsgenie://proxy.example/SeCret",
         "opsgenie://api.opsgenie.com/SeCret?visibleTo=team:ops",
         "pushover://shoutrrr:SeCret@uSer/?encryptionkey=abc",
+        "opsgenie://api.opsgenie.com/SeCret?responders=team:on+call",
+        "mattermost://m.example/SeCret/@me",
         "pagerduty://events.pagerduty.com/SeCret",
         "zulip://bot%40z.example:SeCret@z.example/?stream=ops",
         "ifttt://SeCret/?events=down",

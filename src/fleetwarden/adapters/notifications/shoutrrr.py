@@ -169,7 +169,9 @@ def _opsgenie(url: _Url) -> str | None:
         kind, _, name = responder.partition(":")
         if kind not in _OPSGENIE_RESPONDERS:
             raise Untranslatable("only responders that are users or teams are translated")
-        responders.append(_OPSGENIE_RESPONDERS[kind] + name.replace("+", " "))
+        if " " in name or (kind == "team" and "+" in name):
+            raise Untranslatable("Apprise would split a responder's name at its space")
+        responders.append(_OPSGENIE_RESPONDERS[kind] + name)
     options = {"region": _OPSGENIE_REGIONS[host], **{key: url.take(key) for key in ("priority", "tags", "entity")}}
     return f"opsgenie://{url.path}/{_path(responders)}{_query(options)}"
 
@@ -218,12 +220,18 @@ def _matrix(url: _Url) -> str | None:
         return None
     named = [room if room[0] in "!#" else f"#{room}" for room in rooms.split(",") if room]
     netloc = url.parts.netloc.removeprefix(":")
-    return f"matrix{url.take_tls()}://{netloc}/{_path(named)}{_query(url.take_rest(but=('title',)))}"
+    tls, options = url.take_tls(), url.take_rest(but=("title",))
+    if not rooms:
+        options["mode"] = "off"  # all joined rooms; Apprise would take a lone token for that of a webhook
+    return f"matrix{tls}://{netloc}/{_path(named)}{_query(options)}"
 
 
 def _mattermost(url: _Url) -> str:
     token, _, channel = url.path.partition("/")
-    return f"mmost{url.take_tls()}://{url.parts.netloc}/{token}{_query({'channel': unquote(channel)})}"
+    channel = unquote(channel) or url.parts.fragment or url.take("channel")
+    if not re.fullmatch(r"#?[A-Za-z0-9_-]*", channel):
+        raise Untranslatable("Apprise would send a direct message to the webhook's default channel")
+    return f"mmost{url.take_tls()}://{url.parts.netloc}/{token}{_query({'channel': channel})}"
 
 
 def _smtp(url: _Url) -> str:
