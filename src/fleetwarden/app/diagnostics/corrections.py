@@ -100,6 +100,11 @@ def _is_followed(subject: Subject) -> bool:
     return subject.service.follow is not None
 
 
+def _is_discovered(subject: Subject) -> bool:
+    selectors = subject.configuration.last_good_fleet.selectors
+    return any(subject.service.source == f"{each.file}:{each.line}" for each in selectors)
+
+
 def _has_linked_folder(subject: Subject) -> bool:
     folder = Path(getattr(subject.service.spec, "cwd", "/"))
     return folder.resolve() != folder
@@ -440,6 +445,13 @@ CORRECTIONS = (
         wrong="a secret that its command gives as NAME=value could be stored and sent with its output",
         right="it is masked",
         affects=_gives_secrets_in_command,
+    ),
+    Correction(
+        code="misread_setting",
+        release="0.5.0",
+        wrong="a label, a WATCHTOWER_ variable or a URL in FLEET_NOTIFY could be ignored or misread in silence",
+        right="what has one meaning is accepted, and the rest is reported",
+        affects=_is_discovered,
     ),
 )
 
