@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+import hashlib
+import io
 import json
 import re
+import tarfile
+from contextlib import suppress
 from functools import partial
 
+from fleetwarden.adapters.substrates.docker import labels
 from fleetwarden.adapters.substrates.docker.actions.background import Background
-from fleetwarden.adapters.substrates.docker.client.engine import Engine, EngineError
+from fleetwarden.adapters.substrates.docker.client.engine import READ_TIMEOUT_S, Engine, EngineError
 from fleetwarden.adapters.substrates.docker.workloads.container import DATABASE_FILE, Container
 
 __all__ = ["database_in_layer", "search_layer"]
@@ -15,7 +20,8 @@ __all__ = ["database_in_layer", "search_layer"]
 SEARCH_S, TRIES = 600.0, 2
 UNLISTED = "the engine did not list its changed files, so a database outside its volumes may be lost with its container"
 _DISPOSABLE = re.compile(r"^/(dev|etc|run|usr/(lib|share)|var/(log|run))/|/tmp/|/nssdb/|(?i:cache|celerybeat)")
-_DELETED = 2
+_MODIFIED, _DELETED = 0, 2
+COMPARED_BYTES_MAX = 64 * 2**20
 _NOT_OFFERED = (401, 403, 404, 501)  # as by a proxy
 
 
@@ -26,10 +32,44 @@ def database_in_layer(engine: Engine, container: Container, timeout_s: float) ->
     except EngineError as error:
         return "" if error.status in _NOT_OFFERED else UNLISTED
     mounts = {each["Destination"] for each in json.loads(container.inspection)["Mounts"] or ()}
-    paths = (each["Path"] for each in changes if each["Kind"] != _DELETED and each["Path"] not in mounts)
-    found = min((each for each in paths if DATABASE_FILE.search(each) and not _DISPOSABLE.search(each)), default="")
+    kinds = {each["Path"]: each["Kind"] for each in changes if each["Kind"] != _DELETED and each["Path"] not in mounts}
+    databases = sorted(each for each in kinds if DATABASE_FILE.search(each) and not _DISPOSABLE.search(each))
+    written = (each for each in databases if kinds[each] != _MODIFIED or not _is_as_in_image(engine, container, each))
+    found = next(written, "")
     remedy = "move it to a volume, or set rollout.reversible: true if it is disposable"
     return found and f"its database {found[:200]} is in no volume, and is lost with its container ({remedy})"
+
+
+def _is_as_in_image(engine: Engine, container: Container, path: str) -> bool:
+    """Whether only the owner, mode or time of an image's file has changed. False if that is unknown.
+
+    The engine shows an image's files only through a container, which is never started.
+    """
+    name = f"fleetwarden-image-of-{container.id[:12]}"
+    host, marks = {"NetworkMode": "none"}, {labels.PROTECTED: "true"}
+    body = {"Image": container.image_id, "Entrypoint": ["none"], "Labels": marks, "HostConfig": host}
+    try:
+        engine.require_sources(container.id)
+        if (present := _digest(engine, container.id, path)) is None:
+            return False
+        if engine.find(f"/containers/{name}/json") is None:  # else a plane was killed here
+            engine.write("POST", "/containers/create", body, {"name": name}, READ_TIMEOUT_S)
+        try:
+            return present == _digest(engine, name, path)
+        finally:
+            engine.write("DELETE", f"/containers/{name}", None, {"v": 1}, READ_TIMEOUT_S)
+    except EngineError:
+        return False
+
+
+def _digest(engine: Engine, container: str, path: str) -> bytes | None:
+    """That of a file's content, or None if it is too large or no regular file."""
+    archive = engine.read_start(f"/containers/{container}/archive", COMPARED_BYTES_MAX, path=path)
+    with suppress(tarfile.TarError), tarfile.open(fileobj=io.BytesIO(archive)) as files:
+        member = files.next()
+        if member is not None and member.isfile() and (content := files.extractfile(member)) is not None:
+            return hashlib.sha256(content.read()).digest()
+    return None
 
 
 def search_layer(engine: Engine, container: Container, background: Background, key: str) -> str | None:
