@@ -36,10 +36,21 @@ class Notes:
     def __init__(self, world, rig, images, file):
         self.world, self.rig, self.images, self.file = world, rig, images, file
 
-    def up(self, snapshot=("/data",), *, worker=False, command=OLD, mounts=(), network=False, job="", declared=()):
+    def up(
+        self,
+        snapshot=("/data",),
+        *,
+        worker=False,
+        command=OLD,
+        mounts=(),
+        network=False,
+        job="",
+        declared=(),
+        volumes=(),
+    ):
         self.images.push("shop", "latest", "1", command)
         service = {"image": self.images.shop, "network_mode": "none", "stop_grace_period": "1s", "restart": "always"}
-        service |= {"volumes": ["data:/data", *mounts], "labels": {"fleetwarden.follow": "digest"}}
+        service |= {"volumes": volumes or ["data:/data", *mounts], "labels": {"fleetwarden.follow": "digest"}}
         labels = service["labels"] | {"fleetwarden.rollout": json.dumps({"snapshot": snapshot})}
         services = {"web": service | {"labels": labels, "healthcheck": HEALTH}} | (
             {"worker": service} if worker else {}
@@ -48,6 +59,8 @@ class Notes:
             services["migrate"] = service | {"restart": "no", "labels": {}, "command": ["sh", "-c", job]}
             services["web"] |= {"depends_on": {"migrate": {"condition": "service_completed_successfully"}}}
             services["web"]["labels"]["fleetwarden.rollout"] = json.dumps({"snapshot": snapshot, "jobs": "run"})
+        if job and worker:
+            services["worker"] = service | {"labels": service["labels"] | {"fleetwarden.rollout.jobs": "run"}}
         if network:  # the first address becomes free
             services = {name: each | {"depends_on": ["first"]} for name, each in services.items()}
             services |= {"first": {"image": IMAGE}, "proxy": {"image": IMAGE, "depends_on": ["web"]}}
@@ -151,16 +164,16 @@ def test_writes_of_an_old_replica_that_somebody_has_started_are_not_set_aside(wo
     assert "shop-web-1 was started after the copy" in str(world.ask("/actions"))
 
 
-def with_held_restores(rig):
+def with_held_restores(rig, **rollout):
     """The entry of shop-web, whose restores end once their volume has the file `go`."""
-    hold = 'case "$*" in *repeat-*) until test -e /fleetwarden/to/go; do sleep 0.2; done; esac'
+    hold = "case $4 in restore) until test -e /fleetwarden/to/go; do sleep 0.2; done; esac"
     shell = f'#!/bin/sh\n/bin/sh "$@" || exit\n{hold}\n'
     install = 'mkdir -p /usr/local/bin; cd /usr/local/bin; printf %s "$0" >sh; chmod +x sh'
     rig.docker("run", "--name=slow", "--network=none", IMAGE, "sh", "-c", install, shell)
     rig.docker("commit", "--change=ENV PATH=/usr/local/bin:/bin", "slow", image := "localhost/slow-shell")
     rig.docker("rm", "slow")
     entry = {"name": "shop-web", "docker": {"compose": {"project": "shop", "service": "web"}}, "follow": "digest"}
-    return entry | {"rollout": {"snapshot": {"paths": ["/data"], "image": image}}}
+    return entry | {"rollout": {"snapshot": {"paths": ["/data"], "image": image}, **rollout}}
 
 
 @pytest.mark.parametrize("aborted", ["shop-web", "shop-worker"])
@@ -180,16 +193,19 @@ def test_an_abort_during_a_restore_does_not_start_the_failed_release_on_that_dat
     eventually(lambda: rig.inspect(".State.Health.Status", "shop-web-1") == ["healthy"])
 
 
-def test_a_restore_is_repeated_if_somebody_starts_a_replica_meanwhile(world, rig, notes):
+def test_a_restore_is_repeated_if_a_replica_starts_meanwhile_despite_its_lock(world, rig, notes):
     before = notes.up(declared=[with_held_restores(rig)])
     notes.push(f"{CONVERTS}; exit 3")
     eventually(lambda: rig.docker("ps", "--quiet", "--filter=name=fleetwarden-restore"))
     notes.on_data("echo stray >/data/stray")
+    if not PODMAN:
+        rig.docker("network", "disconnect", "--force", "locked-by-fleetwarden-while-it-is-replaced", "shop-web-1")
     rig.docker("start", "shop-web-1")
     notes.on_data("touch /data/go", aside := notes.copies()[0]["volume"])
     assert (notes.ended("deploy"), notes.on_data(FILES), notes.running()) == (["failed"], before, {"shop-web-1": "1"})
     assert notes.on_data("cat /data/1/db/rows /data/repeat-1.1/stray", aside).split() == ["new", "stray"]
     assert "shop-web-1 ran during the restore" in str(world.ask("/actions"))
+    assert notes.copies()[0]["unique_writes"]
 
 
 def test_a_release_whose_revert_is_refused_does_not_start_on_the_restored_data(world, rig, notes):

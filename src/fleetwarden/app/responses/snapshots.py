@@ -10,7 +10,11 @@ __all__ = ["Snapshot", "Snapshots"]
 
 
 class Snapshot(TypedDict):
-    """`version` and `definition` name the revision that a restore starts. `replaced`: a restore set this data aside."""
+    """`version` and `definition` name the revision that a restore starts. `replaced`: a restore set this data aside.
+
+    `unique_writes`: it may hold writes that exist nowhere else, so it is kept until a person removes it.
+    `size_bytes` is null if it is unknown, as for a copy that is not `complete`.
+    """
 
     id: str
     at: Time
@@ -19,6 +23,9 @@ class Snapshot(TypedDict):
     paths: list[str]
     replaced: bool
     volume: str
+    size_bytes: int | None
+    complete: bool
+    unique_writes: bool
 
 
 class Snapshots(TypedDict):

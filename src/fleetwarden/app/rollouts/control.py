@@ -31,7 +31,7 @@ from fleetwarden.domain.rollout_state import Rollout
 from fleetwarden.domain.rollouts import steps
 from fleetwarden.domain.rollouts.applications import application_of
 from fleetwarden.domain.rollouts.releases import FailureCause
-from fleetwarden.domain.rollouts.snapshots import stall_accepted
+from fleetwarden.domain.rollouts.snapshots import data_state, stall_accepted
 from fleetwarden.domain.rollouts.watch import OnFail, WatchStatus, WatchVerdict
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
@@ -83,7 +83,7 @@ class RolloutControl:
             if command == "accept" and (stuck := _stalled_on_data(tx, name)) and stuck.rollout:
                 tx.outbox.roll(replace(stuck, rollout=stall_accepted(stuck.rollout, why)))
                 tx.after_commit(self._wakes.waker(EXECUTOR))
-                message = "goes on with the data as it is"
+                message = f"goes on with the data as it is: {data_state(stuck.rollout)}"
             elif command == "accept":
                 message = _accept_rollback(tx, name)
             elif (running := tx.outbox.rollout_of(name)) is None:

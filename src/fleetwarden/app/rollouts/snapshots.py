@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 
 from fleetwarden.app.auth.commands import CommandGate
-from fleetwarden.app.auth.identity import Caller, Role, require
+from fleetwarden.app.auth.identity import Caller, Forbidden, Role, require
 from fleetwarden.app.responses import snapshots as responses
 from fleetwarden.domain.actions import Kind
-from fleetwarden.domain.errors import Conflict, NotFound, Refused
+from fleetwarden.domain.errors import Conflict, NotFound, Refused, Retryable
 from fleetwarden.domain.fleet import Fleet, Mode, Service
 from fleetwarden.domain.identifiers import rfc3339
 from fleetwarden.domain.policy.commands import removal_command
@@ -34,6 +35,15 @@ class SnapshotOperations:
         is_container = service.capabilities.stepped and service.capabilities.adopts
         stored = self._keeper(service).snapshots(service) if is_container else ()
         return {"service": name, "items": [_item(each) for each in stored]}
+
+    def by_service(self, caller: Caller, *names: str) -> Mapping[str, Sequence[responses.Snapshot]]:
+        """The copies of these services, or of all, that declare a snapshot. One that cannot be read is left out."""
+        services, found = self._fleet().services, {}
+        for name in names or services:
+            if name in services and services[name].rollout.snapshot is not None:
+                with suppress(Conflict, Forbidden, Retryable):
+                    found[name] = self.list(caller, name)["items"]
+        return found
 
     def remove(self, caller: Caller, name: str, snapshot: str) -> responses.Snapshots:
         """It is recorded first, so that a crash cannot hide it."""
@@ -90,4 +100,7 @@ def _item(snapshot: Snapshot) -> responses.Snapshot:
         "paths": list(snapshot.paths),
         "replaced": snapshot.replaced,
         "volume": snapshot.volume,
+        "size_bytes": None if snapshot.size_kb is None else snapshot.size_kb * 1024,
+        "complete": snapshot.complete,
+        "unique_writes": snapshot.unique_writes,
     }

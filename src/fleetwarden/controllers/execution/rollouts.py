@@ -34,6 +34,7 @@ from fleetwarden.domain.reconciliation.priority import is_urgent
 from fleetwarden.domain.reconciliation.recovery import after_horizon, may_still_land
 from fleetwarden.domain.rollout_state import Rollout
 from fleetwarden.domain.rollouts import steps
+from fleetwarden.domain.rollouts.snapshots import data_state
 from fleetwarden.domain.rollouts.versions import SUPERSEDED
 from fleetwarden.domain.sentences import prose
 from fleetwarden.ports.actuation import STEP_S, ActuationCall, Stepper
@@ -360,7 +361,8 @@ def _notify_stalled(tx: Tx, record: OutboxRecord, rollout: Rollout) -> None:
     if held_after_job:
         way_out = f"to see what holds it: fleetwarden explain {name}"
     elif rollout.restore_stalled:
-        way_out = f"to go on, remove the cause, or restore the data by hand and run: fleetwarden rollout accept {name}"
+        accept = f"to go on, remove the cause; to start it on that data anyway: fleetwarden rollout accept {name}"
+        way_out = prose(data_state(rollout), accept)
     elif rollout.is_stuck_one_way:
         way_out = f"to go on, remove the cause; to start it on that data anyway: fleetwarden rollout accept {name}"
     elif rollout.stalled_by is not None:

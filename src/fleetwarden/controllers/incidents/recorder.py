@@ -194,6 +194,7 @@ class FaultRecorder:
             if observed is None or name not in services or len(found) >= CAPTURES_MAX:
                 continue
             stalled = [each for each in observed.instances if fault.overdue and (each.starting_since or each.inactive)]
+            stalled = [each for each in stalled if not _is_stopped_for_snapshot(each)]
             crashed = [each for each in observed.instances if each.restarts and each.version == fault.failed_version]
             crashed = [] if fault.output else crashed  # it runs again, and a rollback will remove its log
             failed = (failed_replicas(observed) or stalled or crashed) if fault.healthy_since is None else []
@@ -228,6 +229,11 @@ def _current(
         if (later := seen.get(name)) and later.observed_at > status.at and later.status is not ServiceStatus.UNKNOWN
     }
     return {**statuses, **outdated} if outdated else statuses
+
+
+def _is_stopped_for_snapshot(replica: ObservedInstance) -> bool:
+    """The output of such a replica is that of an earlier run, and explains nothing."""
+    return bool(replica.quiet_until) and (replica.started_at or 0) < (replica.starting_since or 0)
 
 
 def _kept_by_rollback(tx: Tx, service: str) -> list[Mapping[str, JsonValue]]:

@@ -43,6 +43,7 @@ from fleetwarden.domain.rollouts import versions
 from fleetwarden.domain.rollouts.database_errors import DATABASE_UNAVAILABLE
 from fleetwarden.domain.rollouts.releases import APPROVAL, FailureCause, Origin, Release, running_revisions
 from fleetwarden.domain.rollouts.rollback import NoRollback, Outlook, Target
+from fleetwarden.domain.rollouts.snapshots import stall_report
 from fleetwarden.domain.sentences import clipped, listed, prose
 
 __all__ = [
@@ -316,14 +317,20 @@ def _is_unresolved(situation: Situation, observed: ObservedService) -> bool:
 
 def _unrestored(situation: Situation, observed: ObservedService) -> str:
     """The part that its rollback could not restore, until a replica has started without harm from that."""
-    if (rollback := situation.rollback) is None or situation.service.capabilities.stepped:  # that awaits each start
+    rollback = situation.rollback
+    if rollback is not None and rollback.stopped_at:  # a start proves nothing about data
+        return rollback.unrestored
+    if rollback is None or situation.service.capabilities.stepped:  # that awaits each start
         return ""
     new = (each for each in observed.instances if (each.started_at or 0) > rollback.at)
     return "" if any(each.status is InstanceStatus.UP for each in new) else rollback.unrestored
 
 
 def _is_on_migrated_data(situation: Situation) -> bool:
-    """Whether a failed deploy has left the old revision behind a job. Its health check may not touch the data."""
+    """Whether a failed deploy has left the old revision on data that a job or an unfinished restore has changed.
+
+    Its health check may not touch the data.
+    """
     release = situation.release
     unchecked = release is not None and release.unrestored and not (situation.superseded or situation.rollback)
     return bool(unchecked) and situation.service.rollout.reversible is not True
@@ -509,7 +516,7 @@ def _title(
         state += _aftermath(situation)
     elif fault.failed_version is not None:
         state = f"{_failed_name(fault, situation)} failed, and its earlier revision fails too"
-        state += " on data that its job may have changed" * _is_on_migrated_data(situation)
+        state += f" on {_doubtful_data(situation)}" if _is_on_migrated_data(situation) else ""
     elif fault.escalation == REPEATED_FAILURE or (fault.escalation and fault.relapsed):
         state = (is_healthy(observed) and _failing_change(fault, situation, observed)) or "keeps failing"
     elif fault.relapsed or fault.healthy_since is not None:
@@ -531,9 +538,14 @@ def _ending(release: Release | None) -> str:
     return "failed" if release is None else release.ending
 
 
+def _doubtful_data(situation: Situation) -> str:
+    by_job = situation.release is not None and situation.release.migrated
+    return "data that its job may have changed" if by_job else "data whose restore is unfinished"
+
+
 def _aftermath(situation: Situation) -> str:
     if _is_on_migrated_data(situation):
-        return ", and its earlier revision runs on data that its job may have changed"
+        return f", and its earlier revision runs on {_doubtful_data(situation)}"
     return situation.split and f", and it runs a different version than {situation.split}"
 
 
@@ -710,7 +722,8 @@ def _against_rollback(
 def _of_rollout(situation: Situation, observed: ObservedService) -> tuple[str, list[NextStep]] | None:
     name, rollback, rollout = situation.service.name, situation.rollback, situation.rollout or Rollout()
     if rollout.restore_stalled:
-        return "The restore of its data has stalled", [remedies.unblock(name), remedies.restore_by_hand(name)]
+        stalled = prose("The restore of its data has stalled", stall_report(rollout))
+        return stalled, [remedies.unblock(name), remedies.restore_by_hand(name)]
     if rollout.is_stuck_one_way:
         why = rollout.waiting if rollout.stalled_by is None else rollout.stalled_by.reason
         return f"It stays stopped until it is replaced: {why}", [remedies.unblock(name), remedies.start_anyway(name)]
@@ -732,7 +745,8 @@ def _of_rollout(situation: Situation, observed: ObservedService) -> tuple[str, l
     if _is_on_migrated_data(situation):
         again = remedies.clear_quarantine(name, situation.release.revision.version if situation.release else "")
         steps = [remedies.confirm(name), *[again] * bool(situation.service.aside), remedies.inspect(name)]
-        return "Its health check may pass although it does not work", steps
+        left = situation.release.unrestored if situation.release and situation.release.stopped_at else ""
+        return prose("Its health check may pass although it does not work", left), steps
     if situation.split and not has_failed(observed):
         return "The services of its application run different versions", remedies.reunite(name)
     if rollback is not None and _is_restoring(situation) and observed.template:  # its platform is at work

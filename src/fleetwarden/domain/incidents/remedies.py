@@ -148,7 +148,7 @@ def unblock(service: str) -> NextStep:
 
 
 def restore_by_hand(service: str) -> NextStep:
-    return replace(restore_rest(service), label="Or restore the data by hand, and let it start")
+    return replace(restore_rest(service), label="Or let it start on that data, as after you have restored it by hand")
 
 
 def start_anyway(service: str) -> NextStep:

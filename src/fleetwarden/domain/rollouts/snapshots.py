@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Mapping
+from enum import StrEnum, auto
 
 from msgspec.structs import replace
 
@@ -24,26 +25,35 @@ from fleetwarden.domain.rollout_state import Halt, Rollout, Stage, Step, Task, V
 from fleetwarden.domain.rollouts.jobs import JobState
 from fleetwarden.domain.rollouts.members import Others
 from fleetwarden.domain.rollouts.releases import Release
-from fleetwarden.domain.rollouts.versions import INCOMPLETE, SNAPSHOT, SNAPSHOT_FAILED, UNCOVERED_DATA
+from fleetwarden.domain.rollouts.versions import INCOMPLETE, SNAPSHOT, SNAPSHOT_FAILED, UNCOVERED_DATA, UNRESTORED
+from fleetwarden.domain.sentences import prose
 
 __all__ = [
     "REPEATS",
+    "SOURCE",
     "Data",
+    "Failed",
     "Run",
     "Snapshot",
     "after_halt",
     "before_jobs",
+    "data_state",
     "is_one_way",
     "left_removed",
     "restarted",
     "snapshot_id",
     "stall_accepted",
+    "stall_report",
     "with_writes",
     "writes_at_stake",
 ]
 
 RETRY_AFTER: Micros = 15 * SECOND
-REPEATS = "restore_repeats"  # in a rollout's evidence: how often a writer has spoilt its restore
+REPEATS_MAX = 3  # for a writer that is no container, since each repeat sets all the data aside again
+# In a rollout's evidence:
+REPEATS = "restore_repeats"  # how often a writer has spoilt its restore
+SOURCE = "restore_source"  # the snapshot that a restore takes
+FAILURE = "restore_failure"  # the `cause` of its restore's last failure, and `how` that has failed
 _Next = tuple[Rollout, Step | None]
 
 
@@ -57,16 +67,28 @@ class Snapshot(Record):
     paths: tuple[str, ...]
     replaced: bool
     volume: str
+    size_kb: int | None = None
+    complete: bool = True
+    unique_writes: bool = False  # it may hold writes that exist nowhere else, so only a person removes it
+
+
+class Failed(StrEnum):
+    """How a task has failed."""
+
+    INTERRUPTED = auto()  # as by a reboot
+    NO_SOURCE = auto()  # the snapshot to restore is gone, and the data is untouched
+    UNTOUCHED = auto()  # a restore could not set the data aside, so it has not changed that
+    DIFFERS = auto()  # something else has changed the data during a restore
+    OTHERWISE = auto()
 
 
 class Run(Record):
-    """The latest run of a task. After a `final` failure the data is untouched, and another run cannot help."""
+    """The latest run of a task."""
 
     state: JobState = JobState.ABSENT
     failure: str = ""
-    final: bool = False
-    interrupted: bool = False
-    spoilt_by: str = ""  # a writer that ran during this restore
+    how: Failed | None = None
+    spoilt_by: str = ""  # a writer that has run during this restore, or since it failed
 
 
 class Data(Record):
@@ -84,6 +106,8 @@ class Data(Record):
     started: str = ""  # an old replica that has run since the last stop
     writer: str = ""  # a running container that can write to it
     tidy: bool = True  # no task has left anything behind
+    unique_writes: bool = False  # of the copy that its restore sets aside; see `Snapshot`
+    caveats: tuple[str, ...] = ()  # what its restore cannot bring back
 
 
 def snapshot_id(key: str, task: Task) -> str:
@@ -119,13 +143,32 @@ def is_one_way(rollout: Rollout, others: Others) -> bool:
     return bool(rollout.stopped) and ours and not (untouched or rollout.overruled)
 
 
+def data_state(rollout: Rollout) -> str:
+    """Describe the data of a rollout that has stalled on it, and name the copy that has the right data."""
+    if rollout.is_stuck_one_way:
+        return "its data belongs to another version"
+    source = rollout.evidence.get(SOURCE) or rollout.evidence.get(SNAPSHOT)
+    untouched = not rollout.restoring or rollout.evidence.get(FAILURE, {}).get("how") == Failed.UNTOUCHED
+    state = "its data is not restored" if untouched else "its data may be empty or half restored"
+    return f"{state}, and the snapshot {source} has the data to restore" if source else state
+
+
+def stall_report(rollout: Rollout) -> str:
+    """The cause of a stalled restore, and the state of its data."""
+    cause = rollout.waiting or rollout.refused or rollout.evidence.get(FAILURE, {}).get("cause", "")
+    return prose(cause, data_state(rollout))
+
+
 def stall_accepted(rollout: Rollout, why: str) -> Rollout:
     """A person has dealt with a restore that has stalled, or lets the stopped replicas start on the data as it is."""
     if rollout.is_stuck_one_way:
         notes = *rollout.notes, f"its stopped replicas were started on the data of another version by {why}"
         return replace(rollout, overruled=True, one_way=False, notes=notes, rejection=None, needs_person=False)
-    note = f"its restore was left to {why}"
-    done = replace(rollout, tasks=(*rollout.tasks, Task.RESTORE), restored=True, notes=(*rollout.notes, note))
+    done = replace(rollout, tasks=(*rollout.tasks, Task.RESTORE), restored=True)
+    done = replace(done, notes=(*rollout.notes, f"its restore was left to {why}"))
+    if rollout.paths:  # its incident stays open, since nothing has compared the data with the copy
+        state = data_state(rollout)
+        done = replace(done, notes=(*done.notes, state), evidence={**rollout.evidence, UNRESTORED: state})
     stage = rollout.stage if rollout.restoring else Stage.RESUME  # past the stop that keeps failing
     return replace(done, stage=stage, restoring=False, refused="", waiting="", needs_person=False)
 
@@ -216,46 +259,82 @@ def _stop(rollout: Rollout, data: Data, now: Micros) -> _Next:
 
 
 def _run(rollout: Rollout, task: Task, data: Data, now: Micros) -> _Next:
-    run, age = data.runs[task], now - rollout.done_at.get(Verb.RUN_TASK, now)
-    late, repeated = age > data.timeout_s * SECOND, rollout.restoring and rollout.retries > 0
-    if run.state is JobState.RUNNING and (task is Task.RESTORE or not late):
-        return replace(rollout, waiting=f"waiting for the {task} of its data", needs_person=late or repeated), None
-    if run.state is JobState.RUNNING:
+    if task is Task.RESTORE:
+        return _restore(rollout, data, now)
+    run = data.runs[task]
+    if run.state is JobState.RUNNING and _age(rollout, now) > data.timeout_s * SECOND:
         return _halted(rollout, f"the {task} of its data has not ended after {data.timeout_s:g} s")
+    if run.state is JobState.RUNNING:
+        return replace(rollout, waiting=f"waiting for the {task} of its data", needs_person=False), None
     if data.writer and task is Task.COPY:
         return _halted(rollout, f"{data.writer} can write to its data")
-    if data.writer and task is Task.RESTORE:
-        return replace(rollout, waiting=f"{data.writer} can write to its data: stop that", needs_person=True), None
-    if run.state is JobState.ENDED and not (run.failure or run.spoilt_by):
-        return _done(rollout, task, data), Step(verb=Verb.TIDY)
-    if run.state is JobState.ENDED and task is not Task.RESTORE:
+    if run.state is JobState.ABSENT:
+        return _begun(rollout, task, now)
+    if run.failure:
         reason = f"its data cannot be {'copied' if rollout.release else 'restored'}; {run.failure}"
-        return _halted(rollout, reason, INCOMPLETE if run.interrupted else SNAPSHOT_FAILED)
-    if run.final:
-        reason = f"its data cannot be restored; {run.failure}"
-        rollout = replace(rollout, restoring=False, tasks=(*rollout.tasks, task), notes=(*rollout.notes, reason))
-        return _halted(rollout, reason)
-    if rollout.restoring and (failure := run.failure or rollout.refused) and age < RETRY_AFTER:
-        return replace(rollout, waiting=f"its restore has failed, and is retried; {failure}", needs_person=True), None
-    return _begun(rollout, task, run, now), Step(verb=Verb.RUN_TASK, job=task)
-
-
-def _begun(rollout: Rollout, task: Task, run: Run, now: Micros) -> Rollout:
-    if run.spoilt_by:
-        repeats = rollout.evidence.get(REPEATS, 0) + 1
-        note = f"{run.spoilt_by} ran during the restore, which was therefore repeated"
-        rollout = replace(rollout, evidence={**rollout.evidence, REPEATS: repeats}, notes=(*rollout.notes, note))
-    elif rollout.restoring:  # it stays stalled, so that people are notified once
-        rollout = replace(rollout, retries=rollout.retries + 1, needs_person=True)
-    return replace(rollout, refused="", done_at={**rollout.done_at, Verb.RUN_TASK: now}, restoring=task is Task.RESTORE)
-
-
-def _done(rollout: Rollout, task: Task, data: Data) -> Rollout:
-    made = snapshot_id(data.key, task)
-    rollout = replace(rollout, tasks=(*rollout.tasks, task), restoring=False, restored=task is Task.RESTORE, retries=0)
+        return _halted(rollout, reason, INCOMPLETE if run.how is Failed.INTERRUPTED else SNAPSHOT_FAILED)
+    rollout = replace(rollout, tasks=(*rollout.tasks, task), retries=0)
     if task is Task.COPY:
+        made = snapshot_id(data.key, task)
         log = (*rollout.log, f"copied its data to the snapshot {made}")
-        return replace(rollout, log=log, evidence={**rollout.evidence, SNAPSHOT: made})
-    note = f"it restored its data, and set the newer files aside as the snapshot {made}, with any writes since the copy"
-    notes = (*rollout.notes, note, *[UNCOVERED_DATA] * rollout.uncovered)
-    return replace(rollout, notes=notes) if task is Task.RESTORE else rollout
+        rollout = replace(rollout, log=log, evidence={**rollout.evidence, SNAPSHOT: made})
+    return rollout, Step(verb=Verb.TIDY)
+
+
+def _restore(rollout: Rollout, data: Data, now: Micros) -> _Next:
+    """A restore that has failed stays stalled through its retries, so that people are notified once."""
+    run, repeats = data.runs[Task.RESTORE], rollout.evidence.get(REPEATS, 0)
+    if run.failure:
+        rollout = replace(rollout, evidence={**rollout.evidence, FAILURE: {"cause": run.failure, "how": run.how}})
+    failure = run.failure or rollout.refused
+    retried = f"its restore has failed, and is retried; {failure or rollout.evidence.get(FAILURE, {}).get('cause')}"
+    if run.state is JobState.RUNNING and rollout.retries and FAILURE in rollout.evidence:
+        return _stalled(rollout, retried)
+    if run.state is JobState.RUNNING:
+        late = _age(rollout, now) > data.timeout_s * SECOND
+        return replace(rollout, waiting="waiting for the restore of its data", needs_person=late), None
+    if data.writer:
+        return _stalled(rollout, f"{data.writer} can write to its data: stop that")
+    if run.state is JobState.ENDED and not (run.failure or run.spoilt_by):
+        return _restored(rollout, data), Step(verb=Verb.TIDY)
+    if run.how is Failed.NO_SOURCE:
+        reason = f"its data cannot be restored; {run.failure}"
+        tasks, notes = (*rollout.tasks, Task.RESTORE), (*rollout.notes, reason)
+        return _halted(replace(rollout, restoring=False, tasks=tasks, notes=notes), reason)
+    if run.how is Failed.DIFFERS and not run.spoilt_by and repeats >= REPEATS_MAX:
+        return _stalled(rollout, f"its restore is no longer repeated, since its data keeps changing; {failure}")
+    if rollout.restoring and failure and _age(rollout, now) < RETRY_AFTER:
+        return _stalled(rollout, retried)
+    if run.spoilt_by or run.how is Failed.DIFFERS:
+        note = f"{run.spoilt_by or 'another program'} ran during the restore, which was therefore repeated"
+        notes = rollout.notes if note in rollout.notes else (*rollout.notes, note)
+        rollout = replace(rollout, evidence={**rollout.evidence, REPEATS: repeats + 1}, notes=notes)
+    if rollout.restoring and (failure or not run.spoilt_by):
+        rollout = replace(rollout, retries=rollout.retries + 1, needs_person=True)
+    return _begun(rollout, Task.RESTORE, now)
+
+
+def _age(rollout: Rollout, now: Micros) -> Micros:
+    """The time since the latest task began."""
+    return now - rollout.done_at.get(Verb.RUN_TASK, now)
+
+
+def _stalled(rollout: Rollout, cause: str) -> _Next:
+    return replace(rollout, waiting=cause, needs_person=True), None
+
+
+def _begun(rollout: Rollout, task: Task, now: Micros) -> _Next:
+    done_at = {**rollout.done_at, Verb.RUN_TASK: now}
+    begun = replace(rollout, refused="", done_at=done_at, restoring=task is Task.RESTORE)
+    return begun, Step(verb=Verb.RUN_TASK, job=task)
+
+
+def _restored(rollout: Rollout, data: Data) -> Rollout:
+    aside = snapshot_id(data.key, Task.RESTORE)
+    notes = [f"it restored its data, and set the newer files aside as the snapshot {aside}"]
+    if data.unique_writes:
+        notes.append("that snapshot may hold writes that exist nowhere else, and is kept until you remove it")
+    notes += [*data.caveats, *[UNCOVERED_DATA] * rollout.uncovered]
+    done = replace(rollout, tasks=(*rollout.tasks, Task.RESTORE), restoring=False, restored=True, retries=0)
+    evidence = {name: value for name, value in rollout.evidence.items() if name != FAILURE}
+    return replace(done, notes=(*rollout.notes, *notes), evidence=evidence)

@@ -4,18 +4,21 @@ from __future__ import annotations
 
 from fleetwarden.domain.identifiers import rfc3339
 from fleetwarden.domain.rollout_state import Rollout
+from fleetwarden.domain.rollouts.snapshots import stall_report
 
 __all__ = ["activity", "is_paused", "summary"]
 
 
 def is_paused(rollout: Rollout) -> bool:
     """Whether it waits between replicas for an operator or for the end of a step's pause."""
-    waits = rollout.paused_by or rollout.until or rollout.needs_person
+    waits = rollout.paused_by or rollout.until or (rollout.needs_person and not rollout.restore_stalled)
     return bool(waits) and not rollout.replica and rollout.halt is None
 
 
 def activity(rollout: Rollout) -> str:
     """Its current activity, without its state and counts."""
+    if rollout.restore_stalled:
+        return stall_report(rollout)
     if rollout.halt is not None:
         return f"halting: {rollout.halt.reason}"
     if is_paused(rollout) and rollout.paused_by:

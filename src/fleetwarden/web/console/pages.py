@@ -219,6 +219,7 @@ def service(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> Val
         "versions": (versions := plane.versions.of(caller, name)),
         "names": versions.get("version_names", {}),
         "releases": plane.versions.releases(caller, name),
+        "snapshots": plane.remedies.snapshots.by_service(caller, name).get(name, ()),
         "chart": {"series": plane.trends.of(caller, name, span_s), "marks": marks},
         "figures": figures,
         "usage_problem": usage_problem,

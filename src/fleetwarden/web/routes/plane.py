@@ -9,6 +9,7 @@ from pydantic import BaseModel
 from starlette.responses import Response
 
 from fleetwarden.app.diagnostics.services import examine_services
+from fleetwarden.app.diagnostics.snapshots import examine_snapshots
 from fleetwarden.app.responses import core
 from fleetwarden.web.api.auth import AnyCaller, Plane
 from fleetwarden.web.api.bodies import ClosedBody, documented, json_body
@@ -59,7 +60,8 @@ def examine(caller: AnyCaller, plane: Plane) -> Response:
 
     Role: viewer.
     """
-    return answer(plane.diagnosis.examine(caller, examine_services(plane.fleet, caller)))
+    of_services = [*examine_services(plane.fleet, caller), *examine_snapshots(plane.remedies.snapshots, caller)]
+    return answer(plane.diagnosis.examine(caller, of_services))
 
 
 @router.post("/shutdown", response_model=core.Stopping, status_code=202, openapi_extra=documented(ShutdownOrder))

@@ -380,8 +380,7 @@ class _Steps:
             copy = self._copy(container := fresh)
         age = self._endpoint.clock.now() - container.started_at
         earlier_s = self._endpoint.replica(container).crashed_after_s
-        ran = age if container.state in ("running", "paused") else container.run_length * bool(container.started_at)
-        copy = replace(copy, ran_s=max(seconds(ran), earlier_s or 0))
+        copy = replace(copy, ran_s=self._longest_run_s(container))
         if container.restart_count and container.alive:
             further = container.state == "running" and outlasts(age, earlier_s)
             copy = replace(copy, crashes=CRASHES_TOLERATED if further else container.restart_count)
@@ -389,6 +388,13 @@ class _Steps:
         if container.state == "running" and not hooked and self._endpoint.compose.declared(container).post_start:
             return replace(copy, life=Life.PENDING, busy=self._background.running(self._key, container.id + HOOK))
         return copy
+
+    def _longest_run_s(self, container: Container) -> float:
+        if container.state in ("running", "paused"):
+            latest = self._endpoint.clock.now() - container.started_at
+        else:
+            latest = container.run_length if container.started_at else 0
+        return max(seconds(latest), self._endpoint.replica(container).crashed_after_s or 0)
 
     def perform(self) -> None:
         step = self._rollout.step
@@ -596,6 +602,8 @@ class _Steps:
         elif old is not None and new is not None:
             capture = Capture(self._endpoint, None, LINES_READ, BYTES_READ)
             output = excerpt(capture.tail(new).lines) if halt and halt.code == NOT_UP else ""
+            if self._rollout.stopped and self._longest_run_s(new) > STABLE_S:
+                self._endpoint.state.record_unproven_run(self._spec.selector, self._endpoint.clock.now())
             restart = (halt is None or halt.code != "target_changed") and not self._endpoint.replica(old, new).job
             recreate.revert(self.operation, old.id, new.id, restart=restart and not self._rollout.stopped)
             if self._rollout.stopped:  # it starts with the others, once the data is restored

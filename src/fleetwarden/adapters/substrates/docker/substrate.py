@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from fleetwarden.adapters.substrates.docker.actions.followed_images import REMOVE_S, old_image_removals, tag_move
 from fleetwarden.adapters.substrates.docker.actuator import DockerActuator
 from fleetwarden.adapters.substrates.docker.client.engine import EngineError, require_sdk
-from fleetwarden.adapters.substrates.docker.data.snapshot_volumes import removal_paths, snapshots
+from fleetwarden.adapters.substrates.docker.data.snapshot_volumes import described, removal_paths
 from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver
 from fleetwarden.adapters.substrates.docker.spec import CONTAINERS, LOCAL, spec_of
 from fleetwarden.adapters.substrates.docker.stepper import DockerStepper
@@ -69,7 +69,7 @@ class DockerSubstrate:
         return self.observer.serves(service) and not spec_of(service).swarm
 
     def snapshots(self, service: Service) -> Sequence[Snapshot]:
-        return snapshots(self.observer.endpoint(spec_of(service)).engine, spec_of(service))
+        return described(self.observer.endpoint(spec_of(service)), spec_of(service))
 
     def remove_snapshot(self, service: Service, snapshot: Snapshot) -> None:
         engine = self.observer.endpoint(spec_of(service)).engine

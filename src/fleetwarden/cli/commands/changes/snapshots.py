@@ -14,6 +14,7 @@ from fleetwarden.cli.context import Call, connected
 from fleetwarden.cli.options import group
 from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.images import with_image_id
+from fleetwarden.presentation.snapshots import size_of, state_of, taken_before
 
 __all__ = ["snapshots"]
 
@@ -42,12 +43,18 @@ def list_snapshots(call: Call, service: ServiceArgument) -> None:
             (
                 each["id"],
                 each["at"],
-                "before a restore" if each["replaced"] else "before a deploy",
+                taken_before(each),
                 short(with_image_id(each["version"], each["definition"]), names),
+                size_of(each),
+                state_of(each),
             )
             for each in body["items"]
         ]
-        call.screen.table(("ID", "TAKEN", "WHEN", "VERSION"), rows)
+        call.screen.table(("ID", "TAKEN", "WHEN", "VERSION", "SIZE", "STATE"), rows)
+        if any(each.get("unique_writes") for each in body["items"]):
+            call.screen.line(
+                f"A copy with such writes is kept until you run: fleetwarden snapshots remove {service} ID"
+            )
 
 
 @snapshots.command("restore")

@@ -1,50 +1,101 @@
-"""The stored copies of a workload's data. Each is a volume of the engine, whose labels describe it."""
+"""The stored copies of a workload's data. Each is a volume of the engine, whose labels describe it.
+
+Labels cannot change, so the plane's state has what is learnt later. Without that record, as for a copy that 0.4.0 made,
+data that a restore has set aside counts as the only copy of its writes.
+"""
 
 from __future__ import annotations
 
 import json
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from pathlib import PurePosixPath
 
-from fleetwarden.adapters.substrates.docker.client.engine import Engine, Json
+from msgspec.structs import replace
+
+from fleetwarden.adapters.substrates.docker.client.engine import Engine, EngineError, Json
+from fleetwarden.adapters.substrates.docker.data.copier import report_of
+from fleetwarden.adapters.substrates.docker.data.places import mount_at, within
+from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec
+from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.rollout_state import Task
 from fleetwarden.domain.rollouts.snapshots import Snapshot
 
-__all__ = ["description", "removal_paths", "snapshots", "task_name", "volume_name"]
+__all__ = [
+    "FOLDERS",
+    "described",
+    "description",
+    "folders_in",
+    "holds_unique_writes",
+    "new_snapshot",
+    "removal_paths",
+    "snapshots",
+    "task_name",
+    "volume_name",
+]
 
 LABEL = "fleetwarden.snapshot"  # its value is the selector of the workload
 DETAILS = f"{LABEL}.details"
+FOLDERS = f"{LABEL}.folders"  # the paths whose copies are 1, 2, … in the volume
 
 
 def volume_name(snapshot: str) -> str:
     return f"fleetwarden-snapshot-{snapshot}"
 
 
-def task_name(task: Task, snapshot: str) -> str:
+def task_name(task: str, snapshot: str) -> str:
     return f"fleetwarden-{task}-{snapshot}"
 
 
 def removal_paths(engine: Engine, snapshot: Snapshot) -> list[str]:
     """The API paths to delete, in order. The container that has filled it may have been left behind."""
-    found = engine.find(f"/containers/{task_name(Task.RESTORE if snapshot.replaced else Task.COPY, snapshot.id)}/json")
+    found = _copier_of(engine, snapshot)
     left = [] if found is None or found["State"]["Running"] else [f"/containers/{found['Id']}"]
     return [*left, f"/volumes/{snapshot.volume}"]
 
 
-def description(
-    snapshot: str, spec: DockerSpec, revision: Revision, paths: Sequence[str], at: Micros, *, replaced: bool
-) -> Json:
+def _copier_of(engine: Engine, snapshot: Snapshot) -> Json | None:
+    return engine.find(f"/containers/{task_name(Task.RESTORE if snapshot.replaced else Task.COPY, snapshot.id)}/json")
+
+
+def description(snapshot: Snapshot, spec: DockerSpec, folders: Sequence[str]) -> Json:
     """The request that creates its volume, or finds it."""
-    details = {"id": snapshot, "at": at, "paths": paths, "replaced": replaced}
-    details |= {"version": revision.version, "definition": revision.definition}
-    return {"Name": volume_name(snapshot), "Labels": {LABEL: spec.selector, DETAILS: json.dumps(details)}}
+    details = {name: getattr(snapshot, name) for name in ("id", "at", "paths", "replaced", "version", "definition")}
+    marks = {LABEL: spec.selector, DETAILS: json.dumps(details), FOLDERS: json.dumps(folders)}
+    return {"Name": snapshot.volume, "Labels": marks}
+
+
+def new_snapshot(snapshot: str, revision: Revision, paths: Sequence[str], at: Micros, *, replaced: bool) -> Snapshot:
+    return Snapshot(
+        id=snapshot,
+        at=at,
+        version=revision.version,
+        definition=revision.definition,
+        paths=tuple(paths),
+        replaced=replaced,
+        volume=volume_name(snapshot),
+    )
+
+
+def folders_in(volume: Json, container: Container, paths: Sequence[str]) -> list[str]:
+    """The paths that a snapshot's volume holds, in their order."""
+    if (recorded := (volume.get("Labels") or {}).get(FOLDERS)) is not None:
+        return list(json.loads(recorded))
+    # 0.4.0 copied the outermost of the host's paths, and took each subpath of a volume for the whole volume.
+    places = {_place_without_subpath(container, path): path for path in paths}
+    return [path for place, path in places.items() if not any(within(place, each) for each in places.keys() - {place})]
+
+
+def _place_without_subpath(container: Container, path: str) -> str:
+    mount = mount_at(container, path)
+    return path if mount is None else str(mount.root / PurePosixPath(path).relative_to(mount.destination))
 
 
 def snapshots(engine: Engine, spec: DockerSpec) -> list[Snapshot]:
-    """The latest first."""
+    """The latest first, with only what their labels say."""
     found = []
     for volume in engine.get("/volumes", filters=json.dumps({"label": [LABEL]}))["Volumes"] or ():
         with suppress(KeyError, TypeError, ValueError):  # somebody else has made it
@@ -52,3 +103,46 @@ def snapshots(engine: Engine, spec: DockerSpec) -> list[Snapshot]:
                 details = json.loads(volume["Labels"][DETAILS])
                 found.append(Snapshot(**details | {"paths": tuple(details["paths"])}, volume=volume["Name"]))
     return sorted(found, key=lambda each: each.at, reverse=True)
+
+
+def holds_unique_writes(endpoint: Endpoint, spec: DockerSpec, snapshot: Snapshot) -> bool:
+    facts = endpoint.state.copy_facts(spec.selector, snapshot.id)
+    return snapshot.replaced and (facts is None or facts.unique_writes)
+
+
+def described(endpoint: Endpoint, spec: DockerSpec) -> list[Snapshot]:
+    """The latest first, with all that a person needs to judge them."""
+    stored = snapshots(endpoint.engine, spec)
+    _measure_unrecorded(endpoint, spec, stored)
+    found = []
+    for snapshot in stored:
+        facts = endpoint.state.copy_facts(spec.selector, snapshot.id)
+        size_kb = None if facts is None else facts.size_kb
+        if size_kb is None and (copier := _copier_of(endpoint.engine, snapshot)) is not None:
+            size_kb = report_of(endpoint.engine, copier["Id"]).size_kb
+            complete = size_kb is not None
+        else:
+            complete = facts is None or size_kb is not None
+        unique = holds_unique_writes(endpoint, spec, snapshot)
+        found.append(replace(snapshot, size_kb=size_kb, complete=complete, unique_writes=unique))
+    return found
+
+
+def _measure_unrecorded(endpoint: Endpoint, spec: DockerSpec, stored: Sequence[Snapshot]) -> None:
+    """Ask the engine once for the sizes of finished copies without a record. It reads every volume for that."""
+    state = endpoint.state
+    unrecorded = (each for each in stored if state.copy_facts(spec.selector, each.id) is None)
+    untried = (each for each in unrecorded if each.volume not in endpoint.measured)
+    finished = [each for each in untried if _copier_of(endpoint.engine, each) is None]
+    endpoint.measured.update(each.volume for each in finished)
+    sizes = _volume_sizes(endpoint.engine) if finished else {}
+    for snapshot in finished:
+        if (size := sizes.get(snapshot.volume, -1)) > 0:
+            state.record_copy(spec.selector, snapshot.id, size_kb=-(-size // 1024))
+
+
+def _volume_sizes(engine: Engine) -> Mapping[str, int]:
+    with suppress(EngineError):  # a proxy may deny it, and a large host may take too long
+        volumes = engine.get("/system/df", type="volume").get("Volumes") or ()
+        return {each["Name"]: (each.get("UsageData") or {}).get("Size", -1) for each in volumes}
+    return {}

@@ -63,6 +63,7 @@ class Endpoint:
         self.templates = ServedTemplates(self.revision_files)
         self.pruned: dict[str, set[str]] = {}  # by selector, as of its latest read alone
         self.uninspectable: set[str] = set()  # the ids of images whose defaults are unknown
+        self.measured: set[str] = set()  # the volumes of snapshots whose size the engine was asked for
         self.resolving: dict[str, bool] = {}  # by selector: its latest observation lacked its Compose files
         self.sharers: dict[str, str] = {}  # by selector: a container that shares a namespace with it
         self._rolling: dict[str, float] = {}  # by selector: until when a replacement counts as in progress

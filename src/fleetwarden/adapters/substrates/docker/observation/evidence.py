@@ -16,7 +16,7 @@ from fleetwarden.domain.fleet import InstanceStatus
 from fleetwarden.domain.redaction import redacted_tail, withheld
 from fleetwarden.ports.evidence import READ_BYTES_MAX, InstanceEvidence
 
-__all__ = ["Capture"]
+__all__ = ["Capture", "unframe"]
 
 
 class _Tail(NamedTuple):
@@ -86,7 +86,7 @@ class Capture:
         self, path: str, variables: Callable[[], Mapping[str, str] | None], env: Mapping[str, str], instead: str
     ) -> _Tail:
         try:
-            output = _unframe(self._endpoint.engine.read(f"{path}/logs", stdout=1, stderr=1, tail=self._lines_max + 1))
+            output = unframe(self._endpoint.engine.read(f"{path}/logs", stdout=1, stderr=1, tail=self._lines_max + 1))
         except EngineError:  # some logging drivers cannot be read
             output = b""
         return self._redacted(output, variables, env, instead)
@@ -102,7 +102,7 @@ class Capture:
         return _Tail((instead,), truncated or cut, kept) if known is None else _Tail(kept, truncated or cut)
 
 
-def _unframe(output: bytes) -> bytes:
+def unframe(output: bytes) -> bytes:
     """Without a TTY, each chunk has a header: the stream's number, three zeros and the length."""
     chunks, offset = [], 0
     while output[offset + 1 : offset + 4] == b"\0\0\0":

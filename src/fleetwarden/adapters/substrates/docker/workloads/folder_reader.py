@@ -26,11 +26,20 @@ from fleetwarden.adapters.substrates.docker.workloads.folder_listing import (
 )
 from fleetwarden.domain.identifiers import SECOND, Micros
 
-__all__ = ["FolderReader", "binds", "creatable_folders", "data_folders", "may_copy_out", "mounts_volume", "propagates"]
+__all__ = [
+    "DISPOSABLE",
+    "FolderReader",
+    "binds",
+    "creatable_folders",
+    "data_folders",
+    "may_copy_out",
+    "mounts_volume",
+    "propagates",
+]
 
 _EXEC_S = 5
 _SAMPLE_BYTES = 16_384
-_DISPOSABLE = re.compile(r"/\.?(logs?|cache|te?mp)$|^/var/(log|cache)/")
+DISPOSABLE = re.compile(r"/\.?(logs?|cache|te?mp)$|^/var/(log|cache)/")
 _VOLATILE = re.compile(r"(/var)?/(run|dev)(/(?!media/|desktop/)|$)|/tmp(/[^/]+)?$")
 
 
@@ -40,14 +49,14 @@ def binds(container: Container, *, strict: bool) -> list[Json]:
     declared = body["HostConfig"].get("Mounts") or ()
     required = {each["Target"] for each in declared if not (each.get("BindOptions") or {}).get("CreateMountpoint")}
     mounts = (each for each in body["Mounts"] or () if each["Type"] == "bind" and is_data_mount(each))
-    needed = (each for each in mounts if strict or not _DISPOSABLE.search(each["Destination"]))
+    needed = (each for each in mounts if strict or not DISPOSABLE.search(each["Destination"]))
     return [each for each in needed if (each["Destination"] in required) == strict]
 
 
 def data_folders(container: Container) -> list[Json]:
     """The writable ones whose content should outlast a reboot."""
     mounts = (each for strict in (False, True) for each in binds(container, strict=strict) if each["RW"])
-    kept = (each for each in mounts if not _DISPOSABLE.search(each["Destination"]))
+    kept = (each for each in mounts if not DISPOSABLE.search(each["Destination"]))
     return [each for each in kept if not (_VOLATILE.match(each["Source"]) or _VOLATILE.match(each["Destination"]))]
 
 

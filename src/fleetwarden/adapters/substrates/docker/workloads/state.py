@@ -24,7 +24,7 @@ from fleetwarden.domain.availability.crash_loops import RUNS_JUDGED, SHORT_RUN, 
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.images import digest_in, same_tag
 
-__all__ = ["REVISIONS_MAX", "STEADY", "EndpointState", "Image", "KnownFolder", "SwarmNames", "Vanished"]
+__all__ = ["REVISIONS_MAX", "STEADY", "CopyFacts", "EndpointState", "Image", "KnownFolder", "SwarmNames", "Vanished"]
 
 log = structlog.get_logger(__name__)
 IMAGES_MAX = 50  # per workload
@@ -108,6 +108,16 @@ class KnownFolder(msgspec.Struct, frozen=True, omit_defaults=True):
     swap: tuple[tuple[int, int], tuple[int, int]] = ((0, 0), (0, 0))  # the last lost identity, and its substitute
 
 
+class CopyFacts(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The facts about a snapshot that are learnt after its volume, and so its labels, were created."""
+
+    size_kb: int | None = None  # None until its copy is complete
+    unique_writes: bool = True  # if a restore has set it aside, it may hold writes that exist nowhere else
+    basic_tools: bool = False  # its copier did not keep extended attributes
+    places: Mapping[str, str] = {}  # see `Places`
+    locked: tuple[str, ...] = ()  # the ids of the containers that its restore has locked
+
+
 class Image(NamedTuple):
     version: str
     id: str
@@ -146,6 +156,8 @@ class _Content(msgspec.Struct):
     swarm_names: dict[str, SwarmNames] = {}  # by selector
     folders: dict[str, dict[str, KnownFolder]] = {}  # by selector and mount point
     job_images: dict[str, dict[str, dict[str, Image]]] = {}  # by Compose project
+    copies: dict[str, dict[str, CopyFacts]] = {}  # by selector and the id of a snapshot
+    unproven_runs: dict[str, Micros] = {}  # by selector: the end of the last reverted container that may have served
 
 
 _EMPTY = History()
@@ -243,6 +255,32 @@ class EndpointState:
         if history.died_at >= container.started_at:
             return ExitCause.EXITED
         return ExitCause.UNKNOWN
+
+    def copy_facts(self, selector: str, snapshot: str) -> CopyFacts | None:
+        return self._content.copies.get(selector, {}).get(snapshot)
+
+    def record_copy(self, selector: str, snapshot: str, **fields: Any) -> None:
+        with self._lock:
+            known = self._content.copies.setdefault(selector, {})
+            known[snapshot] = msgspec.structs.replace(known.get(snapshot, CopyFacts()), **fields)
+            self._dirty = True
+            self.save()
+
+    def forget_copies(self, selector: str, *, but: Collection[str]) -> None:
+        with self._lock:
+            known = self._content.copies.get(selector, {})
+            self._content.copies[selector] = {name: facts for name, facts in known.items() if name in but}
+            self._dirty = True
+
+    def unproven_run(self, selector: str) -> Micros:
+        """When the plane last reverted a new container that had run long enough to take writes, or 0."""
+        return self._content.unproven_runs.get(selector, 0)
+
+    def record_unproven_run(self, selector: str, now: Micros) -> None:
+        with self._lock:
+            self._content.unproven_runs[selector] = now
+            self._dirty = True
+            self.save()
 
     def container_ids(self) -> set[str]:
         with self._lock:
