@@ -39,6 +39,7 @@ RULES = {
     "not_selected": 2,
     "wrong_migration": 2,
     "damaged_data": 2,
+    "lost_write": 2,
     "worse_than_twin": 2,
     "unsettled": 3,
     "slow_recovery": 3,
@@ -321,6 +322,7 @@ class Oracle:
         self._check_stops(actions)
         self._check_abandoned(actions)
         self._check_snapshots(actions, incidents)
+        self._check_writes()
         self._check_messages()
         self._check_causes()
         self._check_observability()
@@ -515,7 +517,7 @@ class Oracle:
         for stop in (each for each in self.world.interruptions if each.service in self._states):
             shape, age_s = self.story.shape(stop.service), stop.at - stop.started_at
             self._require(stop.phase != "on damaged data", "damaged_data", shape.name, "was started in a restore")
-            fits = stop.phase != "on unfit data" or self._overrules_snapshot()
+            fits = stop.phase != "on unfit data" or self._had_chosen_build(shape.name, stop.at)
             self._require(fits, "damaged_data", shape.name, f"{stop.build.tag} was started on data of another build")
             warnings = (each["text"] for _, each in self.world.messages if each["severity"] == "warning")
             told = shape.saves_s > SAVE_S and any("was killed" in each for each in warnings)
@@ -555,9 +557,19 @@ class Oracle:
             repaired = repaired and not (blind and not all(self._ready_between(shape.needs, stop.at - PAGE_S, stop.at)))
             self._require(not repaired, "killed_serving", shape.name, f"was restarted at {stop.at - self._began:.0f} s")
 
-    def _overrules_snapshot(self):
-        """Whether a person has chosen a build, or accepted the data, by themselves."""
-        return any(each.kind in BY_HAND or each.value in ("again", "accept") for each in self.story.events)
+    def _had_chosen_build(self, name, at):
+        """Whether by then a person had chosen a build of its application, or had accepted that one's data."""
+        earlier = (event for event, (first, _) in self._periods.items() if first <= at)
+        own = (each for each in earlier if each.service in self.story.application(name))
+        return any(each.kind in BY_HAND or each.value in ("again", "accept") for each in own)
+
+    def _check_writes(self):
+        """Each acknowledged write ends in the live data or in a listed copy, unless a person removes that copy."""
+        for shape in (each for each in self._services if "snapshot" in dict(each.rollout)):
+            if lost := self.world.lost_writes(shape.name):
+                at, build = lost[0]
+                text = f"has lost {len(lost)} writes, which {build.tag} took from {at - self._began:.0f} s on"
+                self._require(False, "lost_write", shape.name, text)
 
     def _check_snapshots(self, actions, incidents):
         """A run may take writes although it is not ready, and the data of the last good build stays within reach."""

@@ -262,6 +262,21 @@ RARE_SHARE = 0.12  # of the common events, which a rare one follows
 
 def generate(seed, platform=None, *, span_s=600, kinds=KINDS):
     """Events begin within `span_s`. A world that cannot stage all `kinds` names those that it can."""
+    story = _without_snapshots(seed, platform, span_s, kinds)
+    if story.platform != COMPOSE or kinds is not KINDS:
+        return story
+    random = Random(f"snapshots {seed}")
+    return replace(story, shapes=tuple(_perhaps_with_snapshot(each, random) for each in story.shapes))
+
+
+def _perhaps_with_snapshot(shape, random):
+    stops_first = not (shape.pause_s or "order" in dict(shape.rollout) or shape.auto_remove or shape.selected)
+    if shape.volume and shape.bind != "ro" and stops_first and random.random() < 0.5:
+        return replace(shape, rollout=(*shape.rollout, ("snapshot", ("/data",))))
+    return shape
+
+
+def _without_snapshots(seed, platform, span_s=600, kinds=KINDS):
     random = Random(seed)
     platform = platform or random.choice((PROCESS, COMPOSE, COMPOSE, SWARM))
     story = Story(
@@ -328,7 +343,7 @@ def generate_releases(seed):
 def generate_application(seed):
     """A web service and its queue that follow one image, perhaps with a migration job, in the events of `generate`."""
     random = Random(f"application {seed}")
-    story = generate(seed, random.choice((COMPOSE, COMPOSE, COMPOSE, SWARM)))
+    story = _without_snapshots(seed, random.choice((COMPOSE, COMPOSE, COMPOSE, SWARM)))
     job = story.platform == COMPOSE and random.random() < 0.4
     rollout = (("jobs", "run"),) * (job and random.random() < 0.8)
     web = replace(story.shape("web"), released_by="follow", rollout=story.shape("web").rollout + rollout)
@@ -698,8 +713,8 @@ def generate_job_images(seed):
 def generate_rejections(seed):
     """The engine rejects a write of an update or its rollback. A seed is 1000 * case + 100 * duration + write."""
     case, duration, number = seed // 1000, seed // 100 % 10, seed % 100
-    rejection = "rejected_write", "", 0, (number, REJECTED_FOR_S[duration])
-    keys, build, *back = UPDATES[case]
+    rejection = "rejected_write", "", 0, (number, REJECTED_FOR_S[duration % len(REJECTED_FOR_S)])
+    keys, build, *back = UPDATES[case % len(UPDATES)]
     rollout = (("jobs", "run"),) * ("job" in keys)
     web = Shape("web", 1 + ("replicas" in keys), "snapshot" in keys, "db", released_by="follow")
     web = replace(web, restart_policy="always" if "always" in keys else True)

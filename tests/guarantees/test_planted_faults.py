@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from fleetwarden.adapters.substrates.docker import side_effects
 from fleetwarden.adapters.substrates.docker.actions import container_actions
 from fleetwarden.adapters.substrates.docker.client.engine import Engine
-from fleetwarden.adapters.substrates.docker.data import snapshots
+from fleetwarden.adapters.substrates.docker.data import coverage
 from fleetwarden.adapters.substrates.docker.observation import (
     bind_sources,
     checks,
@@ -122,7 +122,7 @@ def the_output_of_a_failed_release_is_not_read(patch):
 
 
 def a_file_names_no_database_server(patch):
-    patch(snapshots, "_INDIRECT", re.compile("$^"))
+    patch(coverage, "_INDIRECT", re.compile("$^"))
 
 
 def a_restore_leaves_a_member_whose_fix_waits(patch):

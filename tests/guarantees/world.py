@@ -77,6 +77,12 @@ class World(Protocol):
     def copies(self, service: str) -> list[tuple[Build, int]]:
         """For each stored snapshot, the build that its restore starts and its schema. Only for a story with one."""
 
+    def lost_writes(self, service: str) -> list[tuple[float, Build]]:
+        """The acknowledged writes that are in no listed copy and not live, and that no person has removed.
+
+        Each has its time, and the build that took it. Only for a service with a snapshot.
+        """
+
     def refused_link(self, incident: str) -> str:
         """The error that the console's first step leads to, or "". Only in a simulated world."""
 

@@ -72,6 +72,8 @@ class Application:
         self.folder_changed_at, self.inode = 0, 1
         self.spoilt = False  # by a start during the current restore
         self.newest, self.undone = 0, set()  # the builds that have run on its data, and that a restore has taken back
+        self.writes, self.acknowledged = set(), []  # the numbers in its live data; for each number, its time and build
+        self.discarded = set()  # the numbers in the copies that a person has removed
         self.faults = set()  # the kinds of the events that last
 
     @property
@@ -79,10 +81,18 @@ class Application:
         return self.needed is None or any(each.responds for each in self.needed.processes)
 
     def tick(self):
+        if "snapshot" in dict(self.owner.shape.rollout) and not self.shape.job:
+            self._take_write()
         if self.shape.exits_alone and not self.has_dependency:
             for process in (each for each in self.processes if math.isfinite(each.ready_at) and each.alive):
                 process.exit(1)
                 process.lacks_dependency = True
+
+    def _take_write(self):
+        """A replica takes one each second in which it responds, whatever its health check has seen so far."""
+        if serving := next((each for each in self.processes if each.responds), None):
+            self.owner.writes.add(len(self.owner.acknowledged))
+            self.owner.acknowledged.append((self.now(), serving.build))
 
     def note_progress(self):
         if any(

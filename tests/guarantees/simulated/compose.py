@@ -9,7 +9,7 @@ from dataclasses import replace
 from msgspec import Raw
 
 from tests.guarantees.simulated.engine import Engine, Health, health_check, reference_of, refusal, sha, timestamp
-from tests.guarantees.simulated.snapshots import Snapshots
+from tests.guarantees.simulated.snapshots import Snapshots, writes_in
 from tests.guarantees.world import Run
 
 LABEL = "com.docker.compose."
@@ -472,7 +472,9 @@ class Compose(Engine):
     def begin_volume_prune(self, _):
         used = {each["Source"] for task in self.snapshots.tasks for each in task.body["HostConfig"]["Mounts"]}
         for name in self.volumes.keys() - used:
-            del self.volumes[name]
+            removed = self.volumes.pop(name)
+            if "service" in removed:
+                self.applications[removed["service"]].discarded |= writes_in(removed)
 
     def _named(self, name):
         if found := next((each for each in self.containers if name in (each.id, each.name)), None):

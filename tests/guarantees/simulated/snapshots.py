@@ -1,4 +1,4 @@
-"""The volumes of snapshots, and the containers that fill and restore them. A service's data is its schema."""
+"""The volumes of snapshots, and the containers that fill and restore them."""
 
 from __future__ import annotations
 
@@ -9,44 +9,32 @@ from tests.guarantees.simulated.engine import refusal, sha, timestamp
 from tests.guarantees.story import DATABASES
 
 TASK_S = 20
+NO_SOURCE, DIFFERS = 44, 46  # exit codes
 
 
 class Task:
-    """It tells its job by its name. A reboot ends it halfway."""
+    """A container of the plane. It tells its job by its name, and a reboot ends it halfway."""
 
     def __init__(self, engine, name, body):
         self.engine, self.name, self.id, self.body = engine, name, sha(next(engine.serial)), body
         self.kind, self.state, self.code = name.split("-")[1], "created", 0
         self.started_at = self.finished_at = 0
-        sources = {
-            each["Target"].removeprefix("/fleetwarden/"): each["Source"] for each in body["HostConfig"]["Mounts"]
-        }
-        self.data, self.target = engine.applications[sources["data/0"]], engine.volumes[sources["to"]]
-        self.source = engine.volumes.get(sources.get("from"), {})
-        self._holds_schema = not DATABASES.get(self.data.shape.database)
+        self.mounts = body["HostConfig"]["Mounts"]
 
     def start(self):
         self.state, self.started_at = "running", self.engine.now()
-        if self.kind == "restore":
-            self.engine.snapshots.restored_at = self.started_at
-        if self.kind == "restore" and self._holds_schema:
-            self.target.setdefault("schema", self.data.schema)
-            self.data.schema, self.data.spoilt = DAMAGED, False
 
     def tick(self, now):
-        if self.state == "running" and now >= self.started_at + (1 if self.kind == "check" else TASK_S):
+        if self.state == "running":
             self.state, self.finished_at = "exited", now
-            if self.kind == "copy":
-                self.target.setdefault("schema", self.data.schema)
-                self.target.setdefault("newest", self.data.newest)
-            elif self.kind == "restore":
-                self.data.restored(self.source.get("newest", 0))
-            if self.kind == "restore" and self._holds_schema:
-                self.data.schema, self.data.work_s = DAMAGED if self.data.spoilt else self.source["schema"], 0
 
     def reboot(self):
         if self.state == "running":
             self.state, self.code, self.finished_at = "exited", 255, self.engine.now()
+
+    def output(self):
+        """The table of its mounts, each of which is a place of its own."""
+        return "".join(f"1 1 8:1 /{each['Source']} {each['Target']} ro\n" for each in self.mounts)
 
     def inspected(self):
         times = {"StartedAt": timestamp(self.started_at), "FinishedAt": timestamp(self.finished_at)}
@@ -58,8 +46,66 @@ class Task:
             "State": {"Status": self.state, "ExitCode": self.code, "OOMKilled": False, **times},
             "Config": {"Image": self.body["Image"], "Labels": self.body["Labels"]},
             "HostConfig": {"AutoRemove": False},
+            "Mounts": list(map(_inspected_mount, self.mounts)),
             "NetworkSettings": {"Networks": {}},
         }
+
+
+def _inspected_mount(mount):
+    source = mount["Source"] if mount["Type"] == "bind" else f"/volumes/{mount['Source']}"
+    names = {"Type": mount["Type"], "Name": mount["Source"], "Source": source, "Destination": mount["Target"]}
+    return names | {"RW": not mount.get("ReadOnly")}
+
+
+class Copier(Task):
+    """Does to a schema and its numbered writes what the script does to files."""
+
+    def __init__(self, engine, name, body):
+        super().__init__(engine, name, body)
+        sources = {each["Target"].removeprefix("/fleetwarden/"): each["Source"] for each in self.mounts}
+        self.data, self.target = engine.applications[sources["data/0"].split("/")[-1]], engine.volumes[sources["to"]]
+        self.target["service"] = self.data.shape.name
+        self.source = engine.volumes.get(sources.get("from"), {})
+        self._repeats = dict(each.split("=", 1) for each in body["Env"])["REPEATS"]
+        self._holds_schema = not DATABASES.get(self.data.shape.database)
+
+    def start(self):
+        super().start()
+        if self.kind == "restore" and "writes" not in self.source:
+            self.state, self.code, self.finished_at = "exited", NO_SOURCE, self.started_at
+        elif self.kind == "restore":
+            self.engine.snapshots.restored_at = self.started_at
+            self._copy("0")
+            self._copy(self._repeats)
+            self.data.writes = set()
+            if self._holds_schema:
+                self.target.setdefault("schema", self.data.schema)
+                self.data.schema, self.data.spoilt = DAMAGED, False
+
+    def _copy(self, repeat):
+        self.target.setdefault("writes", {}).setdefault(repeat, set(self.data.writes))
+
+    def tick(self, now):
+        if now < self.started_at + (1 if self.kind == "check" else TASK_S) or self.state != "running":
+            return
+        super().tick(now)
+        if self.kind == "copy":
+            self.target.setdefault("schema", self.data.schema)
+            self.target.setdefault("newest", self.data.newest)
+            self._copy("0")
+        elif self.kind == "restore":
+            self.code = DIFFERS if self.data.writes else 0
+            self.data.writes |= self.source["writes"]["0"]
+            self.data.restored(self.source.get("newest", 0))
+        if self.kind == "restore" and self._holds_schema:
+            self.data.schema, self.data.work_s = DAMAGED if self.data.spoilt else self.source["schema"], 0
+
+    def output(self):
+        return "tools\0full\0\0\n" + ("copied\x0040\0\0\n" if "writes" in self.target else "")
+
+
+def writes_in(volume):
+    return set().union(*volume.get("writes", {}).values())
 
 
 class Snapshots:
@@ -78,7 +124,8 @@ class Snapshots:
         if name == "create":
             if collection == "volumes":
                 return volumes.setdefault(body["Name"], body)
-            self.tasks.append(Task(self.engine, query["name"], body))
+            kind = Task if query["name"].startswith("fleetwarden-locate") else Copier
+            self.tasks.append(kind(self.engine, query["name"], body))
             return {"Id": self.tasks[-1].id}
         if collection == "volumes" and name in ("", *volumes):
             return volumes.pop(name) if method == "DELETE" else volumes.get(name, {"Volumes": list(volumes.values())})
@@ -86,4 +133,6 @@ class Snapshots:
             raise refusal(404, f"No such object: {name}")
         if method == "DELETE":
             return self.tasks.remove(task)
-        return task.start() if verb == "start" else task.inspected() if verb == "json" else ""
+        if verb == "logs":
+            return task.output().encode() if query.get("stdout") else b""
+        return task.start() if verb == "start" else task.inspected()

@@ -39,7 +39,8 @@ class Client(Engine):
         self._transport, self._engine = transport, transport.engine
 
     def read(self, path, /, **query):
-        return msgspec.json.encode(self._engine.request("GET", path, None, query))
+        body = self._engine.request("GET", path, None, query)
+        return body if isinstance(body, bytes) else msgspec.json.encode(body)
 
     def read_start(self, path, _bytes_max, /, **query):
         return self.read(path, **query)

@@ -42,6 +42,7 @@ from tests.guarantees.simulated.application import applications
 from tests.guarantees.simulated.compose import Compose
 from tests.guarantees.simulated.engine import Registry, reference_of
 from tests.guarantees.simulated.processes import Processes
+from tests.guarantees.simulated.snapshots import writes_in
 from tests.guarantees.simulated.swarm import Swarm
 from tests.guarantees.simulated.transport import Rejection, Transport
 from tests.guarantees.story import COMPOSE, PROCESS
@@ -306,13 +307,23 @@ class SimulatedWorld(ExitStack):
         )
         return [(self._build_of(each), volume["schema"]) for each, volume in stored if "schema" in volume]
 
+    def lost_writes(self, service):
+        data = self.managed.applications[service]
+        listed = (self.managed.volumes[each["volume"]] for each in self.get(f"/services/{service}/snapshots")["items"])
+        kept = data.writes.union(data.discarded, *map(writes_in, listed))
+        return [write for number, write in enumerate(data.acknowledged) if number not in kept]
+
     def _build_of(self, copy):
         image = copy["definition"].partition("+")[0] or copy["version"].partition("@")[2]
         return next(found[1] for each, found in self.registry.images.items() if each.startswith(image))
 
-    def refused_link(self, incident):
+    def browser(self):
         browser = TestClient(_clients[0].app, base_url=URL)
         browser.post("/login", data={"token": os.environ["FLEET_TOKEN"]}, follow_redirects=False)
+        return browser
+
+    def refused_link(self, incident):
+        browser = self.browser()
         page = browser.get(f"/incidents/{incident}", follow_redirects=False)
         assert page.status_code == 200, page.text
         links = re.findall(r'<a class="button primary" href="([^"]*)"', page.text)
