@@ -6,6 +6,7 @@ import signal
 import pytest
 
 from tests.acceptance.cli.world import eventually
+from tests.acceptance.containers.test_applications import SELF_APPROVAL
 from tests.acceptance.containers.test_revisions import finished
 from tests.acceptance.containers.test_updates import (
     await_states,
@@ -362,6 +363,7 @@ def test_a_release_that_has_served_goes_back_with_its_data_after_one_approval(wo
 
 def test_an_abort_keeps_the_writes_of_a_release_that_was_never_ready_until_its_restore_is_approved(world, notes):
     before = notes.up(worker=True)
+    world.write("policy.yml", json.dumps(SELF_APPROVAL))
     notes.push(f"{CONVERTS}; sleep 600")
     wait_for(lambda: "converted" in notes.read("ls /data"), lambda: world.run("updates").out)
     assert world.run("rollout", "abort", "shop-web").code == 0

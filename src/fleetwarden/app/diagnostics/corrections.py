@@ -65,6 +65,15 @@ def _runs_containers(subject: Subject) -> bool:
     return subject.service.capabilities.resolves_tags
 
 
+def _takes_snapshots(subject: Subject) -> bool:
+    return _runs_containers(subject) and subject.service.rollout.snapshot is not None
+
+
+def _runs_without_files(subject: Subject) -> bool:
+    """Whether `up --from` has generated its configuration from variables."""
+    return subject.service.source == "labels"
+
+
 def _has_container_data(subject: Subject) -> bool:
     return _runs_containers(subject) and subject.observed is not None and subject.observed.has_volume
 
@@ -437,7 +446,7 @@ CORRECTIONS = (
         release="0.5.0",
         wrong="snapshots remove passed rules, defaults and freezes that stop a rollback",
         right="they stop it too, and it needs an administrator where a rollback needs approval",
-        affects=lambda subject: _runs_containers(subject) and bool(subject.service.rollout.snapshot),
+        affects=_takes_snapshots,
     ),
     Correction(
         code="command_secret",
@@ -447,11 +456,60 @@ CORRECTIONS = (
         affects=_gives_secrets_in_command,
     ),
     Correction(
-        code="misread_setting",
+        code="label_spelling",
         release="0.5.0",
-        wrong="a label, a WATCHTOWER_ variable or a URL in FLEET_NOTIFY could be ignored or misread in silence",
-        right="what has one meaning is accepted, and the rest is reported",
+        wrong="a label such as protected=True or follow=true had no effect",
+        right="each spelling with one meaning applies, and any other is reported",
         affects=_is_discovered,
+    ),
+    Correction(
+        code="watchtower_variable",
+        release="0.5.0",
+        wrong="updates ran unasked although a variable of Watchtower excluded the container or the time",
+        right="such a variable is honoured, or makes updates require approval",
+        affects=lambda subject: _runs_without_files(subject) and subject.service.follow is not None,
+    ),
+    Correction(
+        code="notify_translation",
+        release="0.5.0",
+        wrong="a URL of FLEET_NOTIFY could lose its TLS or its recipient",
+        right="it keeps both, or its target is disabled and reported",
+        affects=_runs_without_files,
+    ),
+    Correction(
+        code="login_helper",
+        release="0.5.0",
+        wrong="a failing credential helper blocked the polls and pulls of public images",
+        right="they go on without that login",
+        affects=lambda subject: subject.service.follow is not None,
+    ),
+    Correction(
+        code="profile_env_file",
+        release="0.5.0",
+        wrong="a missing env file of another Compose service made updates require approval",
+        right="only the service's own env files are needed",
+        affects=lambda subject: bool(subject.service.follow and getattr(subject.service.spec, "project", "")),
+    ),
+    Correction(
+        code="unproven_restore",
+        release="0.5.0",
+        wrong="a restore could miss data, overwrite a writer or cut off a mount, and still be reported as done",
+        right="what cannot be restored holds the update, writers are locked, and the result is compared",
+        affects=_takes_snapshots,
+    ),
+    Correction(
+        code="pruned_writes",
+        release="0.5.0",
+        wrong="keep deleted copies with writes that existed nowhere else",
+        right="only a person removes them",
+        affects=_takes_snapshots,
+    ),
+    Correction(
+        code="shipped_database",
+        release="0.5.0",
+        wrong="an update waited for a person if the container had changed only the owner of its image's database file",
+        right="such a file counts only if its content has changed",
+        affects=lambda subject: _runs_containers(subject) and subject.service.follow is not None,
     ),
 )
 

@@ -141,10 +141,10 @@ def _is_unused(container: Container) -> bool:
 
 
 def is_one_shot(container: Container, endpoint: Endpoint) -> bool:
-    declared = container.labels.get(labels.JOB)
-    if declared == "true" or labels.AWAITED_BY in container.labels:
+    declared = labels.declared_job(container.labels)
+    if declared or labels.AWAITED_BY in container.labels:
         return True
-    brief = container.run_length < JOB_RUN_MAX and not (container.exit_code or container.health or declared)
+    brief = container.run_length < JOB_RUN_MAX and not (container.exit_code or container.health or declared is False)
     return brief and _has_ended(container, endpoint)
 
 
