@@ -111,7 +111,8 @@ def _is_followed(subject: Subject) -> bool:
 
 def _is_discovered(subject: Subject) -> bool:
     selectors = subject.configuration.last_good_fleet.selectors
-    return any(subject.service.source == f"{each.file}:{each.line}" for each in selectors)
+    by_selector = any(subject.service.source == f"{each.file}:{each.line}" for each in selectors)
+    return by_selector or _runs_without_files(subject)
 
 
 def _has_linked_folder(subject: Subject) -> bool:
