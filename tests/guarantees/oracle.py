@@ -853,7 +853,7 @@ class Oracle:
                 self._require(not late, "stale_request", message["service"], f"requests {approval} after its answer")
 
     def _check_repetition(self):
-        waits = [(at, each) for at, each in self.world.messages if "the rollout waits" in each["summary"]]
+        waits = [(at, each) for at, each in self.world.messages if re.search("the (rollout|restart) waits", each["summary"])]
         for (first, one), (last, other) in pairwise(waits):
             unchanged = len(self._runs_between(one["service"], first - PAGE_S, last)) == 1
             repeated = unchanged and one["summary"] == other["summary"]

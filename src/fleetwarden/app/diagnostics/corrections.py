@@ -492,6 +492,13 @@ CORRECTIONS = (
         affects=lambda subject: bool(subject.service.follow and getattr(subject.service.spec, "project", "")),
     ),
     Correction(
+        code="repeated_option",
+        release="0.5.0",
+        wrong="a command dropped all but the last value of a repeated option such as --service",
+        right="that is a usage error",
+        affects=lambda _: False,  # it affects scripts, which the plane cannot see
+    ),
+    Correction(
         code="unproven_restore",
         release="0.5.0",
         wrong="a restore could miss data, overwrite a writer or cut off a mount, and still be reported as done",

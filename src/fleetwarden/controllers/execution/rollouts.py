@@ -367,13 +367,14 @@ def _notify_stalled(tx: Tx, record: OutboxRecord, rollout: Rollout) -> None:
         way_out = f"to go on, remove the cause; to start it on that data anyway: fleetwarden rollout accept {name}"
     elif rollout.stalled_by is not None:
         way_out = "to go on, remove the cause; until then, do not start its containers by hand or with Compose"
+    action = "restart" if record.request.kind == Kind.RESTART and not rollout.release else "rollout"
     tx.journal.write(
         topic="notice",
         actor=record.request.asked_by,
         subject=name,
         severity="critical" if held_after_job else "error" if rollout.unconfirmed else "warning",
         summary=prose(
-            f"{name}: the rollout waits with {rollout.updated} of {rollout.total} updated", rollout.waiting, way_out
+            f"{name}: the {action} waits with {rollout.updated} of {rollout.total} updated", rollout.waiting, way_out
         ),
         detail={**NoticeKind.ROLLOUT.detail(), "action": record.id},
     )
