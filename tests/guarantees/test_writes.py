@@ -42,6 +42,12 @@ def test_a_rollback_after_a_failed_fix_restores_the_copy_of_the_last_good_releas
     assert (builds, len(copies)) == ([1], 1)
 
 
+def test_the_stop_for_a_snapshot_does_not_excuse_a_release_that_keeps_exiting():
+    crashes = (Event(at, "crash", "web", 0, 1) for at in (3, 50))
+    builds, *_ = played(*crashes, release(200, "quits"), Event(700, "restore", "web"))
+    assert builds == [1]
+
+
 def test_general_stories_have_snapshots():
     stories = map(generate, range(32))
     assert any("snapshot" in dict(shape.rollout) for story in stories for shape in story.shapes)

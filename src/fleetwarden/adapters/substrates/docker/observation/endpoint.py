@@ -179,6 +179,8 @@ class Endpoint:
             inactive = None if failed_before else Inactive.STOPPING  # another healer's restart ends no outage
         if inactive is Inactive.PRESUMED_JOB:
             detail = f"{container.exit_description}, and may be a job; if so, label it {labels.JOB}=true"
+        # A stop resets the count of crashes, but the engine keeps that of restarts until the next start.
+        restarted_cleanly = container.alive and container.restart_count > history.crashes + 1
         return Replica(
             container=container,
             leftover=leftover,
@@ -196,7 +198,7 @@ class Endpoint:
             incurable=bool(looping or cut_off or container.state == "restarting") and leftover is None,
             crashed_after_s=typical_s(earlier),
             crashes=min(history.crashes, container.restart_count) if earlier and container.restart_count else None,
-            recycles=container.restart_count > history.crashes + 1 and any(run.recycled for run in earlier),
+            recycles=restarted_cleanly and any(run.recycled for run in earlier),
         )
 
     def _disconnection(self, container: Container) -> tuple[Container, str]:
