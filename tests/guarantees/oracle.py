@@ -853,7 +853,8 @@ class Oracle:
                 self._require(not late, "stale_request", message["service"], f"requests {approval} after its answer")
 
     def _check_repetition(self):
-        waits = [(at, each) for at, each in self.world.messages if re.search("the (rollout|restart) waits", each["summary"])]
+        stalled = re.compile("the (rollout|restart) waits")
+        waits = [(at, each) for at, each in self.world.messages if stalled.search(each["summary"])]
         for (first, one), (last, other) in pairwise(waits):
             unchanged = len(self._runs_between(one["service"], first - PAGE_S, last)) == 1
             repeated = unchanged and one["summary"] == other["summary"]
