@@ -47,12 +47,12 @@ def test_a_rejected_write_leaves_the_application_serving(case):
 
 
 LASTING = {  # the write of each seed, which another write in an earlier step would change
-    223: "/rename shop-web-1_fleetwarden-new",
-    **dict.fromkeys((227, 1215, 2217, 4217, 9213), "DELETE /containers/"),
-    **dict.fromkeys((2215, 4215), "/rename shop-migrate-1_fleetwarden-old"),
+    226: "/rename shop-web-1_fleetwarden-new",
+    **dict.fromkeys((230, 1218, 2220, 4220, 9213), "DELETE /containers/"),
+    **dict.fromkeys((2218, 4218), "/rename shop-migrate-1_fleetwarden-old"),
     10213: "/stop",
-    14226: "/update",
-    14231: "/create shop-web-1_fleetwarden-new",
+    14232: "/update",
+    14240: "/create shop-web-1_fleetwarden-new",
 }
 
 
@@ -61,7 +61,7 @@ def test_a_step_that_is_unsafe_to_give_up_outlasts_five_minutes_of_rejections(se
     assert LASTING[seed] in played(seed).rejection.write
 
 
-STOP_BEFORE_RESTORE = 228  # is rejected for five minutes
+STOP_BEFORE_RESTORE = 231  # is rejected for five minutes
 
 
 @pytest.mark.parametrize(("accepted", "note"), [(False, "It restored its data"), (True, "Its restore was left to")])
@@ -91,7 +91,7 @@ def aborted(seed, name, *later):
 
 
 @pytest.mark.parametrize(
-    ("seed", "name", "rejected"), [(2236, "queue", "/start"), (5231, "web", "/start"), (2228, "queue", "/create")]
+    ("seed", "name", "rejected"), [(2239, "queue", "/start"), (5234, "web", "/start"), (2231, "queue", "/create")]
 )
 def test_an_abort_during_rejections_starts_no_old_replica_on_the_changed_data(seed, name, rejected):
     write, trace, builds = aborted(seed, name)
@@ -100,7 +100,7 @@ def test_an_abort_during_rejections_starts_no_old_replica_on_the_changed_data(se
 
 def test_a_rollback_does_not_wait_for_a_member_that_has_never_taken_the_release():
     by_hand = Event(700, "stop", "queue", 300), Event(720, "rollback", "web"), Event(760, "restore", "web")
-    write, trace, _ = aborted(2228, "queue", Event(200, "rollout", "queue", 0, "accept"), *by_hand)
+    write, trace, _ = aborted(2231, "queue", Event(200, "rollout", "queue", 0, "accept"), *by_hand)
     assert "its stopped replicas were started on the data of another version" in trace
     assert "/create shop-queue-1" in write
     assert "shop-queue-1 can write to its data too: stop it" in trace
@@ -109,7 +109,7 @@ def test_a_rollback_does_not_wait_for_a_member_that_has_never_taken_the_release(
 
 @pytest.mark.parametrize(("accepted", "build"), [(False, 1), (True, 2)])
 def test_an_aborted_rollback_keeps_a_replica_stopped_until_it_is_replaced_or_a_person_accepts(accepted, build):
-    story = generate_rejections(4254)
+    story = generate_rejections(4269)
     commands = [Event(830, "rollout", "web", 0, "abort"), *[Event(870, "rollout", "web", 0, "accept")] * accepted]
     with SimulatedWorld(story := replace(story, events=(*story.events[:3], *commands))) as world:
         history, launched = History(story, world.start()), recorded_launches(world)
