@@ -64,7 +64,7 @@ def test_a_step_that_is_unsafe_to_give_up_outlasts_five_minutes_of_rejections(se
 STOP_BEFORE_RESTORE = 231  # is rejected for five minutes
 
 
-@pytest.mark.parametrize(("accepted", "note"), [(False, "It restored its data"), (True, "Its restore was left to")])
+@pytest.mark.parametrize(("accepted", "note"), [(False, "It restored its data"), (True, "Its restore was ended by")])
 def test_a_stop_that_keeps_failing_pages_and_is_retried_until_a_person_accepts(accepted, note):
     story = generate_rejections(STOP_BEFORE_RESTORE)
     story = replace(story, events=(*story.events, *[Event(200, "rollout", "web", 0, "accept")] * accepted))
@@ -72,7 +72,10 @@ def test_a_stop_that_keeps_failing_pages_and_is_retried_until_a_person_accepts(a
         History(story, world.start()).play()
         texts = [each["text"] for _, each in world.messages]
         assert [run.build.number for name in ("web", "queue") for run in world.runs(name) if run.ready] == [1, 1]
-    for expected in ("The stop before its restore has failed", "0 of 1 ready. The restore of its data has stalled"):
+    for expected in (
+        "updated. The stop before its restore",
+        "0 of 1 ready. The restore of its data has stalled. The stop",
+    ):
         assert sum(expected in each for each in texts) == 1, texts
     assert any(note in each for each in texts), texts
 

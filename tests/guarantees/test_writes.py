@@ -2,6 +2,7 @@
 
 import pytest
 
+from fleetwarden.adapters.substrates.docker import stepper
 from tests.guarantees.history import History
 from tests.guarantees.simulated.world import SimulatedWorld
 from tests.guarantees.story import COMPOSE, Event, Shape, Story, generate, generate_rejections
@@ -27,7 +28,8 @@ def release(at, build):
     return Event(at, "release", "web", 0, build)
 
 
-def test_the_only_copy_of_a_releases_writes_outlasts_keep():
+def test_the_only_copy_of_a_releases_writes_outlasts_keep(monkeypatch):
+    monkeypatch.setattr(stepper, "SERVES_AFTER_S", 4)  # the simulated engine reports a crash up to two seconds late
     crashes = (release(at, "crash") for at in (900, 1400, 1900))
     builds, copies, texts, warnings = played(release(3, "late"), Event(400, "restore", "web"), *crashes)
     assert (builds, [each["unique_writes"] for each in copies]) == ([1], [False, False, True])

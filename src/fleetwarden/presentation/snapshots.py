@@ -5,13 +5,18 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-__all__ = ["UNIQUE_WRITES", "size_of", "state_of", "taken_before"]
+__all__ = ["UNIQUE_WRITES", "size_of", "state_of", "taken_before", "time_of"]
 
 UNIQUE_WRITES = "may hold writes that exist nowhere else"
 
 
 def taken_before(snapshot: Mapping[str, Any]) -> str:
     return "before a restore" if snapshot["replaced"] else "before a deploy"
+
+
+def time_of(snapshot: Mapping[str, Any]) -> str:
+    """To the second."""
+    return f"{snapshot['at'][:19]}Z"
 
 
 def size_of(snapshot: Mapping[str, Any]) -> str:

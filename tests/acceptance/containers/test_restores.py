@@ -84,6 +84,13 @@ def test_a_restore_keeps_the_mounts_of_a_reader_and_of_the_host(world, rig, note
     assert (listed, "SIZE" in world.run("snapshots", "list", "shop-web").out) == ([(True, True)] * 2, True)
 
 
+def test_a_release_that_ran_for_a_while_before_its_crash_loop_may_have_taken_writes(notes):
+    notes.up(health={"start_period": "60s"})
+    notes.push("test -e /data/row || { touch /data/row; sleep 3; }; exit 3")
+    assert notes.ended("deploy") == ["failed"]
+    assert [each["unique_writes"] for each in notes.copies()] == [True, False]
+
+
 @with_subpaths
 def test_two_subpaths_of_one_volume_are_both_restored(rig, notes):
     notes.up(["/db", "/config"], volumes=with_two_subpaths(rig))
@@ -159,6 +166,7 @@ def test_a_stalled_restore_says_what_state_the_data_is_in_and_accept_resolves_no
         assert [each for each in facts[1:] if each not in " ".join(accepted.split())] == [], accepted
         assert notes.ended("deploy") == ["failed"]
         eventually(lambda: "whose restore is unfinished" in str(world.ask("/incidents?state=open")))
+        assert [each["id"] for each in notes.copies() if each["unique_writes"] and not each["replaced"]] == [source]
         assert world.run("rollout", "accept", "shop-web").code == 0
         eventually(lambda: "whose restore is unfinished" not in str(world.ask("/incidents?state=open")))
 

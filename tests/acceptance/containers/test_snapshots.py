@@ -48,12 +48,13 @@ class Notes:
         job="",
         declared=(),
         volumes=(),
+        health=(),
     ):
         self.images.push("shop", "latest", "1", command)
         service = {"image": self.images.shop, "network_mode": "none", "stop_grace_period": "1s", "restart": "always"}
         service |= {"volumes": volumes or ["data:/data", *mounts], "labels": {"fleetwarden.follow": "digest"}}
         labels = service["labels"] | {"fleetwarden.rollout": json.dumps({"snapshot": snapshot})}
-        services = {"web": service | {"labels": labels, "healthcheck": HEALTH}} | (
+        services = {"web": service | {"labels": labels, "healthcheck": HEALTH | dict(health)}} | (
             {"worker": service} if worker else {}
         )
         if job:
@@ -345,7 +346,7 @@ def test_a_person_ends_a_restore_that_keeps_failing(world, rig, notes):
         wait_for(lambda: "rollout accept shop-web" in str(world.ask("/journal?kind=notice")), rig.names)
         eventually(lambda: world.run("rollout", "accept", "shop-web").code == 0)
         assert (notes.ended("deploy"), notes.running()) == (["failed"], {"shop-web-1": "1"})
-        assert "its restore was left to" in str(world.ask("/actions"))
+        assert "its restore was ended by" in str(world.ask("/actions"))
 
 
 def test_a_release_that_has_served_goes_back_with_its_data_after_one_approval(world, rig, notes):

@@ -13,6 +13,7 @@ from fleetwarden.domain.rollout_state import JobProgress, Rollout, Stage, Task
 from fleetwarden.domain.rollouts.backup import EXECS
 from fleetwarden.domain.rollouts.releases import Origin, Release
 from fleetwarden.domain.rollouts.report import failure_report
+from fleetwarden.domain.rollouts.snapshots import FAILURE
 from fleetwarden.ports.stores import Tx
 
 __all__ = ["Milestone", "TimelineEntry", "timeline"]
@@ -91,7 +92,8 @@ def _of_rollout(rollout: Rollout, release: Release) -> Iterator[Milestone]:
     for name, progress in rollout.jobs.items():
         yield Milestone(f"job {name}", unfinished if progress is JobProgress.STARTED else _JOBS[progress])
     if Task.RESTORE in rollout.tasks:
-        yield Milestone("data restored", "succeeded")
+        compared = rollout.restored and FAILURE not in rollout.evidence
+        yield Milestone("data restored", "succeeded") if compared else Milestone("restore", "failed")
     if rollout.replacing:
         done = release.phase not in (Phase.ROLLING, Phase.CANCELLED) and not release.partial
         count = rollout.total if done else sum(map(bool, rollout.replaced.values()))

@@ -29,6 +29,7 @@ from fleetwarden.domain.rollouts.versions import INCOMPLETE, SNAPSHOT, SNAPSHOT_
 from fleetwarden.domain.sentences import prose
 
 __all__ = [
+    "FAILURE",
     "REPEATS",
     "SOURCE",
     "Data",
@@ -165,10 +166,11 @@ def stall_accepted(rollout: Rollout, why: str) -> Rollout:
         notes = *rollout.notes, f"its stopped replicas were started on the data of another version by {why}"
         return replace(rollout, overruled=True, one_way=False, notes=notes, rejection=None, needs_person=False)
     done = replace(rollout, tasks=(*rollout.tasks, Task.RESTORE), restored=True)
-    done = replace(done, notes=(*rollout.notes, f"its restore was left to {why}"))
+    done = replace(done, notes=(*rollout.notes, f"its restore was ended by {why}"))
     if rollout.paths:  # its incident stays open, since nothing has compared the data with the copy
         state = data_state(rollout)
-        done = replace(done, notes=(*done.notes, state), evidence={**rollout.evidence, UNRESTORED: state})
+        evidence = {FAILURE: {"cause": rollout.waiting}, **rollout.evidence, UNRESTORED: state}
+        done = replace(done, notes=(*done.notes, state), evidence=evidence)
     stage = rollout.stage if rollout.restoring else Stage.RESUME  # past the stop that keeps failing
     return replace(done, stage=stage, restoring=False, refused="", waiting="", needs_person=False)
 
@@ -331,9 +333,11 @@ def _begun(rollout: Rollout, task: Task, now: Micros) -> _Next:
 
 def _restored(rollout: Rollout, data: Data) -> Rollout:
     aside = snapshot_id(data.key, Task.RESTORE)
-    notes = [f"it restored its data, and set the newer files aside as the snapshot {aside}"]
+    source = rollout.evidence.get(SOURCE)
+    origin = f" from the snapshot {source}" if source else ""
+    notes = [f"it restored its data{origin}, and set the newer files aside as the snapshot {aside}"]
     if data.unique_writes:
-        notes.append("that snapshot may hold writes that exist nowhere else, and is kept until you remove it")
+        notes.append("those may hold writes that exist nowhere else, and are kept until you remove that snapshot")
     notes += [*data.caveats, *[UNCOVERED_DATA] * rollout.uncovered]
     done = replace(rollout, tasks=(*rollout.tasks, Task.RESTORE), restoring=False, restored=True, retries=0)
     evidence = {name: value for name, value in rollout.evidence.items() if name != FAILURE}

@@ -66,6 +66,7 @@ from fleetwarden.ports.actuation import ActuationCall
 __all__ = ["DockerStepper"]
 
 STABLE_S = 2.0  # how long a new container without a health check must run
+SERVES_AFTER_S = 2.0  # a new container that has run for longer may have taken writes, whatever its health
 SLACK_S = 5.0  # the engine's own limits come first
 EVENTS_S, POLL_S = 5.0, 0.1  # how long after an exit its events are awaited
 BACKGROUND_S = 86_400.0
@@ -380,7 +381,7 @@ class _Steps:
             copy = self._copy(container := fresh)
         age = self._endpoint.clock.now() - container.started_at
         earlier_s = self._endpoint.replica(container).crashed_after_s
-        copy = replace(copy, ran_s=self._longest_run_s(container))
+        copy = replace(copy, ran_s=self._run_s(container))
         if container.restart_count and container.alive:
             further = container.state == "running" and outlasts(age, earlier_s)
             copy = replace(copy, crashes=CRASHES_TOLERATED if further else container.restart_count)
@@ -389,7 +390,13 @@ class _Steps:
             return replace(copy, life=Life.PENDING, busy=self._background.running(self._key, container.id + HOOK))
         return copy
 
-    def _longest_run_s(self, container: Container) -> float:
+    def _may_have_served(self, container: Container) -> bool:
+        """A health check may first run long after the start, and the later runs of a crash loop may be the shortest."""
+        earlier_s = seconds(self._endpoint.state.history(container.id).longest_run)
+        return max(earlier_s, self._run_s(container)) > SERVES_AFTER_S
+
+    def _run_s(self, container: Container) -> float:
+        """The length of its latest run, or of the runs of its crash loop if those were longer."""
         if container.state in ("running", "paused"):
             latest = self._endpoint.clock.now() - container.started_at
         else:
@@ -602,7 +609,7 @@ class _Steps:
         elif old is not None and new is not None:
             capture = Capture(self._endpoint, None, LINES_READ, BYTES_READ)
             output = excerpt(capture.tail(new).lines) if halt and halt.code == NOT_UP else ""
-            if self._rollout.stopped and self._longest_run_s(new) > STABLE_S:
+            if self._rollout.stopped and self._may_have_served(new):
                 self._endpoint.state.record_unproven_run(self._spec.selector, self._endpoint.clock.now())
             restart = (halt is None or halt.code != "target_changed") and not self._endpoint.replica(old, new).job
             recreate.revert(self.operation, old.id, new.id, restart=restart and not self._rollout.stopped)

@@ -14,7 +14,7 @@ from fleetwarden.cli.context import Call, connected
 from fleetwarden.cli.options import group
 from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.images import with_image_id
-from fleetwarden.presentation.snapshots import size_of, state_of, taken_before
+from fleetwarden.presentation.snapshots import size_of, state_of, taken_before, time_of
 
 __all__ = ["snapshots"]
 
@@ -42,7 +42,7 @@ def list_snapshots(call: Call, service: ServiceArgument) -> None:
         rows = [
             (
                 each["id"],
-                each["at"],
+                time_of(each),
                 taken_before(each),
                 short(with_image_id(each["version"], each["definition"]), names),
                 size_of(each),

@@ -131,7 +131,8 @@ check() {
     done
     written=$((kb + holes)) filled=
     test "$holes" -lt 1024 || filled=" with the holes of its sparse files, which the copier's cp fills"
-    test "$MAX_KB" = 0 || test "$written" -le "$MAX_KB" || fail "it has $((written / 1024)) MB$filled, which is over max_mb"
+    test "$MAX_KB" = 0 || test "$written" -le "$MAX_KB" ||
+        fail "it has $((written / 1024)) MB$filled, which is over max_mb ($((MAX_KB / 1024)))"
     # A deploy may have to set the data aside too, and then to fill its holes, perhaps on the same disk.
     needed=$(((written + (written + holes) * (1 - RESTORES)) / 1024 + 16)) free=$(($(free_kb to) / 1024))
     test $free -ge $needed || fail "it needs $needed MB for the copy and its restore$filled, and $free are free"

@@ -101,8 +101,7 @@ class SnapshotTasks:
 
     def _facts(self, task: Task) -> CopyFacts:
         """Those of the copy that a task makes."""
-        found = self._endpoint.state.copy_facts(self._operation.spec.selector, snapshot_id(self._key, task))
-        return found or CopyFacts()
+        return self._endpoint.state.copy_facts(self._operation.spec.selector, snapshot_id(self._key, task))
 
     def _record(self, task: Task, **facts: object) -> None:
         self._endpoint.state.record_copy(self._operation.spec.selector, snapshot_id(self._key, task), **facts)
@@ -148,7 +147,7 @@ class SnapshotTasks:
             return
         if missing := [path for path in self._paths if path not in self._paths_in(self._source_folders)]:
             yield f"the snapshot lacks {listed(missing)}, which was not restored"
-        copied = self._endpoint.state.copy_facts(selector, self._source) or CopyFacts()
+        copied = self._endpoint.state.copy_facts(selector, self._source)
         if copied.basic_tools or copier.report_of(self._engine, helper.id).tools == copier.BASIC:
             yield BASIC_TOOLS
 
@@ -233,7 +232,7 @@ class SnapshotTasks:
         now, paths = self._endpoint.clock.now(), self._paths_in(folders)
         snapshot = volumes.new_snapshot(snapshot_id(self._key, task), revision, paths, now, replaced=replaced)
         volume = self._operation.write("/volumes/create", volumes.description(snapshot, self._operation.spec, folders))
-        self._record(task)
+        self._record(task, complete=self._facts(task).size_kb is not None)
         return volume
 
     def _last_writer(self) -> Revision:
@@ -243,12 +242,13 @@ class SnapshotTasks:
         return target if self._deploys else next(others, self._own.revision)
 
     def _record_restore(self, target: Json) -> None:
-        """Only the undo of a release that never got as far as serving sets aside nothing of value."""
+        """Protect both copies from `keep`. Only the undo of a release that never served sets aside nothing of value."""
         rollout, state = self._rollout, self._endpoint.state
         ran = any(state.unproven_run(each) >= rollout.stopped_at for each in _selectors(self._operation))
         disturbed = bool(rollout.evidence.get(REPEATS)) or rollout.has_served
         by_earlier_release = volumes.FOLDERS not in target["Labels"]
         self._record(Task.RESTORE, unique_writes=not self._deploys or ran or disturbed or by_earlier_release)
+        state.record_copy(self._operation.spec.selector, self._source, unrestored=True)
 
     def _lock_writers(self) -> None:
         """Keep the stopped writers of its application and Compose project from starting, also while no plane runs."""
@@ -287,7 +287,7 @@ class SnapshotTasks:
         if task == LOCATE:
             self._record(self._first, places=self._places.resolved)
         elif task != Task.CHECK and (report := copier.report_of(self._engine, helper.id)).size_kb is not None:
-            self._record(Task(task), size_kb=report.size_kb, basic_tools=report.tools == copier.BASIC)
+            self._record(Task(task), complete=True, size_kb=report.size_kb, basic_tools=report.tools == copier.BASIC)
         self._operation.write(f"/containers/{helper.id}", method="DELETE", v=1, force=1)
 
     @property
@@ -301,7 +301,10 @@ class SnapshotTasks:
         self._unlock_writers()
         stored = volumes.snapshots(self._engine, operation.spec)
         empty = [self._unfinished]
-        if copier.run_of(self._engine, self._helpers[Task.RESTORE]).how in (Failed.NO_SOURCE, Failed.UNTOUCHED):
+        restore = copier.run_of(self._engine, self._helpers[Task.RESTORE])
+        if restore.state is JobState.ENDED and not restore.failure:
+            self._endpoint.state.record_copy(operation.spec.selector, self._source, unrestored=False)
+        if restore.how in (Failed.NO_SOURCE, Failed.UNTOUCHED):
             empty.append(volumes.volume_name(snapshot_id(self._key, Task.RESTORE)))
         for restored in (each for each in stored if each.id == self._source and Task.RESTORE in rollout.tasks):
             JobResets(operation, self._own).reset_since(restored.at)

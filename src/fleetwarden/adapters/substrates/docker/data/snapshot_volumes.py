@@ -7,6 +7,7 @@ data that a restore has set aside counts as the only copy of its writes.
 from __future__ import annotations
 
 import json
+import math
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import PurePosixPath
@@ -107,38 +108,31 @@ def snapshots(engine: Engine, spec: DockerSpec) -> list[Snapshot]:
 
 def holds_unique_writes(endpoint: Endpoint, spec: DockerSpec, snapshot: Snapshot) -> bool:
     facts = endpoint.state.copy_facts(spec.selector, snapshot.id)
-    return snapshot.replaced and (facts is None or facts.unique_writes)
+    return facts.unrestored or (snapshot.replaced and facts.unique_writes)
 
 
 def described(endpoint: Endpoint, spec: DockerSpec) -> list[Snapshot]:
     """The latest first, with all that a person needs to judge them."""
-    stored = snapshots(endpoint.engine, spec)
-    _measure_unrecorded(endpoint, spec, stored)
-    found = []
-    for snapshot in stored:
-        facts = endpoint.state.copy_facts(spec.selector, snapshot.id)
-        size_kb = None if facts is None else facts.size_kb
-        if size_kb is None and (copier := _copier_of(endpoint.engine, snapshot)) is not None:
-            size_kb = report_of(endpoint.engine, copier["Id"]).size_kb
-            complete = size_kb is not None
-        else:
-            complete = facts is None or size_kb is not None
-        unique = holds_unique_writes(endpoint, spec, snapshot)
-        found.append(replace(snapshot, size_kb=size_kb, complete=complete, unique_writes=unique))
+    found = [_described(endpoint, spec, each) for each in snapshots(endpoint.engine, spec)]
+    unmeasured = {each.volume for each in found if each.complete and each.size_kb is None} - endpoint.measured
+    endpoint.measured |= unmeasured  # the engine is asked only once, since it reads every volume for this
+    sizes = _volume_sizes(endpoint.engine) if unmeasured else {}
+    for at, snapshot in enumerate(found):
+        if snapshot.volume in unmeasured and (size := sizes.get(snapshot.volume, -1)) >= 0:
+            found[at] = replace(snapshot, size_kb=math.ceil(size / 1024))
+            endpoint.state.record_copy(spec.selector, snapshot.id, size_kb=found[at].size_kb)
     return found
 
 
-def _measure_unrecorded(endpoint: Endpoint, spec: DockerSpec, stored: Sequence[Snapshot]) -> None:
-    """Ask the engine once for the sizes of finished copies without a record. It reads every volume for that."""
-    state = endpoint.state
-    unrecorded = (each for each in stored if state.copy_facts(spec.selector, each.id) is None)
-    untried = (each for each in unrecorded if each.volume not in endpoint.measured)
-    finished = [each for each in untried if _copier_of(endpoint.engine, each) is None]
-    endpoint.measured.update(each.volume for each in finished)
-    sizes = _volume_sizes(endpoint.engine) if finished else {}
-    for snapshot in finished:
-        if (size := sizes.get(snapshot.volume, -1)) > 0:
-            state.record_copy(spec.selector, snapshot.id, size_kb=-(-size // 1024))
+def _described(endpoint: Endpoint, spec: DockerSpec, snapshot: Snapshot) -> Snapshot:
+    """A copier that still exists knows more than the record."""
+    facts = endpoint.state.copy_facts(spec.selector, snapshot.id)
+    size_kb, complete = facts.size_kb, facts.complete
+    if size_kb is None and (copier := _copier_of(endpoint.engine, snapshot)) is not None:
+        size_kb = report_of(endpoint.engine, copier["Id"]).size_kb
+        complete = size_kb is not None
+    unique_writes = holds_unique_writes(endpoint, spec, snapshot)
+    return replace(snapshot, size_kb=size_kb, complete=complete, unique_writes=unique_writes)
 
 
 def _volume_sizes(engine: Engine) -> Mapping[str, int]:

@@ -55,6 +55,7 @@ class History(msgspec.Struct, frozen=True, omit_defaults=True):
     runs: tuple[Micros, ...] = ()  # the lengths of the last ones that have ended, the latest first
     starts: tuple[Micros, ...] = ()  # of those runs, and of the one before them
     exit_code: int = 0  # of the latest of them; the engine clears it with the next start
+    longest_run: Micros = 0  # of all that have ended
     crashes: int = 0  # since its last requested stop, without the runs that were recycled
     auto_removed_run: Micros = -1  # the start time of a run at whose end the engine removes it
     auto_removed_as: tuple[str, str] = ("", "")  # its selector and name, for then
@@ -109,9 +110,14 @@ class KnownFolder(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class CopyFacts(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The facts about a snapshot that are learnt after its volume, and so its labels, were created."""
+    """The facts about a snapshot that are learnt after its volume, and so its labels, were created.
 
-    size_kb: int | None = None  # None until its copy is complete
+    The defaults are what is assumed of a snapshot without a record.
+    """
+
+    complete: bool = True
+    size_kb: int | None = None
+    unrestored: bool = False  # a restore from it has begun and not succeeded, so the live data may lack its content
     unique_writes: bool = True  # if a restore has set it aside, it may hold writes that exist nowhere else
     basic_tools: bool = False  # its copier did not keep extended attributes
     places: Mapping[str, str] = {}  # see `Places`
@@ -210,7 +216,13 @@ class EndpointState:
             requested = 0 <= history.started_at <= max(history.signalled_at, history.own_at)
             crashes = 0 if requested else history.crashes + (not ended.recycled)
             self.update(
-                container_id, died_at=at, runs=runs[:RUNS_JUDGED], starts=starts, exit_code=exit_code, crashes=crashes
+                container_id,
+                died_at=at,
+                runs=runs[:RUNS_JUDGED],
+                longest_run=max((history.longest_run, *runs)),
+                starts=starts,
+                exit_code=exit_code,
+                crashes=crashes,
             )
 
     def expect_removal(self, container: Container, selector: str) -> None:
@@ -256,8 +268,8 @@ class EndpointState:
             return ExitCause.EXITED
         return ExitCause.UNKNOWN
 
-    def copy_facts(self, selector: str, snapshot: str) -> CopyFacts | None:
-        return self._content.copies.get(selector, {}).get(snapshot)
+    def copy_facts(self, selector: str, snapshot: str) -> CopyFacts:
+        return self._content.copies.get(selector, {}).get(snapshot, CopyFacts())
 
     def record_copy(self, selector: str, snapshot: str, **fields: Any) -> None:
         with self._lock:
