@@ -65,6 +65,7 @@ def hold_of(world, rig, notes):
 
 def test_a_restore_keeps_the_mounts_of_a_reader_and_of_the_host(world, rig, notes, tmp_path):
     (files := tmp_path / "files/uploads").mkdir(parents=True)
+    (files.parent / "themes").mkdir()
     (files / "a.txt").write_text("uploaded")
     (files.parent / "site.conf").write_text("old")
     (tmp_path / "alias").symlink_to("files")
@@ -73,13 +74,17 @@ def test_a_restore_keeps_the_mounts_of_a_reader_and_of_the_host(world, rig, note
         rig.docker("exec", "shop-web-1", "sh", "-c", "echo photo >/files/media/photo")
         parts = f"--volume={files}:/srv:ro", f"--volume={tmp_path}/alias/site.conf:/etc/site.conf:ro"
         rig.docker("run", "--detach", "--name=reader", "--network=none", *parts, IMAGE)
-        notes.push("cd /files; rm uploads/a.txt media/photo; echo new >site.conf; touch uploads/b media/c; exit 3")
+        replaced = f"--volume={files.parent}/themes:/themes:ro"
+        rig.docker("run", "--detach", "--name=unlucky", "--network=none", replaced, IMAGE)
+        changes = "rm uploads/a.txt media/photo; echo new >site.conf; touch uploads/b media/c"
+        notes.push(f"cd /files; {changes}; rm -r themes; mkdir themes; exit 3")
         assert notes.ended("deploy") == ["failed"]
         seen = rig.docker("exec", "reader", "sh", "-c", "ls /srv; cat /srv/a.txt /etc/site.conf")
         assert seen.split() == ["a.txt", "uploadedold"]
         assert rig.docker("exec", "shop-web-1", "sh", "-c", "cat /files/media/*") == "photo"
     outcome = str(world.ask("/actions"))
     assert ("it restored its data" in outcome, "keep no extended attributes" in outcome) == (True, True)
+    assert "had mounted was replaced: restart unlucky" in outcome
     listed = [(each["complete"], each["size_bytes"] > 0) for each in notes.copies()]
     assert (listed, "SIZE" in world.run("snapshots", "list", "shop-web").out) == ([(True, True)] * 2, True)
 

@@ -232,7 +232,7 @@ def _current(
 
 
 def _is_stopped_for_snapshot(replica: ObservedInstance) -> bool:
-    """The output of such a replica is that of an earlier run, and explains nothing."""
+    """Whether its output dates from before its stop for a snapshot, and so explains no failure."""
     return bool(replica.quiet_until) and (replica.started_at or 0) < (replica.starting_since or 0)
 
 

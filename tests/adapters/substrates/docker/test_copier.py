@@ -119,6 +119,7 @@ def test_a_changed_tree_comes_back_and_what_it_replaces_is_set_aside(copier, see
     changed = copier.describe(copier.data)
     interrupt(copier, "restore", random)
     copier.succeed("restore")
+    assert copier.report.cut_off == ()
     restored = copier.describe(copier.data)
     for name in (str(each.relative_to(copier.data)) for each in tree.pinned):  # a kept file keeps later attributes
         later = restored[name].get("attributes", {}).keys() - original[name].get("attributes", {}).keys()

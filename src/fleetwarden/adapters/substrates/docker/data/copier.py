@@ -50,7 +50,7 @@ NO_TOOLS = "its image lacks a shell with find and the core utilities: name one t
 _FAILURES = {44: Failed.NO_SOURCE, 45: Failed.UNTOUCHED, 46: Failed.DIFFERS}  # by the script's exit code
 _KILLED = (137, 143, 255)  # the last one after a power cut
 _NOT_EXECUTABLE = (126, 127)
-_FACT = re.compile(r"(tools|copied|folder|link)\0([^\0]*)\0([^\0]*)\0")
+_FACT = re.compile(r"(tools|copied|folder|link|cut)\0([^\0]*)\0([^\0]*)\0")
 _DATA_PATH = re.compile(rf"(?:{ROOT}/)?\bdata/(\d+)(?:/\.(?=/|\s|'|$))?")
 _MASKED = (ROOT, "/proc/keys", "/proc/timer_list", "/proc/sched_debug", "/sys/firmware")  # these replace the engine's
 
@@ -114,6 +114,7 @@ class Report(Record):
     size_kb: int | None = None  # of the new copy, once that is complete
     folders: tuple[str, ...] = ()  # with their links resolved
     links: tuple[tuple[str, str], ...] = ()  # each with its target
+    cut_off: tuple[str, ...] = ()  # mounted on their own, and no longer what was mounted
 
     @classmethod
     def parse(cls, output: str) -> Report:
@@ -125,6 +126,7 @@ class Report(Record):
             size_kb=int(size) if size.isdecimal() else None,
             folders=tuple(path for name, path, _ in facts if name == "folder"),
             links=tuple((path, target) for name, path, target in facts if name == "link"),
+            cut_off=tuple(path for name, path, _ in facts if name == "cut"),
         )
 
     def uncovered_link(self, service: Container, mounts: Sequence[Mount]) -> str:

@@ -162,6 +162,7 @@ copy_to() (
             mkdir "$prefix$number"  # a release has removed it
         fi
     done
+    mounted_inodes >"${prefix}mounted"
     flush to
     : >"${prefix}complete"
     flush to
@@ -230,6 +231,25 @@ replace_folders() (
     done
 )
 
+# Print the inode and the path of everything that is mounted on its own.
+mounted_inodes() {
+    printf '%s\n' "$MOUNTED" | while IFS= read -r path; do
+        test -z "$path" || printf '%s %s\n' "$(stat -c %i "$path" 2>/dev/null || echo gone)" "$path"
+    done
+}
+
+# Report the mounts that a restore cannot keep valid: the release has replaced their file or folder, or the copy lacks it.
+report_cut_off() {
+    mounted_inodes | while IFS= read -r line; do
+        path=${line#* }
+        if test "${line%% *}" = gone; then
+            report cut "$path"
+        elif test -e from/mounted && cut -d ' ' -f 2- from/mounted | grep -qxF -e "$path"; then
+            grep -qxF -e "$line" from/mounted || report cut "$path"
+        fi
+    done
+}
+
 fingerprint() {
     for folder; do entries "$folder" 2>/dev/null; done | sort | md5sum
 }
@@ -259,7 +279,7 @@ restore() {
     set +e
     replace_folders "$@"
     code=$?
-    test $code = 0 || fingerprint "$@" >"${aside}left" 2>/dev/null
+    if test $code = 0; then report_cut_off; else fingerprint "$@" >"${aside}left" 2>/dev/null; fi
     exit $code
 }
 

@@ -35,10 +35,12 @@ class Neighbours:
 
         return list(filter(can_write, self._containers(stopped_too=stopped_too)))
 
-    def mounted_below(self, mount: Mount) -> list[str]:
-        """The relative paths below one of the service's mounts that running containers have mounted on their own."""
-        sources = {each.source for container in self._containers() for each in self._mounts(container)}
-        return sorted(filter(None, (self._places.relative(source, mount.source) for source in sources)))
+    def mounted_below(self, mount: Mount) -> Iterator[tuple[str, str]]:
+        """Yield each relative path below this mount that a running container has mounted, and the container's name."""
+        for container in self._containers():
+            for each in self._mounts(container):
+                if path := self._places.relative(each.source, mount.source):
+                    yield path, container.name
 
     def mounts_to_locate(self) -> list[Mount]:
         """The service's data mounts, and each local mount of a running container that might be the same place."""

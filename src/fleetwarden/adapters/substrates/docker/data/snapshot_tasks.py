@@ -75,7 +75,7 @@ class SnapshotTasks:
         self._deploys = operation.call.request.kind == Kind.DEPLOY
         self._first = Task.COPY if self._deploys else Task.RESTORE  # the task that the check precedes
 
-    # What the tasks have done
+    # Results
 
     def added_to(self, data: Data) -> Data:
         writers = self._neighbours.writers()
@@ -141,14 +141,18 @@ class SnapshotTasks:
         return replace(run, spoilt_by=next((each.name for each in spoilers), ""))
 
     def _caveats(self) -> Iterator[str]:
-        """What the restore cannot bring back."""
+        """Describe each thing that the restore could not bring back."""
         helper, selector = self._helpers[Task.RESTORE], self._operation.spec.selector
         if helper is None or helper.alive:
             return
         if missing := [path for path in self._paths if path not in self._paths_in(self._source_folders)]:
             yield f"the snapshot lacks {listed(missing)}, which was not restored"
-        copied = self._endpoint.state.copy_facts(selector, self._source)
-        if copied.basic_tools or copier.report_of(self._engine, helper.id).tools == copier.BASIC:
+        report = copier.report_of(self._engine, helper.id)
+        if report.cut_off:
+            parts = self._mounted_parts(copier.folders_of(self._own, self._source_folders))
+            if names := sorted({name for path, name in parts if path in report.cut_off}):
+                yield f"a file or folder that other containers had mounted was replaced: restart {listed(names)}"
+        if report.tools == copier.BASIC or self._endpoint.state.copy_facts(selector, self._source).basic_tools:
             yield BASIC_TOOLS
 
     def _obstacle(self, writers: Sequence[Container]) -> str:
@@ -171,7 +175,7 @@ class SnapshotTasks:
 
     @cached_property
     def _places(self) -> Places:
-        """What the check has found out. It is read from the locator until that is removed."""
+        """The places that the check has resolved. They are read from the locator until that is removed."""
         locator = self._helpers[LOCATE]
         if locator is None or locator.state != "exited":
             return Places(self._facts(self._first).places)
@@ -217,13 +221,19 @@ class SnapshotTasks:
 
     def _variables(self, folders: Sequence[copier.Folder]) -> dict[str, object]:
         """See copier.sh."""
-        mounted = (each.in_copier(path) for each in folders for path in self._neighbours.mounted_below(each.mount))
+        mounted = sorted({path for path, _ in self._mounted_parts(folders)})
         return {
             "RESTORES": int(not self._deploys),
             "MAX_KB": self._block.max_mb * 1024 if self._deploys else 0,
             "REPEATS": self._rollout.evidence.get(REPEATS, 0),
             "MOUNTED": "\n".join(mounted),
         }
+
+    def _mounted_parts(self, folders: Sequence[copier.Folder]) -> Iterator[tuple[str, str]]:
+        """Each part of the data that a running container has mounted, as a path of the copier, with that one's name."""
+        for folder in folders:
+            for path, name in self._neighbours.mounted_below(folder.mount):
+                yield folder.in_copier(path), name
 
     def _create_volume(self, task: Task) -> Json:
         """Return the volume for the copy that a task makes, which may exist already."""
