@@ -142,6 +142,10 @@ def test_a_secret_is_masked_within_a_longer_base64_text(user):
         file_variables("X", b'<a>\n<b id="1">Zq7xK9Vd2</b>'),
         file_variables("X", "Zq7xK9Vd2\r\n".encode("utf-16")),
         argument_variables(["redis-server", "--requirepass", "Zq7xK9Vd2", "--stage", "production"]),
+        argument_variables(["redis-server", "--masterauth", "Zq7xK9Vd2", "--auth", "production"]),
+        argument_variables(["app", "--auth", "Zq7xK9Vd2"]),
+        argument_variables(["sh", "-c", "app --auth=Zq7xK9Vd2 production"]),
+        argument_variables(["app", "--basic-auth", "production:Zq7xK9Vd2"]),
         argument_variables(["sh", "-c", "app --token=Zq7xK9Vd2 production"]),
         argument_variables(["app", "--db=postgres://app:Zq7xK9Vd2@db/production"]),
         argument_variables(["sh", "-c", "DB_PASSWORD=Zq7xK9Vd2 exec app production"]),
@@ -176,6 +180,12 @@ def test_the_rest_of_a_script_stays_readable():
     assert masked(output, argument_variables(["sh", "-c", script])) == output
 
 
+@pytest.mark.parametrize("word", ["none", "password", "scram-sha-256", "oauth2", "/etc/users", "https://sso.lan/login"])
+def test_a_method_of_authentication_stays_readable(word):
+    command = ["app", "--auth", word, f"--auth={word}", f"--auth-host={word}"]
+    assert masked(f"--auth {word}", argument_variables(command)) == f"--auth {word}"
+
+
 def test_a_passphrase_in_a_file_needs_no_quotes():
     assert masked("plum orchard", file_variables("X", b"user: app\npassword: plum orchard")) == "***"
 
@@ -199,5 +209,6 @@ def test_random_letters_do_not_pass_for_words(value):
 
 
 def test_a_secret_option_is_masked_in_an_error_that_quotes_the_command():
-    error = 'exec: "redis-server --requirepass {0} --app-key={0} --bypass cache": not found'
+    options = "--requirepass {0} --app-key={0} --masterauth {0} --basic-auth bob:{0} --bypass cache"
+    error = f'exec: "redis-server {options}": not found'
     assert masked(error.format("orchard"), {}) == error.format("***")

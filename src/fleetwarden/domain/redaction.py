@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 
 from fleetwarden.domain.secret_search import SecretSearch
-from fleetwarden.domain.secret_values import SECRET_WORD, secret_values
+from fleetwarden.domain.secret_values import SECRET_WORD, argument_variables, secret_values
 
 __all__ = [
     "LAST_OUTPUT",
@@ -18,6 +18,7 @@ __all__ = [
     "OUTPUT_LABEL",
     "PROBE_OUTPUT",
     "redact",
+    "redact_error",
     "redact_output",
     "redacted_tail",
     "split_output",
@@ -79,6 +80,11 @@ _RULES: tuple[tuple[tuple[str, ...], re.Pattern[str], str], ...] = (
         re.compile(r"(?i)(--[\w-]{1,64}(?:(?<!by)pass|password|secret|token|-key)[ =])[^\s\"'-][^\s\"']*"),
         rf"\1{MASK}",
     ),
+    (
+        ("auth",),
+        re.compile(r"(?i)(--(?:masterauth[ =]|[\w-]{0,64}auth[ =][\w.@-]{1,64}:(?!//)))[^\s\"']+"),
+        rf"\1{MASK}",
+    ),
     # known formats: our own tokens, JSON web tokens, well-known prefixes, keys
     (("fw_",), re.compile(r"\bfw_[A-Za-z0-9_-]{8,512}"), f"fw_{MASK}"),
     (("eyj",), re.compile(r"\beyJ[A-Za-z0-9_-]{8,4096}\.[A-Za-z0-9_-]{4,4096}\.[A-Za-z0-9_-]{0,4096}"), MASK),
@@ -115,6 +121,11 @@ def redact_output(lines: Sequence[str], environment: Mapping[str, str]) -> Itera
     for index in reversed(range(len(lines))):
         line = MASK if index in hidden else _COLOUR.sub("", lines[index])
         yield redact(search.replace(line, MASK))
+
+
+def redact_error(error: str, command: Sequence[str], environment: Mapping[str, str]) -> str:
+    """Mask an error that may quote the command which could not run."""
+    return next(redact_output([error], {**environment, **argument_variables(command)}))
 
 
 def redacted_tail(

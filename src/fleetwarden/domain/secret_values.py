@@ -34,7 +34,7 @@ FILES_MAX, FILE_BYTES_MAX = 64, 64 * 1024
 _NAMED_MIN, _UNNAMED_MIN = 6, 8  # characters; a shorter value would be found in harmless text
 _PHRASE_MIN = 16  # from this length, words may be a passphrase
 _SECRET_NAME = re.compile(rf"(?i)(?<![A-Za-z])(?:{SECRET_WORD}|authorization|cookie)(?![A-Za-z])")
-_SECRET_ENDING = re.compile(r"(?i)(?:password|pass|secret|token|key|salt|pepper|_pin|_pw|webhook(?:_url)?)$")
+_SECRET_ENDING = re.compile(r"(?i)(?:password|pass|secret|token|key|salt|pepper|masterauth|_pin|_pw|webhook(?:_url)?)$")
 _ABOUT_A_SECRET = re.compile(r"(?i)[_.-](?:file|path|dir|url|uri|endpoint|mode|type|ttl|header)$")
 _PATH_NAME = re.compile(r"(?i)(?:file|(?<!hook_)path|dir|home|root|virtual_env)$|^(?:old)?pwd$")
 _PLAIN_ENDING = re.compile(
@@ -71,6 +71,8 @@ _SCRIPT_DEPTH_MAX = 3  # of quoted scripts within scripts
 _SCRIPT_OPTION = re.compile(r"-[a-z]{0,4}c|CMD-SHELL")  # as in `sh -ec SCRIPT`
 _ASSIGNMENT = re.compile(r"([\w.-]+)=(.+)", re.DOTALL)
 _DEFAULT_VALUE = re.compile(r"\$\{(\w+):?[-=]([^}]+)\}")  # ${NAME:-value}
+_AUTH_NAME = re.compile(r"(?i)auth$")
+_AUTH_METHOD = re.compile(r"(?:[A-Z]?[a-z]{1,15}|oauth2|md5|x509|sha-?\d+)(?:[-_.,](?:[a-z]{1,15}|\d{1,3}))*")
 _AUTHORIZATION_SCHEME = re.compile(r"(?i)bearer|basic|token")
 _AUTHORIZATION = re.compile(r"(?i)authorization: ?(?:bearer|basic|token) ([^\s\"']+)")
 
@@ -110,8 +112,8 @@ def argument_variables(arguments: Sequence[str]) -> dict[str, str]:
 def _named_in_command(words: Sequence[str], depth: int) -> Iterator[tuple[str, str]]:
     """Each secret with its name. A word with spaces may be a script, and is searched as a command too."""
     for before, word in pairwise(["", *words]):
-        if before.startswith("-") and "=" not in before and is_secret_name(before) and not word.startswith("-"):
-            yield "secret", word
+        if before.startswith("-") and "=" not in before and not word.startswith("-"):
+            yield from [("secret", word)] if is_secret_name(before) else _auth_secret(before, word)
         yield from _named_in_word(word, is_script=_SCRIPT_OPTION.fullmatch(before) is not None)
         if depth and len(word.split()) > 1:
             yield from _named_in_command(_shell_words(word), depth - 1)
@@ -126,9 +128,24 @@ def _named_in_word(word: str, *, is_script: bool) -> Iterator[tuple[str, str]]:
     for name, value in named:
         if is_secret_name(name) and not _AUTHORIZATION_SCHEME.fullmatch(value):
             yield name, value.strip("\"'")
+        else:
+            yield from _auth_secret(name, value.strip("\"'"))
     yield from (("secret", credentials) for credentials in _AUTHORIZATION.findall(word))
     if "://" in word:
         yield from (("secret", password) for password in _LOGIN.findall(word))
+
+
+def _auth_secret(name: str, value: str) -> Iterator[tuple[str, str]]:
+    """The secret of an option such as `--auth`, which may also take a method, a path or an address."""
+    if not _AUTH_NAME.search(name) or "://" in value:
+        return
+    _, is_login, password = value.partition(":")
+    is_method = _AUTH_METHOD.fullmatch(value) and not _UNPRONOUNCEABLE.search(value)
+    is_path = value.startswith(("/", "./")) and not _LONG_RUN.search(value)
+    if is_login:
+        yield "secret", password
+    elif not (is_method or is_path):
+        yield "secret", value
 
 
 def _shell_words(script: str) -> list[str]:

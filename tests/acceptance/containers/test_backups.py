@@ -45,14 +45,15 @@ def in_db(rig, script):
 
 
 def test_a_failed_backup_holds_the_update_with_its_output_until_a_check_finds_it_working(world, rig, shop):
-    script = "test -e /data/space || { echo no space for $$DB_PASSWORD; exit 3; }; cat /tmp/index.html >/data/backup"
+    failure = "true --password Zq7xK9Vd2; echo no space for $$DB_PASSWORD or Zq7xK9Vd2; exit 3"
+    script = f"test -e /data/space || {{ {failure}; }}; cat /tmp/index.html >/data/backup"
     images = shop(**before(script))
     manage(world, hooks=True)
     started = rig.started("shop-web-1")
     update(world, images, "2")
     await_states(world, "held")
     [action] = world.ask("/actions")["items"]
-    assert "exited with code 3, so nothing was replaced; last output: no space for ***" in action["detail"]
+    assert "exited with code 3, so nothing was replaced; last output: no space for *** or ***" in action["detail"]
     assert (rig.started("shop-web-1"), world.ask("/quarantines")["items"]) == (started, [])
     in_db(rig, "touch /data/space")
     check(world)

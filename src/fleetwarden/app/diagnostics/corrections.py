@@ -452,7 +452,7 @@ CORRECTIONS = (
     Correction(
         code="command_secret",
         release="0.5.0",
-        wrong="a secret that its command gives as NAME=value could be stored and sent with its output",
+        wrong="a secret that its command, backup or hook gives by name could be stored and sent with its output",
         right="it is masked",
         affects=_gives_secrets_in_command,
     ),

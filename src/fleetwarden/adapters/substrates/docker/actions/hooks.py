@@ -9,6 +9,7 @@ from fleetwarden.adapters.substrates.docker.actions.operation import Operation
 from fleetwarden.adapters.substrates.docker.compose.compose_files import Declared, Hook
 from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.domain.errors import Refused
+from fleetwarden.domain.redaction import redact_error
 from fleetwarden.domain.rollouts.versions import BACKUP_FAILED
 
 __all__ = ["HOOK_S", "post_start", "pre_stop"]
@@ -53,7 +54,8 @@ def _run(
             run = operation.write(f"/containers/{container.id}/exec", body | {"WorkingDir": hook.working_dir})["Id"]
             operation.write(f"/exec/{run}/start", {"Detach": True})
         except Refused as error:
-            return f"{failed} could not run: {error}"
+            cause = redact_error(str(error), (*hook.environment, *hook.command), container.env)
+            return f"{failed} could not run: {cause}"
         while (state := operation.engine.find(f"/exec/{run}/json") or {"ExitCode": -1})[
             "ExitCode"
         ] is None or state.get("Running"):

@@ -18,7 +18,7 @@ from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
 from fleetwarden.domain.errors import NotCalled, Refused
 from fleetwarden.domain.fleet import Service
-from fleetwarden.domain.redaction import LAST_OUTPUT
+from fleetwarden.domain.redaction import LAST_OUTPUT, redact_error
 from fleetwarden.domain.rollout_state import Rollout
 from fleetwarden.domain.rollouts.backup import EXECS, WITHOUT_BACKUP, Backup, BackupState
 from fleetwarden.domain.rollouts.versions import BACKUP_FAILED
@@ -95,7 +95,8 @@ class Backups:
         except NotCalled:
             raise
         except Refused as error:
-            raise Refused(f"its backup could not run: {error}", code=BACKUP_FAILED) from error
+            cause = redact_error(str(error), self._before.command, self._own.env)
+            raise Refused(f"its backup could not run: {cause}", code=BACKUP_FAILED) from error
 
     def _inspect(self) -> Json | None:
         found = self._operation.engine.find(f"/exec/{self._exec}/json") if self._exec else None
@@ -116,11 +117,12 @@ class Backups:
     def _run(self, container_id: str) -> str:
         """Returns its last output, or why that is unknown."""
         assert self._before is not None
-        endpoint = self._operation.endpoint
+        endpoint, command = self._operation.endpoint, self._before.command
+        capture = Capture(endpoint, None, LINES_MAX, BYTES_MAX)
         try:
             output = endpoint.engine.attach(f"/exec/{self._exec}/start", self._before.timeout_s)
             container = endpoint.inventory.inspect(container_id)
-            lines = Capture(endpoint, None, LINES_MAX, BYTES_MAX).of_command(container, output) if container else ()
+            lines = capture.of_command(container, command, output) if container else ()
         except EngineError as error:
-            return str(error)
+            return redact_error(str(error), command, self._own.env)
         return f"{LAST_OUTPUT}{' | '.join(lines)}" if lines else ""

@@ -96,7 +96,7 @@ class Jobs:
 
     def _failure(self, job: Container) -> str:
         if job.start_error:
-            return f"could not start; {job.start_error}"
+            return f"could not start; {job.masked_start_error}"
         if not job.exit_code:
             return "was stopped, so its result is unknown" * self._was_stopped(job)
         output = excerpt(Capture(self._endpoint, None, LINES_READ, BYTES_READ).tail(job).lines)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import NamedTuple
 
@@ -77,9 +77,9 @@ class Capture:
         variables = partial(container_variables, self._endpoint.engine, self._endpoint.compose, container)
         return self._tail(f"/containers/{container.id}", variables, container.env, WITHHELD)
 
-    def of_command(self, container: Container, output: bytes) -> tuple[str, ...]:
+    def of_command(self, container: Container, command: Sequence[str], output: bytes) -> tuple[str, ...]:
         """The last lines of a command that ran in this container."""
-        variables = partial(container_variables, self._endpoint.engine, self._endpoint.compose, container)
+        variables = partial(container_variables, self._endpoint.engine, self._endpoint.compose, container, also=command)
         return self._redacted(output, variables, container.env, WITHHELD).lines
 
     def _tail(

@@ -10,7 +10,7 @@ import json
 import posixpath
 import re
 import tarfile
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import lru_cache
 from pathlib import PurePosixPath
@@ -23,6 +23,7 @@ from fleetwarden.adapters.substrates.docker.compose.compose_files import (
     may_declare_extras,
 )
 from fleetwarden.adapters.substrates.docker.compose.copied_files import SECRETS
+from fleetwarden.adapters.substrates.docker.labels import PRE_UPDATE
 from fleetwarden.adapters.substrates.docker.workloads.container import Container, environment_of
 from fleetwarden.adapters.substrates.docker.workloads.folder_listing import read_here
 from fleetwarden.adapters.substrates.docker.workloads.folder_reader import creatable_folders, may_copy_out
@@ -53,20 +54,22 @@ def task_variables(template: Json, labels: Mapping[str, str]) -> Mapping[str, st
 
 
 def container_variables(
-    engine: Engine, compose: ComposeFiles, container: Container, *, fresh: bool = True
+    engine: Engine, compose: ComposeFiles, container: Container, *, fresh: bool = True, also: Sequence[str] = ()
 ) -> Mapping[str, str] | None:
     """Each file as it was first read in this run, and with `fresh` also as it is now.
 
+    `also` is a further command that runs in the container.
     Podman serves a mounted file only while its container runs.
     """
     body = json.loads(container.inspection or b"{}")
     config = body.get("Config") or {}
     command = [*(config.get("Entrypoint") or ()), *(config.get("Cmd") or ())]
     health_check = (config.get("Healthcheck") or {}).get("Test") or ()
-    variables = {**container.env, **argument_variables([*command, *health_check])}
     declared = compose.known(container)  # an observation must not wait for files that have been resolved before
     if declared is None or declared.pending:
         declared = compose.declared(container) if may_declare_extras(container) else Declared()
+    words = [*command, *health_check, *_hook_words(container, declared), *also]
+    variables = {**container.env, **argument_variables(words)}
     files = _files(container, body) | dict.fromkeys(declared.secrets, "secret")
     mounts = {each["Destination"]: each.get("Source", "") for each in body.get("Mounts") or ()}
     from_host = engine.address.startswith("unix:") and creatable_folders(engine, container)
@@ -88,6 +91,13 @@ def container_variables(
     emptied = (files.get(path, "") for path in mounts if engine.is_podman and container.state != "running")
     incomplete = declared.pending or any(map(is_secret_name, (*missing, *emptied)))
     return None if incomplete and not as_boolean(container.labels.get(OUTPUT_LABEL)) else variables
+
+
+def _hook_words(container: Container, declared: Declared) -> list[str]:
+    """The commands and variables of its hooks, which may write to the container's log."""
+    hooks = (*declared.post_start, *declared.pre_stop)
+    words = [word for hook in hooks for word in (*hook.environment, *hook.command)]
+    return [*words, "sh", "-c", container.labels.get(PRE_UPDATE, "")]
 
 
 def _may_have_folder(container: Container, declared: Declared, paths: Iterable[str]) -> bool:

@@ -22,7 +22,7 @@ from fleetwarden.domain.availability.crash_loops import RUNS_JUDGED, EndedRun
 from fleetwarden.domain.fleet import Inactive, InstanceStatus, ObservedService
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.redaction import PROBE_OUTPUT, redact_output, withheld
+from fleetwarden.domain.redaction import PROBE_OUTPUT, redact_error, redact_output, withheld
 
 __all__ = [
     "DATABASE_FILE",
@@ -259,6 +259,13 @@ class Container(Record):
         return any(seen.identity == self.identity for seen in observed.instances)
 
     @property
+    def masked_start_error(self) -> str:
+        """The engine's error may quote the container's command."""
+        config = json.loads(self.inspection or b"{}").get("Config") or {}
+        command = [*(config.get("Entrypoint") or ()), *(config.get("Cmd") or ())]
+        return redact_error(self.start_error, command, self.env)
+
+    @property
     def exit_description(self) -> str:
         return f"exited with code {self.exit_code}" + (" (out of memory)" if self.oom_killed else "")
 
@@ -288,7 +295,7 @@ class Container(Record):
                 return InstanceStatus.DOWN, f"crash loop: {self.exit_description}"
             return InstanceStatus.STARTING, f"{self.exit_description}; its restart policy is restarting it"
         if self.start_error and (self.state == "created" or cause in (ExitCause.EXITED, ExitCause.INTERRUPTED)):
-            cause_text = re.sub(r" \([0-9a-f]{64}\)", "", next(redact_output([self.start_error], self.env)))
+            cause_text = re.sub(r" \([0-9a-f]{64}\)", "", self.masked_start_error)
             return InstanceStatus.DOWN, f"cannot start: {cause_text}"
         if self.unstarted:
             return InstanceStatus.DOWN, f"{UNFINISHED}: created and not started"
