@@ -199,3 +199,25 @@ def test_an_invalid_command_is_reported_with_its_line(tmp_path, asked, problem):
     with pytest.raises(Misconfigured) as raised:
         policy_test.try_cases(tmp_path / "cases.yml", policy=None, folder=tmp_path)
     assert [(each.line, problem in each.reason) for each in raised.value.problems] == [(1, True)]
+
+
+@pytest.mark.parametrize(
+    ("asked", "verdict"),
+    [
+        ({"command": "snapshots remove", "target": "db"}, "deny"),
+        ({"command": "snapshots remove", "target": "db", "admin": True}, "allow"),
+        ({"kind": "rollback_service", "target": "db"}, "queue_approval"),
+        ({"command": "snapshots remove", "target": "trial", "admin": True}, "deny"),
+        ({"command": "snapshots remove", "target": "web"}, "allow"),
+    ],
+)
+def test_the_declaration_of_a_service_binds_as_on_the_plane(tmp_path, asked, verdict):
+    declared = {"web": {}, "db": {"rollout": {"reversible": False}}, "trial": {"mode": "dry_run"}}
+    services = [{"name": name, "docker": {"container": name}} | fields for name, fields in declared.items()]
+    case = {"request": asked | {"caller": "ann"}, "expect": {"verdict": verdict}}
+    (tmp_path / "fleet.yml").write_text(json.dumps({"version": 1, "services": services}))
+    (tmp_path / "policy.yml").write_text("version: 1\nrules: [{kind: rollback_service, target: '*', tier: auto}]")
+    (tmp_path / "cases.yml").write_text(json.dumps({"now": "2026-12-02T12:00:00Z", "cases": [case]}))
+    policy, fleet = policy_test.policy_of(tmp_path / "policy.yml"), policy_test.known_services(tmp_path)
+    assert policy_test.explain(policy, case["request"], fleet=fleet)[0].ruling.verdict == verdict
+    assert not policy_test.try_cases(tmp_path / "cases.yml", policy=None, folder=tmp_path).failed

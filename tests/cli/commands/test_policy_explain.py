@@ -41,6 +41,8 @@ cases:
     expect: {verdict: allow_notify, source: "fleet/policy.yml:7"}
 """
 
+FILES_ONLY = "Files only: a freeze or other live state is considered only where a case describes it.\n"
+
 
 @pytest.fixture
 def folder(shell: Shell) -> Path:
@@ -122,7 +124,7 @@ def test_an_invalid_policy_is_named_by_file_and_line(shell: Shell, folder: Path)
 def test_cases_pass_or_are_named_with_their_line(shell: Shell, folder: Path) -> None:
     (folder / "cases.yml").write_text(CASES)
     ran = shell("policy", "test", "fleet/cases.yml")
-    assert (ran.code, ran.out) == (0, "2 cases passed, by fleet/policy.yml\n")
+    assert (ran.code, ran.out) == (0, f"{FILES_ONLY}2 cases passed, by fleet/policy.yml\n")
     (folder / "cases.yml").write_text(CASES.replace("code: rate", "code: blast"))
     ran = shell("policy", "test", "fleet/cases.yml")
     assert ran.code == 1
@@ -173,7 +175,7 @@ cases:
     expect: {verdict: deny, code: freeze}
 """)
     ran = shell("policy", "test", "fleet/cases.yml")
-    assert (ran.code, ran.out) == (0, "3 cases passed, by fleet/policy.yml\n")
+    assert (ran.code, ran.out) == (0, f"{FILES_ONLY}3 cases passed, by fleet/policy.yml\n")
 
 
 def test_the_example_of_the_page_is_true(shell: Shell) -> None:
@@ -183,7 +185,7 @@ def test_the_example_of_the_page_is_true(shell: Shell) -> None:
     for text, name in blocks:
         (shell.folder / "fleet" / name).write_text(text)
     ran = shell("policy", "test", "fleet/policy-cases.yml")
-    assert (ran.code, ran.out) == (0, "5 cases passed, by fleet/policy.yml\n")
+    assert (ran.code, ran.out) == (0, f"{FILES_ONLY}5 cases passed, by fleet/policy.yml\n")
 
 
 def test_a_short_kind_is_explained_like_action_propose_expands_it(shell: Shell, folder: Path) -> None:

@@ -18,7 +18,7 @@ from fleetwarden.domain.identifiers import JsonValue, Micros
 from fleetwarden.domain.policy import cases, lint
 from fleetwarden.domain.policy import explain as explaining
 from fleetwarden.domain.policy.cases import Case
-from fleetwarden.domain.policy.command_cases import WHOLE_FLEET, read_command
+from fleetwarden.domain.policy.command_cases import WHOLE_FLEET, declared_irreversible, read_command
 from fleetwarden.domain.policy.engine import SHIPPED, Policy, Situation, read_policy
 from fleetwarden.domain.policy.explain import Explained
 from fleetwarden.domain.policy.inputs import STAND_INS, Rows, micros_of, override_of, request_of, request_problem
@@ -57,6 +57,8 @@ def known_services(folder: Path) -> dict[str, dict[str, JsonValue]]:
             "replicas": service.replicas,
             "desired": service.desired.value,
             "fixed_count": service.scaling is None and not service.count_as_found,
+            "mode": service.mode.value,
+            "reversible": service.rollout.reversible,
         }
         for service in fleet.services.values()
     }
@@ -96,7 +98,9 @@ def explain(
     request["params"] = {**stand_in, **params} if isinstance(params, dict) else dict(stand_in)
     if (problem := request_problem(request)) is not None:
         raise Misconfigured(f"the request cannot be read: {problem}")
-    explained = explaining.explain(policy, rules, request_of(request, {}), Rows(()), Situation(), _moment(at))
+    action = request_of(request, {})
+    situation = Situation(irreversible=declared_irreversible(action, fleet))
+    explained = explaining.explain(policy, rules, action, Rows(()), situation, _moment(at))
     return explained, request
 
 

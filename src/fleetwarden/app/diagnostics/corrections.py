@@ -450,6 +450,13 @@ CORRECTIONS = (
         affects=_takes_snapshots,
     ),
     Correction(
+        code="tested_rollback",
+        release="0.5.0",
+        wrong="policy test and policy explain allowed its rollback despite rollout.reversible: false",
+        right="they report that it requires approval, as the plane does",
+        affects=lambda subject: subject.service.rollout.reversible is False,
+    ),
+    Correction(
         code="command_secret",
         release="0.5.0",
         wrong="a secret that its command, backup or hook gives by name could be stored and sent with its output",

@@ -10,9 +10,9 @@ from fleetwarden.app.auth.identity import Caller, Forbidden, Role, require
 from fleetwarden.app.responses import snapshots as responses
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import Conflict, NotFound, Refused, Retryable
-from fleetwarden.domain.fleet import Fleet, Mode, Service
+from fleetwarden.domain.fleet import Fleet, Service
 from fleetwarden.domain.identifiers import rfc3339
-from fleetwarden.domain.policy.commands import removal_command
+from fleetwarden.domain.policy.commands import mode_refusal, removal_command
 from fleetwarden.domain.rollout_state import Task
 from fleetwarden.domain.rollouts.snapshots import Snapshot, snapshot_id
 from fleetwarden.domain.rollouts.versions import SNAPSHOT
@@ -49,8 +49,7 @@ class SnapshotOperations:
         """It is recorded first, so that a crash cannot hide it."""
         service, command = self._service(caller, name, Role.OPERATOR), removal_command(name)
         self._rules.require(caller, command)
-        if service.mode is not Mode.LIVE:
-            message = f"the mode of {name} is {service.mode}, so nothing of it is removed"
+        if message := mode_refusal(command, service.mode):
             raise Refused(message, code="observe_only", hint="set mode: live in the registry first")
         keeper = self._keeper(service)
         if (found := next((each for each in keeper.snapshots(service) if each.id == snapshot), None)) is None:

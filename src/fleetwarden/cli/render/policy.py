@@ -56,9 +56,11 @@ def show_explained(call: Call, explained: Explained, body: dict[str, Any]) -> No
     for place, candidate in enumerate(explained.considered, 1):
         why = f"it cannot loosen the final rule at {ruling.rule_source}"
         _show_rule(call, place, replace(candidate, role="binds", why=why) if overruled and place == 1 else candidate)
-    if not body["overrides_of_a_plane"]:
-        screen.line()
-        screen.line("Files only: runtime overrides are not considered, and budgets are assumed unused.", indent=2)
+    screen.line()
+    if body["overrides_of_a_plane"]:
+        screen.line("Freezes and other live state are not considered, and budgets are assumed unused.", indent=2)
+    else:
+        screen.line("Files only: overrides, freezes, used budgets and other live state are not considered.", indent=2)
 
 
 def _show_rule(call: Call, place: int, considered: Considered) -> None:
@@ -93,6 +95,7 @@ def show_tried(call: Call, tried: Tried) -> None:
         shown = {"file": tried.file, "policy": tried.policy, "passed": list(tried.passed), "failed": failed}
         call.show_json(shown | ({"warnings": warnings} if warnings else {}))
         return
+    call.screen.line("Files only: a freeze or other live state is considered only where a case describes it.")
     for problem in tried.warnings:
         call.screen.line(str(problem), tone="warn")
     for problem in tried.failed:

@@ -11,6 +11,7 @@ from fleetwarden.controllers.state.image_verdicts import shared_quarantine
 from fleetwarden.controllers.state.versions import HISTORY_MAX, is_irreversible, restorable
 from fleetwarden.domain.actions import ActionRequest, Kind, Revision
 from fleetwarden.domain.fleet import Presence, Service
+from fleetwarden.domain.policy.commands import irreversible_rollback
 from fleetwarden.domain.policy.difference import Effect, effects
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts import revisions
@@ -91,8 +92,8 @@ def _irreversible(
 ) -> str:
     """Why the change enters or leaves an irreversible version, or "". The requester's word is not needed."""
     rollout = request.kind in ROLLOUTS
-    if request.kind == Kind.ROLLBACK and service.rollout.reversible is False:
-        return f"{service.name} has rollout.reversible: false"
+    if declared := irreversible_rollback(request.kind, service.name, reversible=service.rollout.reversible):
+        return declared
     if after is None or not (rollout or (before is not None and before.version != after.version)):
         return ""
     if is_irreversible(tx, service, after.version):

@@ -18,7 +18,7 @@ from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import is_version_1, number, quoted, text, whole, word
 from fleetwarden.domain.policy import engine as policies
 from fleetwarden.domain.policy.budgets import MAX_USES
-from fleetwarden.domain.policy.command_cases import CommandCase, judge_command, read_command
+from fleetwarden.domain.policy.command_cases import CommandCase, declared_irreversible, judge_command, read_command
 from fleetwarden.domain.policy.engine import Policy, Ruling, Situation
 from fleetwarden.domain.policy.inputs import Rows, micros_of, override_of, request_of, request_problem
 from fleetwarden.domain.policy.rules import Rule
@@ -33,9 +33,22 @@ _KEYS = ("version", "policy", "now", "fleet", "cases")
 _CASE_KEYS = ("name", "request", "ledger", "now", "freeze", "storm", "min_healthy", "pending", "overrides", "expect")
 _ROW_KEYS = ("kind", "target", "verdict", "at", "ago_s", "dry_run", "caller")
 _EXPECT_KEYS = ("verdict", "code", "rule", "source")
-_CODES = ("structure", "freeze", "tier", "rate", "storm", "min_healthy", "blast", "window", "pending", "ok", "error")
+_CODES = (
+    "structure",
+    "freeze",
+    "tier",
+    "rate",
+    "storm",
+    "min_healthy",
+    "blast",
+    "window",
+    "pending",
+    "mode",
+    "ok",
+    "error",
+)
 _CALLER_KEYS = ("caller", "requested_by", "token", "teams")
-_FLEET_KEYS = ("group", "substrate", "replicas", "desired", "fixed_count")
+_FLEET_KEYS = ("group", "substrate", "replicas", "desired", "fixed_count", "mode", "reversible")
 Fleet = Mapping[str, Mapping[str, JsonValue]]
 
 
@@ -141,7 +154,10 @@ def _fleet(node: Node, findings: Findings) -> dict[str, dict[str, JsonValue]]:
     found: dict[str, dict[str, JsonValue]] = {}
     for key, value in node.pairs():
         if value.mapping:
-            found[str(key.value)] = {name: field.value for name, field in findings.keys(value, _FLEET_KEYS).items()}
+            fields = findings.keys(value, _FLEET_KEYS)
+            if "reversible" in fields and not isinstance(fields["reversible"].value, bool):
+                findings.problem(fields["reversible"], "reversible: true or false")
+            found[str(key.value)] = {name: field.value for name, field in fields.items()}
         else:
             findings.problem(value, f"fleet: {quoted(key)} is {value.shape}, expected a mapping")
     return found
@@ -173,6 +189,7 @@ def _case(node: Node, place: int, usual: Micros | None, fleet: Fleet, findings: 
     if len(findings.problems) > before:
         return None
     freeze = fields.pop("freeze", "")
+    situation = Situation(freezes=(freeze,) if freeze else (), pending=pending or 0, **fields)
     return Case(
         name=name or "",
         file=node.file,
@@ -180,7 +197,7 @@ def _case(node: Node, place: int, usual: Micros | None, fleet: Fleet, findings: 
         request=request,
         ledger=ledger,
         overrides=overrides,
-        situation=Situation(freezes=(freeze,) if freeze else (), pending=pending or 0, **fields),
+        situation=replace(situation, irreversible=declared_irreversible(request, fleet)),
         now=now,
         expect=expect,
         command=command,

@@ -6,18 +6,18 @@ from collections.abc import Mapping, Sequence
 
 from msgspec.structs import replace
 
-from fleetwarden.domain.actions import ActionRequest, Kind, Source
-from fleetwarden.domain.fleet import DesiredState, Service
+from fleetwarden.domain.actions import ActionRequest, Kind, Source, Verdict
+from fleetwarden.domain.fleet import DesiredState, Mode, Service
 from fleetwarden.domain.identifiers import JsonValue, Micros
 from fleetwarden.domain.policy import commands, engine, validation
 from fleetwarden.domain.policy.budgets import BudgetLedger
 from fleetwarden.domain.policy.commands import CLEAR_STORM, LIFT_FREEZE, RESOLVE_DRIFT, SET_FREEZE, Command, Pin
-from fleetwarden.domain.policy.engine import Policy, Ruling, Situation
+from fleetwarden.domain.policy.engine import BUILT_IN, Policy, Ruling, Situation
 from fleetwarden.domain.policy.inputs import request_of, request_problem
 from fleetwarden.domain.policy.rules import Rule
 from fleetwarden.domain.records import Record
 
-__all__ = ["COMMANDS", "WHOLE_FLEET", "CommandCase", "judge_command", "read_command"]
+__all__ = ["COMMANDS", "WHOLE_FLEET", "CommandCase", "declared_irreversible", "judge_command", "read_command"]
 
 Fields = Mapping[str, JsonValue]
 Fleet = Mapping[str, Fields]
@@ -47,10 +47,22 @@ _BY_KIND = {SET_FREEZE: "freeze on", LIFT_FREEZE: "freeze off", CLEAR_STORM: "st
 
 
 class CommandCase(Record):
-    """Each effect of one command, with the request by which rules match it."""
+    """Each effect of one command, with the request by which rules match it.
+
+    `mode` and `irreversible` come from the declaration of its target.
+    """
 
     effects: tuple[tuple[Command, ActionRequest], ...]
     by_admin: bool
+    mode: Mode = Mode.LIVE
+    irreversible: str = ""
+
+
+def declared_irreversible(request: ActionRequest, fleet: Fleet) -> str:
+    """Why the fleet's declaration makes the request require approval, or ""."""
+    known = fleet.get(str(request.target), {})  # a case may give a malformed target
+    reversible = known.get("reversible") is not False
+    return commands.irreversible_rollback(request.kind, request.target, reversible=reversible)
 
 
 def read_command(fields: Fields, fleet: Fleet) -> CommandCase | None:
@@ -73,11 +85,17 @@ def read_command(fields: Fields, fleet: Fleet) -> CommandCase | None:
     plain = {key: value for key, value in fields.items() if key not in ("command", "admin")} | {"kind": str(kind)}
     if problem := request_problem(plain):
         raise ValueError(problem)
+    asked = request_of(plain, fleet)
     effects = (
         (effect, commands.command_request(effect, _caller_on(effect.target, plain, fleet)))
-        for effect in _effects(name, request_of(plain, fleet), fleet)
+        for effect in _effects(name, asked, fleet)
     )
-    return CommandCase(effects=tuple(effects), by_admin=by_admin)
+    return CommandCase(
+        effects=tuple(effects),
+        by_admin=by_admin,
+        mode=Mode(str(fleet.get(asked.target, {}).get("mode", Mode.LIVE))),
+        irreversible=declared_irreversible(asked, fleet),
+    )
 
 
 def judge_command(
@@ -92,10 +110,13 @@ def judge_command(
 
     def judge(effect: Command, request: ActionRequest) -> Ruling:
         def decide(action: ActionRequest, waives: frozenset[str]) -> Ruling:
-            conditions = situation if effect.destroys else Situation()
+            conditions = replace(situation, irreversible=case.irreversible) if effect.destroys else Situation()
             return engine.decide(policy, overrides, action, ledger, replace(conditions, storm=""), now, waives=waives)
 
-        return commands.decide_command(policy, overrides, effect, request, decide, by_admin=case.by_admin)
+        ruling = commands.decide_command(policy, overrides, effect, request, decide, by_admin=case.by_admin)
+        if ruling.allows and (reason := commands.mode_refusal(effect, case.mode)):
+            return replace(ruling, verdict=Verdict.DENY, code="mode", reason=reason, rule="mode", rule_source=BUILT_IN)
+        return ruling
 
     judged = [(request, judge(effect, request)) for effect, request in case.effects]
     return next(((request, ruling) for request, ruling in judged if not ruling.allows), judged[0])

@@ -13,7 +13,7 @@ from enum import StrEnum, auto
 from msgspec.structs import replace
 
 from fleetwarden.domain.actions import ACTUATED_KINDS, ActionRequest, Kind, Source, Tier, Verdict
-from fleetwarden.domain.fleet import DesiredState, Service
+from fleetwarden.domain.fleet import DesiredState, Mode, Service
 from fleetwarden.domain.policy.document import Policy, caller_rule, deciding_rule
 from fleetwarden.domain.policy.engine import BUILT_IN, Ruling
 from fleetwarden.domain.policy.inputs import STAND_INS
@@ -33,6 +33,8 @@ __all__ = [
     "command_request",
     "decide_command",
     "handover_commands",
+    "irreversible_rollback",
+    "mode_refusal",
     "override_commands",
     "removal_command",
 ]
@@ -114,6 +116,18 @@ def handover_commands(target: str) -> list[Command]:
 def removal_command(target: str) -> Command:
     """The effect of deleting a copy of a service's data."""
     return Command(kind=Kind.ROLLBACK, target=target, destroys=True)
+
+
+def irreversible_rollback(kind: str, target: str, *, reversible: bool | None) -> str:
+    """Why the service's declaration makes this kind of action require approval, or ""."""
+    return f"{target} has rollout.reversible: false" if kind == Kind.ROLLBACK and reversible is False else ""
+
+
+def mode_refusal(command: Command, mode: Mode) -> str:
+    """Why the service's mode refuses the command to everyone, or ""."""
+    if command.destroys and mode is not Mode.LIVE:
+        return f"the mode of {command.target} is {mode}, so nothing of it is removed"
+    return ""
 
 
 def command_request(command: Command, caller: ActionRequest) -> ActionRequest:
