@@ -221,3 +221,25 @@ def test_the_declaration_of_a_service_binds_as_on_the_plane(tmp_path, asked, ver
     policy, fleet = policy_test.policy_of(tmp_path / "policy.yml"), policy_test.known_services(tmp_path)
     assert policy_test.explain(policy, case["request"], fleet=fleet)[0].ruling.verdict == verdict
     assert not policy_test.try_cases(tmp_path / "cases.yml", policy=None, folder=tmp_path).failed
+
+
+@pytest.mark.parametrize(
+    ("pinned", "command", "tier", "offered"),
+    [
+        ({"replicas": 3}, clear, "approval_required", "scale web 2, and repeat this command once that has run"),
+        ({"state": "stopped"}, clear, "approval_required", "start web, and repeat this command once that has run"),
+        ({"replicas": 2}, override(replicas=4), "approval_required", "scale web 4"),
+        ({"replicas": 2}, override(replicas=4), "forbidden", ""),
+    ],
+)
+def test_a_refused_override_offers_only_a_command_that_policy_accepts(tmp_path, world, pinned, command, tier, offered):
+    override(**pinned)(world.plane, local_admin())
+    rules = [{"kind": "*", "target": "web", "source": "operator", "tier": tier}]
+    (tmp_path / "tested.yml").write_text(json.dumps({"version": 1, "defaults": {"tier": "auto"}, "rules": rules}))
+    for _ in range(2):
+        world.clock.advance(7200)
+        world.look()
+    world.configuration.declare(policy=policy_test.policy_of(tmp_path / "tested.yml"))
+    with pytest.raises(FleetError, match="the override is unchanged") as refused:
+        command(world.plane, ANN)
+    assert refused.value.hint.partition("fleetwarden ")[2] == offered

@@ -6,12 +6,14 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import TypeVar
 
+from msgspec.structs import replace
+
 from fleetwarden.app.auth.identity import Caller, Role
 from fleetwarden.app.auth.refusals import journaling_refusals
 from fleetwarden.controllers.admission.context import PolicyContext, PolicyInputs
 from fleetwarden.controllers.state.authors import record_author
 from fleetwarden.controllers.state.desired import effective_configuration
-from fleetwarden.domain.actions import ActionRequest, Source
+from fleetwarden.domain.actions import ActionRequest, Kind, Source, Verdict
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.policy.authors import Goal, goals_of
@@ -25,7 +27,7 @@ T = TypeVar("T")
 
 
 class _CommandRefused(Refused):
-    def __init__(self, command: Command, objection: str) -> None:
+    def __init__(self, command: Command, objection: str, alternative: str) -> None:
         if command.destroys:
             message = f"nothing was removed: {objection}"
             hint = f'fleetwarden policy explain "snapshots remove" {command.target} shows the rules'
@@ -34,7 +36,7 @@ class _CommandRefused(Refused):
             hint = f"ask an administrator, or add an automatic rule for this caller and the kind {command.kind}"
         else:
             message = f"the override is unchanged, since it would bypass a rule: {objection}"
-            hint = f"propose the action instead: fleetwarden action propose {command.kind} {command.target}"
+            hint = alternative or "ask an administrator to change the rule"
         super().__init__(message, code="caller_rule", hint=hint)
         self.command = command
 
@@ -69,7 +71,7 @@ class CommandGate:
                     request = _request(context, caller, command)
                     ruling = context.decide_command(command, request, by_admin=by_admin)
                     if not ruling.allows:
-                        raise _CommandRefused(command, ruling.reason)
+                        raise _CommandRefused(command, ruling.reason, _alternative(context, caller, command))
             return change(tx)
 
         try:
@@ -97,6 +99,26 @@ class CommandGate:
     def require(self, caller: Caller, command: Command) -> None:
         """Judge a command that needs an observation or a transaction of its own. Raises like `run`."""
         self.run("judge_command", caller, lambda _: [command], lambda _: None)
+
+
+def _alternative(context: PolicyContext, caller: Caller, command: Command) -> str:
+    """How to propose the action of a refused change of an override, or "" if policy denies that too."""
+    if command.pin not in (Pin.SET, Pin.CLEAR):
+        return ""
+    request = _request(context, caller, command)
+    if command.kind == Kind.SCALE or command.by_count:
+        words = f"scale {command.target} {command.replicas}"
+        proposal = replace(request, kind=Kind.SCALE, params={"replicas": command.replicas})
+    else:
+        words = f"{'start' if command.kind == Kind.START else 'stop'} {command.target}"
+        proposal = request
+    if context.evaluate(proposal).verdict is Verdict.DENY:
+        return ""
+    hint = f"propose the action instead: fleetwarden {words}"
+    afterwards = replace(command, pin=Pin.NO_ACTION)
+    if command.pin is Pin.CLEAR and context.decide_command(afterwards, request, by_admin=caller.may(Role.ADMIN)).allows:
+        return f"{hint}, and repeat this command once that has run"
+    return hint
 
 
 def _request(context: PolicyContext, caller: Caller, command: Command) -> ActionRequest:

@@ -61,6 +61,7 @@ class Command(Record):
 
     `by_count` marks a start or stop that only follows from a count, and `decided` the claim of an action that policy
     has allowed for someone else. `destroys` marks a command that deletes something for good.
+    `replicas` is the count that it leads to, if the effect comes from a count.
     """
 
     kind: str
@@ -70,6 +71,7 @@ class Command(Record):
     by_count: bool = False
     decided: bool = False
     destroys: bool = False
+    replicas: int | None = None
 
     @property
     def binds_admins(self) -> bool:
@@ -86,13 +88,14 @@ def override_commands(
     """The effects of moving a service from its `current` count to a count, a state or both."""
     if replicas is not None:
         direction = "up" if replicas > current else "down" if replicas < current else ""
-        yield Command(kind=Kind.SCALE, target=target, direction=direction, pin=pin)
+        yield Command(kind=Kind.SCALE, target=target, direction=direction, pin=pin, replicas=replicas)
     if state is DesiredState.STOPPED or replicas == 0:
-        yield Command(
-            kind=Kind.STOP, target=target, direction="down", pin=pin, by_count=state is not DesiredState.STOPPED
-        )
+        by_count = state is not DesiredState.STOPPED
+        yield Command(kind=Kind.STOP, target=target, direction="down", pin=pin, by_count=by_count, replicas=replicas)
     elif state is not None or (replicas and not current):
-        yield Command(kind=Kind.START, target=target, direction="up", pin=pin, by_count=state is None)
+        yield Command(
+            kind=Kind.START, target=target, direction="up", pin=pin, by_count=state is None, replicas=replicas
+        )
 
 
 def clear_commands(
