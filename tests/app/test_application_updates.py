@@ -88,3 +88,23 @@ def test_a_member_that_is_only_observed_holds_nobody(shop):
 def test_a_set_compares_versions_or_else_needs_a_new_image_of_each(api, ui, reason):
     targets = [Target(service=name, version=version, new=new) for name, (version, new) in (("api", api), ("ui", ui))]
     assert lagging(targets) == reason
+
+
+def test_a_service_that_gets_the_image_later_is_not_promised_the_open_approval(fleet, monkeypatch):  # noqa: F811
+    seen = fleet.substrate._seen
+    monkeypatch.setattr(fleet.substrate, "_seen", lambda service, at: replace(seen(service, at), application="shop"))
+    fleet.policy({"tier": "approval_required"})
+    fleet.start("a", "b")
+    fleet.substrate.pulled[f"{fleet.image}:late"] = fleet.registry.push("shop", "late", "first")
+    fleet.substrate.boot("b", version=f"{fleet.image}:late")
+    fleet.run()
+    fleet.push("2")
+    fleet.run(12)
+    [approval] = fleet.pending()
+    fleet.push("2", "late")
+    fleet.run(12)
+    assert fleet.state("b") == (
+        "waiting",
+        f"it follows the update of a, whose approval {approval.id} does not include it",
+    )
+    assert not fleet.updates()["b"]["command"]

@@ -237,9 +237,21 @@ class UpdatePlanner:
         for member in (each for each in members if held and each not in held):
             state = UpdateState.WAITING if held[0].update.state is UpdateState.UPDATING else held[0].update.state
             reason, its = f"it moves with {held[0].name}: {held[0].update.reason}", held[0].update
+            if its.approval and self._is_left_out(member, its.approval):
+                reason = f"it follows the update of {held[0].name}, whose approval {its.approval} does not include it"
+                member.set(state, reason)
+                continue
             member.set(state, reason, until=its.until, command=its.command)
             member.update = replace(member.update, approval=its.approval)
         return not held
+
+    def _is_left_out(self, member: Candidate, approval: str) -> bool:
+        """Whether that approval of its group was requested before this member was offered the image."""
+        opened = (each for other in member.group for each in self._tx.approvals.open_of(other.name, Kind.DEPLOY))
+        if (request := next((each.request for each in opened if each.id == approval), None)) is None:
+            return False
+        application = application_of(request)
+        return member.name not in (application.names if application else (request.target,))
 
     def _request(self, member: Candidate, application: Application | None) -> ActionRequest:
         request = with_jobs(self._request_of(member.follower, member.update), member)
