@@ -43,6 +43,7 @@ from fleetwarden.app.context import ComponentContext
 from fleetwarden.app.diagnostics.callers import examine_callers
 from fleetwarden.app.diagnostics.checks import Diagnosis, Finding
 from fleetwarden.app.diagnostics.corrections import examine_corrections
+from fleetwarden.app.diagnostics.generated import variable_warnings
 from fleetwarden.app.diagnostics.outgoing import examine_deliveries, examine_updates
 from fleetwarden.app.diagnostics.overrides import examine_overrides
 from fleetwarden.app.diagnostics.sso import examine_running
@@ -586,7 +587,7 @@ class Plane:
 
     def _facts(self) -> PlaneFacts:
         host = "" if self.neighbours is None else self.neighbours.host
-        warnings = (*self._plugin_warnings, *self._substrates.fallbacks)
+        warnings = (*self._plugin_warnings, *self._substrates.fallbacks, *variable_warnings(self.settings, os.environ))
         return plane_facts(
             self.settings, self.store.health().dialect, acting=self.acting, fallbacks=warnings, host=host
         )
@@ -627,7 +628,7 @@ class Plane:
                 *examine_callers(tx, self.configuration.current(), self.sso.providers.file.current()),
                 *examine_overrides(tx, self.configuration.current()),
                 *examine_updates(tx),
-                *examine_deliveries(tx),
+                *examine_deliveries(tx, self.messages.failed_tests()),
                 *self._corrections(),
             ],
             store_failure=self.remedies.monitoring.store_failure,

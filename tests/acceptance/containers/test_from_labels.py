@@ -188,6 +188,17 @@ def test_a_target_that_cannot_be_reached_is_reported(bare, rig):
 
 
 @pytest.mark.deep
+def test_another_shell_learns_of_failed_and_disabled_targets_and_of_guards(bare, rig):
+    failing = f"gotify://127.0.0.1:{free_port()}/Token"
+    variables = {"FLEET_NOTIFY": f"{failing} bark://:key@127.0.0.1/below", "WATCHTOWER_NEW_OPTION": "1"}
+    bare.up("--from", "docker", until="disabletls", **variables)
+    for command in ("status", "doctor"):
+        shown = " ".join(bare.run(command).out.split())
+        for warning in ("to notify-1 failed", "entry 2 of FLEET_NOTIFY is disabled", "NEW_OPTION is not honoured"):
+            assert shown.count(warning) == 1, (command, shown)
+
+
+@pytest.mark.deep
 def test_swarm_services_are_selected_by_their_labels(bare, rig):
     rig.swarm("api", "--label=autoheal=true", replicas=1)
     rig.swarm("other", "--container-label=autoheal=true", replicas=1, image=NEXT_IMAGE)

@@ -21,6 +21,7 @@ _SCHEME = re.compile(r"[A-Za-z][\w+.-]*://")
 class NotifyTargets(NamedTuple):
     urls: dict[str, str]  # by target name, which has the entry's position
     warnings: list[str]
+    disabled: list[str]  # those of the warnings that name a disabled entry
 
 
 def notify_targets(settings: Settings) -> NotifyTargets:
@@ -29,7 +30,7 @@ def notify_targets(settings: Settings) -> NotifyTargets:
     Raises Misconfigured for an entry that is not a usable URL. No message quotes a URL, which is a secret.
     """
     given = "" if settings.fleet_notify is None else settings.fleet_notify.get_secret_value()
-    targets = NotifyTargets({}, [])
+    targets = NotifyTargets({}, [], [])
     for number, written in enumerate(as_urls(given), 1):
         entry = f"entry {number} of FLEET_NOTIFY"
         try:
@@ -38,7 +39,9 @@ def notify_targets(settings: Settings) -> NotifyTargets:
             url, notes = translate(written)
         except Untranslatable as reason:
             remedy = "write it as Apprise documents for that service"
-            targets.warnings.append(f"{entry} is disabled and gets no message, because {reason}: {remedy}")
+            warning = f"{entry} is disabled and gets no message, because {reason}: {remedy}"
+            targets.warnings.append(warning)
+            targets.disabled.append(warning)
             continue
         except ValueError:
             hint = "write URLs such as ntfy://HOST/TOPIC, with no space inside one"

@@ -143,16 +143,21 @@ class CarriedOver:
             return self._is_on(name) and as_seconds(value) != 0
         return True
 
+    def guard_warnings(self) -> Iterator[str]:
+        """One warning for each variable that makes updates require approval."""
+        for name in sorted(self.guards):
+            substitute = _substitute(name, _HARMLESS | _RESTRICTING)
+            remedy = substitute or "fleetwarden does not know it, and it may restrict updates"
+            yield f"{name} is not honoured, so every update requires approval until it is removed: {remedy}"
+
     def warnings(self) -> Iterator[str]:
         """They name no value, which may be a secret."""
+        yield from self.guard_warnings()
         honoured, guards = {*_HONOURED, *[_SCHEDULE] * bool(self._schedule and self.window)}, self.guards
         by_substitute: dict[str, list[str]] = {}
         for name in sorted(self._values.keys() - honoured):
             substitute = _substitute(name, _HARMLESS | _RESTRICTING)
-            if name in guards:
-                remedy = substitute or "fleetwarden does not know it, and it may restrict updates"
-                yield f"{name} is not honoured, so every update requires approval until it is removed: {remedy}"
-            elif substitute is not None:
+            if name not in guards and substitute is not None:
                 by_substitute.setdefault(substitute, []).append(name)
         for substitute, names in by_substitute.items():
             yield f"{', '.join(names)} {'have' if names[1:] else 'has'} no effect: {substitute}".removesuffix(": ")

@@ -15,7 +15,7 @@ from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.registry.labels import HEAL, UPDATE
 from fleetwarden.ports.substrates import ApprovalAdvice
 
-__all__ = ["examine_generated"]
+__all__ = ["examine_generated", "variable_warnings"]
 
 NAMED_MAX = 30
 WATCHTOWER_LOGINS = Path("/config.json")
@@ -38,6 +38,17 @@ def examine_generated(
         *(Finding(check="managed", level="ok", told=line) for line in managed),
         *(Finding(check="managed", level="warning", told=warning) for warning in warnings),
     ]
+
+
+def variable_warnings(settings: Settings, environment: Mapping[str, str]) -> list[str]:
+    """The variables that disable a target or make updates ask. The plane reports them, since other shells lack them."""
+    if not settings.generated:
+        return []
+    try:
+        disabled = notify_targets(settings).disabled
+    except Misconfigured as error:
+        disabled = [error.message]
+    return [*disabled, *CarriedOver(settings, environment).guard_warnings()]
 
 
 def _managed(

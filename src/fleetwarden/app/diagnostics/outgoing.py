@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from fleetwarden.app.diagnostics.checks import Finding
 from fleetwarden.app.notifications.operations import failing_targets
 from fleetwarden.app.updates.operations import update_problems
@@ -10,9 +12,11 @@ from fleetwarden.ports.stores import Tx
 __all__ = ["examine_deliveries", "examine_updates"]
 
 
-def examine_deliveries(tx: Tx) -> list[Finding]:
+def examine_deliveries(tx: Tx, failed_tests: Sequence[str] = ()) -> list[Finding]:
     hint = "they are retried; to try it now: fleetwarden notify test TARGET"
-    return [Finding(check="notify", level="warning", told=line, hint=hint) for line in failing_targets(tx)]
+    return [
+        Finding(check="notify", level="warning", told=line, hint=hint) for line in (*failing_targets(tx), *failed_tests)
+    ]
 
 
 def examine_updates(tx: Tx) -> list[Finding]:

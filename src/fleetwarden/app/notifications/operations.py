@@ -10,6 +10,7 @@ import msgspec
 from fleetwarden.adapters.files.reloading import NOTIFY, NotifyFile
 from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.config.check import notify_warnings
+from fleetwarden.app.notifications.tested import CheckedChannel
 from fleetwarden.app.responses.notifications import Sent
 from fleetwarden.controllers.notifications.formatting import message_of
 from fleetwarden.domain.errors import FleetError, NotFound, StoreUnavailable
@@ -38,7 +39,7 @@ class NotificationOperations:
         self._fleet = fleet
         self._store = store
         self._file = file
-        self._channel = channel
+        self._channel = channel if isinstance(channel, CheckedChannel) else CheckedChannel(channel)
         self._sender = sender
 
     def overview(self, caller: Caller) -> dict[str, JsonValue]:
@@ -75,7 +76,13 @@ class NotificationOperations:
         rejections = [f"{NOTIFY} is rejected, {self._file.stays}: {problem}" for problem in self._file.problems]
         with suppress(StoreUnavailable):
             rejections += self._store.read(failing_targets) if self._file.current().targets else ()
-        return rejections + notify_warnings(self._file.current(), self._file.folder, self._fleet())
+        advice = notify_warnings(self._file.current(), self._file.folder, self._fleet())
+        return [*rejections, *self.failed_tests(), *advice]
+
+    def failed_tests(self) -> list[str]:
+        """One line for each target that has accepted no message since it failed a test."""
+        failed, targets = sorted(self._channel.failed_tests.items()), self._file.current().targets
+        return [f"the test message to {name} failed: {error}" for name, error in failed if name in targets]
 
     def counts(self) -> Sequence[TargetCount]:
         """Count messages by target and state.  Raises StoreUnavailable."""
@@ -107,10 +114,13 @@ class NotificationOperations:
         try:
             self._channel.send(found, message)
         except FleetError as error:
-            return {"target": target, "delivered": False, "error": redact(str(error))}
+            cause = redact(str(error))
         except Exception as error:  # noqa: BLE001 - a plugin's error text may contain secrets
-            return {"target": target, "delivered": False, "error": redact(f"{type(error).__name__}: {error}")}
-        return {"target": target, "delivered": True, "error": None}
+            cause = redact(f"{type(error).__name__}: {error}")
+        else:
+            return {"target": target, "delivered": True, "error": None}
+        self._channel.failed_tests[target] = cause
+        return {"target": target, "delivered": False, "error": cause}
 
 
 def message_view(delivery: Delivery) -> Sent:

@@ -13,6 +13,7 @@ from fleetwarden.adapters.files.reloading import NotifyFile
 from fleetwarden.adapters.notifications.channel import TargetChannel
 from fleetwarden.app.context import Component, ComponentContext
 from fleetwarden.app.notifications.operations import NotificationOperations
+from fleetwarden.app.notifications.tested import CheckedChannel
 from fleetwarden.app.plugins import discovery
 from fleetwarden.controllers.notifications.delivery import NotificationSender
 from fleetwarden.controllers.notifications.relay import BATCH_MAX, CADENCE, NotificationRelay
@@ -38,7 +39,7 @@ class Notifications(Component):
         by_hand = parts.by_hand
         self.file = NotifyFile(parts.settings.config_dir)
         plain: Channel = TargetChannel(parts.settings.config_dir, discovery.notifier)
-        self.channel: Channel = plain if by_hand else DeadlineChannel(parts.clock, plain)
+        self.channel = CheckedChannel(plain if by_hand else DeadlineChannel(parts.clock, plain))
         self.notifier = parts.notifier if by_hand else DeadlineNotifier(parts.clock, parts.notifier)
         self.messenger = NotificationRelay(parts.store, self.notifier)
         self.router = NotificationRouter(parts.store, self.file, self._group_of)

@@ -56,7 +56,8 @@ def _findings(call: Call) -> list[dict[str, Any]]:
     here = list(plain(examined.findings)["findings"])
     if examined.settings is None:
         return here
-    return of_plane if call.names_a_plane else [*here, *of_plane]
+    known_here = {each["told"] for each in here if each["check"] == "managed"}  # from the plane's own variables
+    return of_plane if call.names_a_plane else [*here, *(each for each in of_plane if each["told"] not in known_here)]
 
 
 def _of_plane(call: Call) -> list[dict[str, Any]]:

@@ -22,6 +22,10 @@ __all__ = ["prepare", "report"]
 NOTES_MAX = 10
 _PATHS = ("FLEET_REGISTRY_PATH", "ACTION_POLICY_PATH")
 _HEADER = "# Regenerated at each start. For files that you can edit: fleetwarden init --from SOURCE --by-label\n"
+_REMEDY = (
+    "reach a container by its published port, and if that port has no TLS, "
+    "add disabletls=yes to the URL (starttls=no for mail)"
+)
 _TESTED, TESTED_MAX = "notify.tested", 64  # in the data folder: the digests of URLs
 
 
@@ -91,7 +95,8 @@ def _unreached(plane: Plane) -> Iterator[str]:
 
     record = plane.settings.fleet_data_dir / _TESTED
     tested = record.read_text(encoding="ascii", errors="replace").split() if record.exists() else []
-    for file in sorted(plane.settings.config_dir.glob("*.url")):
+    files, failed = sorted(plane.settings.config_dir.glob("*.url")), 0
+    for file in files:
         if (url := digest(file.read_bytes())) in tested:
             continue
         try:
@@ -100,4 +105,7 @@ def _unreached(plane: Plane) -> Iterator[str]:
         except FleetError as failure:
             error = failure.message
         if error:
-            yield f"nobody is notified through FLEET_NOTIFY: {error}; reach a container by its published port"
+            failed += 1
+            yield f"the test message to {file.stem} failed: {error}; {_REMEDY}"
+    if files and failed == len(files):
+        yield "nobody is notified through FLEET_NOTIFY: each of its targets has failed"
