@@ -95,11 +95,11 @@ def show_tried(call: Call, tried: Tried) -> None:
         shown = {"file": tried.file, "policy": tried.policy, "passed": list(tried.passed), "failed": failed}
         call.show_json(shown | ({"warnings": warnings} if warnings else {}))
         return
-    call.screen.line("Files only: a freeze or other live state is considered only where a case describes it.")
     for problem in tried.warnings:
         call.screen.line(str(problem), tone="warn")
     for problem in tried.failed:
         call.screen.line(str(problem), indent=4)
+    call.screen.line("Files only: a freeze or other live state is considered only where a case describes it.")
     if tried.failed:
         call.screen.line(f"{len(tried.failed)} of {counted(count, 'case')} failed, by {tried.policy}", tone="bad")
     else:
