@@ -309,9 +309,13 @@ def _greet(call: Call, plane: Plane, body: core.Status, console: str, wanted: Ev
 
     `body` is the status from just before startup.
     """
+    from fleetwarden.app.diagnostics.generated import variable_warnings
     from fleetwarden.cli.render import up as render_up
 
-    render_up.show_banner(call.screen, body)
+    reported_later = variable_warnings(plane.settings, os.environ)  # by `from_labels.report`
+    banner = body.copy()
+    banner["warnings"] = [each for each in body["warnings"] if each not in reported_later]
+    render_up.show_banner(call.screen, banner)
     services = _lines(call, plane, body, wanted)
     if wanted.is_set():
         return
