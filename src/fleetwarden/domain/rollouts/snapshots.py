@@ -337,7 +337,9 @@ def _restored(rollout: Rollout, data: Data) -> Rollout:
     origin = f" from the snapshot {source}" if source else ""
     notes = [f"it restored its data{origin}, and set the newer files aside as the snapshot {aside}"]
     if data.unique_writes:
-        notes.append("those may hold writes that exist nowhere else, and are kept until you remove that snapshot")
+        notes.append(
+            "the newer files may hold writes that exist nowhere else, and are kept until you remove that snapshot"
+        )
     notes += [*data.caveats, *[UNCOVERED_DATA] * rollout.uncovered]
     done = replace(rollout, tasks=(*rollout.tasks, Task.RESTORE), restoring=False, restored=True, retries=0)
     evidence = {name: value for name, value in rollout.evidence.items() if name != FAILURE}
