@@ -16,7 +16,7 @@ MAY_USE = {
     },
     r"watch\.(changes_version|proven|follow_up)\b": {
         *(f"controllers/state/{name}.py" for name in ("releases", "watch_start", "watch_finish", "quarantine")),
-        *(f"controllers/rollouts/{name}.py" for name in ("watcher", "baselines", "surroundings")),
+        *(f"controllers/watches/{name}.py" for name in ("watcher", "baselines", "surroundings")),
         *(f"domain/rollouts/{name}.py" for name in ("watch", "progression")),
         "controllers/admission/releases.py",
         "store/repositories/fleet/watches.py",

@@ -18,12 +18,12 @@ from fleetwarden.controllers.observation.health import DependencyHealthMonitor
 from fleetwarden.controllers.reconciler.backoff import ProposalFilter
 from fleetwarden.controllers.reconciler.controller import CADENCE as RECONCILER
 from fleetwarden.controllers.reconciler.controller import Reconciler, ReconcileReport
-from fleetwarden.controllers.rollouts.rollback import WatchFollowUp
-from fleetwarden.controllers.rollouts.watcher import CADENCE as WATCHES
-from fleetwarden.controllers.rollouts.watcher import DeployWatches, WatchDefaults
 from fleetwarden.controllers.runtime.readiness import Readiness
 from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.controllers.runtime.worker import Worker
+from fleetwarden.controllers.watches.rollback import WatchFollowUp
+from fleetwarden.controllers.watches.watcher import CADENCE as WATCHES
+from fleetwarden.controllers.watches.watcher import DeployWatches, WatchDefaults
 from fleetwarden.domain.actions import ActionApproval, ActionDecision, ActionExecution, LeaseFence, OutboxRecord
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.policy.engine import Policy

@@ -24,9 +24,9 @@ from fleetwarden.app.monitoring import alert_rules
 from fleetwarden.controllers.incidents import recorder
 from fleetwarden.controllers.observation import allowances
 from fleetwarden.controllers.reconciler import backoff, controller
-from fleetwarden.controllers.rollouts import rollback, watcher
 from fleetwarden.controllers.state import applications
 from fleetwarden.controllers.updates import planner
+from fleetwarden.controllers.watches import rollback, watcher
 from fleetwarden.domain.fleet import Inactive
 from fleetwarden.domain.incidents import faults, lifecycle, remedies
 from fleetwarden.domain.rollouts import steps

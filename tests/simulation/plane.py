@@ -32,11 +32,11 @@ from fleetwarden.controllers.reconciler.controller import CADENCE as RECONCILER
 from fleetwarden.controllers.reconciler.controller import Reconciler
 from fleetwarden.controllers.reconciler.trigger import CADENCE as PUSH
 from fleetwarden.controllers.reconciler.trigger import ReconcileTrigger
-from fleetwarden.controllers.rollouts.watcher import CADENCE as WATCHES
 from fleetwarden.controllers.runtime.readiness import Readiness
 from fleetwarden.controllers.runtime.scheduler import Loop, Subscription
 from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.controllers.runtime.worker import Worker
+from fleetwarden.controllers.watches.watcher import CADENCE as WATCHES
 from fleetwarden.domain.actions import ActionRequest, LeaseFence
 from fleetwarden.domain.errors import OutcomeUnknown, StoreUnavailable
 from fleetwarden.domain.fleet import Service

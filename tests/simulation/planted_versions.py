@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, Any, ClassVar
 from msgspec.structs import replace
 
 from fleetwarden.controllers.execution import settlement
-from fleetwarden.controllers.rollouts.rollback import WatchFollowUp
 from fleetwarden.controllers.runtime.worker import Step
 from fleetwarden.controllers.state import desired, quarantine, watch_finish, watch_start
+from fleetwarden.controllers.watches.rollback import WatchFollowUp
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.rollouts import rollback
 from fleetwarden.domain.rollouts.rollback import Target

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, ClassVar
 import msgspec
 
 from fleetwarden.controllers.execution import settlement
-from fleetwarden.controllers.rollouts import rollback, watcher
+from fleetwarden.controllers.watches import rollback, watcher
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.rollouts import watch as rollouts_watch
 from fleetwarden.domain.rollouts.watch import DeployWatch, Sight, WatchStatus, WatchVerdict

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from fleetwarden.controllers.autoscaler.intent_writer import IntentWriter
-from fleetwarden.controllers.rollouts.rollback import WatchFollowUp
-from fleetwarden.controllers.rollouts.watcher import DeployWatches, WatchDefaults
+from fleetwarden.controllers.watches.rollback import WatchFollowUp
+from fleetwarden.controllers.watches.watcher import DeployWatches, WatchDefaults
 from fleetwarden.ports.stores import Page, Tx
 from tests.simulation.auditor_watches import LATE
 

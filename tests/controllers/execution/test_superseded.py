@@ -1,7 +1,7 @@
 """A superseded rollout is not reported as a failure."""
 
 from fleetwarden.ports.stores import Page
-from tests.controllers.rollouts.conftest import site
+from tests.controllers.watches.conftest import site
 
 __all__ = ["site"]  # the fixture
 

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from fleetwarden.controllers.rollouts.watcher import CADENCE
 from fleetwarden.controllers.state.watch_start import GRACE_S, open_watch
+from fleetwarden.controllers.watches.watcher import CADENCE
 from fleetwarden.domain.errors import Misconfigured, NotFound
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.rollouts import versions

@@ -8,10 +8,10 @@ from fleetwarden.adapters.front_door import request_all
 from fleetwarden.app.autoscaling.setup import approval_validity_of
 from fleetwarden.app.context import Component, ComponentContext
 from fleetwarden.controllers.autoscaler.intent_writer import IntentWriter
-from fleetwarden.controllers.rollouts import watcher
-from fleetwarden.controllers.rollouts.rollback import WatchFollowUp
-from fleetwarden.controllers.rollouts.watcher import DeployWatches, WatchDefaults
 from fleetwarden.controllers.runtime.scheduler import Subscription
+from fleetwarden.controllers.watches import watcher
+from fleetwarden.controllers.watches.rollback import WatchFollowUp
+from fleetwarden.controllers.watches.watcher import DeployWatches, WatchDefaults
 from fleetwarden.domain.actions import LeaseFence
 
 __all__ = ["Rollouts"]

@@ -6,7 +6,7 @@ from fleetwarden.controllers.maintenance.epochs import begin_restored, release
 from fleetwarden.domain.actions import Kind, Tier
 from fleetwarden.domain.lifecycles import ApprovalState
 from fleetwarden.testing import a_policy
-from tests.controllers.rollouts.test_watcher import on_trial, sqlite, world
+from tests.controllers.watches.test_watcher import on_trial, sqlite, world
 from tests.controllers.watching import Watched
 
 __all__ = ["sqlite", "world"]  # the fixtures

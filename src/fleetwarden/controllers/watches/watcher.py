@@ -14,13 +14,13 @@ import msgspec
 import structlog
 
 from fleetwarden.controllers.observation.collector import ObservationCollector
-from fleetwarden.controllers.rollouts.baselines import SignalBaselines
-from fleetwarden.controllers.rollouts.surroundings import Request, Surroundings
 from fleetwarden.controllers.runtime.worker import Step, retry_later
 from fleetwarden.controllers.state import releases
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.watch_finish import PENDING, FollowUpResult, end_watch, notify_watch
 from fleetwarden.controllers.state.watch_start import WORK_KIND, had_no_effect, retry_follow_up
+from fleetwarden.controllers.watches.baselines import SignalBaselines
+from fleetwarden.controllers.watches.surroundings import Request, Surroundings
 from fleetwarden.domain.actions import Kind, LeaseFence
 from fleetwarden.domain.availability.outages import RECONNECT, outage_among, recovery_time, restarted_at
 from fleetwarden.domain.errors import FleetError, StoreUnavailable
