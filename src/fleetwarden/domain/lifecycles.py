@@ -22,6 +22,7 @@ __all__ = [
     "RELEASE",
     "WORK",
     "ApprovalState",
+    "DataState",
     "IntentState",
     "Lifecycle",
     "OutboxState",
@@ -92,6 +93,17 @@ class Phase(StrEnum):
     ROLLED_BACK = "rolled_back"
     KEPT = "kept"  # it failed, and has passed a whole watch since
     SUPERSEDED = "superseded"
+
+
+class DataState(StrEnum):
+    """What a release or its rollback has done to an application's data."""
+
+    UNCHANGED = "unchanged"  # nothing of the release has run on it
+    COPIED = "copied"  # a snapshot has it, and nothing of the release has run on it
+    CHANGED = "changed"  # a job or a new replica has started, and has not served
+    IN_USE = "in_use"  # a new replica may have served, so only an approved rollback restores it
+    RESTORING = "restoring"  # it may be half restored
+    RESTORED = "restored"
 
 
 class Lifecycle(Generic[S]):
