@@ -33,15 +33,15 @@ test-deep: venv-dev ## every test at full depth, in parts (PARTS="crash kills" s
 
 trial: venv-dev ## faults on real Docker and Kubernetes, with and without the plane (ARGS="compose/stack" selects)
 	@$(BIN)/python scripts/components.py ensure
-	@env -u PYTHONDONTWRITEBYTECODE $(BIN)/python -m tests.trial $(ARGS)
+	@env -u PYTHONDONTWRITEBYTECODE $(BIN)/python -m tests.live.recovery $(ARGS)
 
 soak: venv-dev ## generated histories on a real substrate, in real time (ARGS="compose --seed 1 --minutes 40")
 	@$(BIN)/python scripts/components.py ensure
-	@exec env -u PYTHONDONTWRITEBYTECODE $(BIN)/python -m tests.guarantees.soak $(ARGS)
+	@exec env -u PYTHONDONTWRITEBYTECODE $(BIN)/python -m tests.histories.guarantees.soak $(ARGS)
 
 year: venv-dev ## a year of releases of a real Compose stack, beside `compose up` (ARGS="--seed 1 --releases 50")
 	@$(BIN)/python scripts/components.py ensure
-	@exec env -u PYTHONDONTWRITEBYTECODE $(BIN)/python -m tests.guarantees.year $(ARGS)
+	@exec env -u PYTHONDONTWRITEBYTECODE $(BIN)/python -m tests.histories.guarantees.year $(ARGS)
 
 lint: venv-dev ## ruff: rules and format
 	@$(BIN)/ruff check --quiet .

@@ -13,7 +13,7 @@ import pytest
 
 from tests.acceptance.cli.world import world_in
 from tests.docker_rig import IMAGE, private_engine
-from tests.guarantees.soak.link import serving
+from tests.histories.guarantees.soak.link import serving
 from tests.webhook import Webhook
 
 pytestmark = [pytest.mark.needs("docker"), pytest.mark.skipif(not shutil.which("jq"), reason="the loop needs jq")]

@@ -12,16 +12,16 @@ from pathlib import Path
 from typing import Any
 
 ROOT = Path(__file__).resolve().parents[1]
-RESULTS = ROOT / "tests" / "deep-results"  # one file for each part; committed, since a whole run takes many hours
-HISTORIES, GENERAL = "tests/guarantees/test_histories.py", "test_the_guarantees_hold["
+RESULTS = ROOT / ".deep-results"  # one file for each part, so that a run of many hours can be continued
+HISTORIES, GENERAL = "tests/histories/guarantees/test_histories.py", "test_the_guarantees_hold["
 _BY_PATH = {  # a test without an engine belongs to the first that names it
     "crash": ("tests/acceptance/crash",),
     "histories": (f"{HISTORIES}::{GENERAL}",),
     "releases": (HISTORIES,),
-    "kills": ("tests/guarantees/test_kills.py",),
-    "rejections": ("tests/guarantees/test_rejections.py",),
-    "guarantees": ("tests/guarantees", "tests/changes"),
-    "simulation": ("tests/simulation",),
+    "kills": ("tests/histories/guarantees/test_kills.py",),
+    "rejections": ("tests/histories/guarantees/test_rejections.py",),
+    "guarantees": ("tests/histories/guarantees", "tests/histories/policy"),
+    "simulation": ("tests/histories/protocol",),
     "acceptance": ("tests/acceptance",),
     "units": ("tests",),
 }
@@ -58,9 +58,9 @@ def git(*words: str) -> subprocess.CompletedProcess[str]:
 
 
 def commit() -> str:
-    """With `+` if tracked files other than the results differ from it."""
+    """Return the current commit, with `+` if tracked files differ from it."""
     name = git("rev-parse", "--short", "HEAD").stdout.strip()
-    changed = git("diff", "--quiet", "HEAD", "--", ".", f":(exclude){RESULTS}").returncode != 0
+    changed = git("diff", "--quiet", "HEAD").returncode != 0
     return name + "+" * changed if name else "unknown"
 
 

@@ -28,8 +28,8 @@ settings.load_profile(DEPTH)
 
 ENGINES = ("docker", "kubernetes")
 _NOT_PORTED_TO_PODMAN = (
-    "tests/trial/",
-    "tests/guarantees/",
+    "tests/live/recovery/",
+    "tests/histories/guarantees/",
     "tests/acceptance/containers/test_image.py",
     "tests/acceptance/containers/test_one_container.py",
 )

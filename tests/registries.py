@@ -19,7 +19,7 @@ import httpx2
 
 from tests.acceptance.cli.world import eventually
 from tests.kubernetes_rig.relay import pump
-from tests.trial.network import enter
+from tests.live.recovery.network import enter
 
 OCI = "application/vnd.oci.image"
 USER, PASSWORD = "robot", "registry-password"

@@ -6,8 +6,8 @@ import pytest
 
 from fleetwarden.app.auth.identity import Caller, local_admin
 from fleetwarden.domain.errors import Conflict, Refused
-from tests.simulation.stepped_site import POLICY, SteppedSite
-from tests.simulation.stepped_substrate import Behaviour
+from tests.histories.protocol.stepped_site import POLICY, SteppedSite
+from tests.histories.protocol.stepped_substrate import Behaviour
 
 
 @pytest.fixture

@@ -43,12 +43,13 @@ def checkout(tmp_path, monkeypatch):
     """At its commit, `kills` has passed and `units` has failed."""
     monkeypatch.setattr(deep, "ROOT", tmp_path)
     monkeypatch.setattr(deep, "RESULTS", tmp_path / "results")
-    for name in ("src/a.py", "README.md", "results/kills.json"):
+    for name in ("src/a.py", "README.md"):
         (tmp_path / name).parent.mkdir(exist_ok=True)
         (tmp_path / name).touch()
     git = ["git", "-c", "user.name=test", "-c", "user.email=test@localhost", "-c", "commit.gpgsign=false"]
     for words in (["init"], ["add", "."], ["commit", "--message=first"]):
         subprocess.run([*git, *words], cwd=tmp_path, check=True)
+    deep.RESULTS.mkdir()
     for part, result in (("kills", "passed"), ("units", "failed")):
         recorded = {"result": result, "commit": deep.commit(), "minutes": 3}
         (deep.RESULTS / f"{part}.json").write_text(json.dumps(recorded))

@@ -11,8 +11,8 @@ from tests.acceptance.containers.test_restores import with_subpaths, with_two_su
 from tests.acceptance.containers.test_snapshots import CONVERTS, FILES, notes  # noqa: F401 (a fixture)
 from tests.acceptance.containers.test_updates import registry  # noqa: F401 (a fixture)
 from tests.compatibility.releases import checkout
+from tests.live.recovery.waiting import wait_for
 from tests.registries import SERVES
-from tests.trial.waiting import wait_for
 
 # ruff: noqa: F811 - the fixtures above
 pytestmark = [pytest.mark.needs("docker"), pytest.mark.needs("registry")]

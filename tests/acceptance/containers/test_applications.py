@@ -17,8 +17,8 @@ from tests.acceptance.containers.test_updates import (
 )
 from tests.acceptance.storm.senders import receiver
 from tests.docker_rig import CONFIGURATION, IMAGE, not_on_podman
+from tests.live.recovery.waiting import wait_for
 from tests.registries import SERVES
-from tests.trial.waiting import wait_for
 
 pytestmark = [pytest.mark.needs("docker"), pytest.mark.needs("registry")]
 SERVICE = {"network_mode": "none", "stop_grace_period": "1s", "volumes": ["data:/data"]}

@@ -16,7 +16,7 @@ from tests.acceptance.containers.test_updates import (
     update,
 )
 from tests.docker_rig import CONFIGURATION, IMAGE
-from tests.trial.waiting import wait_for
+from tests.live.recovery.waiting import wait_for
 
 pytestmark = [pytest.mark.needs("docker"), pytest.mark.needs("registry")]
 SERVICE = {"network_mode": "none", "stop_grace_period": "1s", "volumes": ["data:/data"]}

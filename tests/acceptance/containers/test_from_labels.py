@@ -9,7 +9,7 @@ import pytest
 
 from tests.acceptance.cli.world import eventually
 from tests.docker_rig import IMAGE, NEXT_IMAGE
-from tests.guarantees.soak.link import serving
+from tests.histories.guarantees.soak.link import serving
 from tests.prometheus import free_port
 from tests.registries import login_file, real_registry
 from tests.webhook import Webhook

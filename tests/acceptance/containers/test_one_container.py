@@ -13,12 +13,12 @@ import pytest
 from tests.acceptance.cli.browser import PHONE, chromium_page
 from tests.acceptance.containers.base_images import build_root_file_system, load_base_images
 from tests.docker_rig import IMAGE, NEXT_IMAGE, ROOT, code_blocks
-from tests.guarantees import year
-from tests.guarantees.soak.images import folder_layer
-from tests.guarantees.soak.sites import NEEDS, REGISTRY, site_for
-from tests.guarantees.story import COMPOSE
-from tests.guarantees.year.releases import Release, releases_of
-from tests.guarantees.year.stack import Client, Stack
+from tests.histories.guarantees import year
+from tests.histories.guarantees.soak.images import folder_layer
+from tests.histories.guarantees.soak.sites import NEEDS, REGISTRY, site_for
+from tests.histories.guarantees.story import COMPOSE
+from tests.histories.guarantees.year.releases import Release, releases_of
+from tests.histories.guarantees.year.stack import Client, Stack
 from tests.ntfy import ntfy_server
 
 NEEDED = (*NEEDS[COMPOSE], "debootstrap", "ntfy", "chromium")

@@ -13,7 +13,7 @@ from tests.adapters.substrates.docker.test_compose_files import up
 from tests.adapters.substrates.docker.test_images import registry_of
 from tests.docker_proxy import proxy_to
 from tests.docker_rig import IMAGE, NEXT_IMAGE
-from tests.trial.waiting import wait_for
+from tests.live.recovery.waiting import wait_for
 
 pytestmark = [pytest.mark.needs("docker"), pytest.mark.deep]
 POLICY = """\

@@ -16,8 +16,8 @@ from tests.acceptance.containers.test_snapshots import (
 )
 from tests.acceptance.containers.test_updates import await_states, registry  # noqa: F401 (a fixture)
 from tests.docker_rig import CONFIGURATION, IMAGE, not_on_podman
+from tests.live.recovery.waiting import wait_for
 from tests.registries import SERVES
-from tests.trial.waiting import wait_for
 
 # ruff: noqa: F811 - the fixtures above
 pytestmark = [pytest.mark.needs("docker"), pytest.mark.needs("registry")]

@@ -16,8 +16,8 @@ from tests.acceptance.containers.test_updates import (
 )
 from tests.docker_proxy import proxy_to
 from tests.docker_rig import IMAGE, PODMAN, not_on_podman
+from tests.live.recovery.waiting import wait_for
 from tests.registries import SERVES
-from tests.trial.waiting import wait_for
 
 pytestmark = [pytest.mark.needs("docker"), pytest.mark.needs("registry"), pytest.mark.deep]
 OLD = f"test ! -e /data/converted || exit 4; {SERVES}"

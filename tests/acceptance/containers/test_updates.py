@@ -13,13 +13,13 @@ import yaml
 from tests.acceptance.cli.world import eventually
 from tests.acceptance.containers.test_revisions import finished
 from tests.docker_rig import CONFIGURATION, IMAGE, not_on_podman
+from tests.live.recovery.arms import proxied
+from tests.live.recovery.load import Load
+from tests.live.recovery.network import Network
+from tests.live.recovery.shapes import COMPOSE, Service, Shape
+from tests.live.recovery.sites import docker_site
+from tests.live.recovery.waiting import wait_for
 from tests.registries import SERVES, login_file, real_registry
-from tests.trial.arms import proxied
-from tests.trial.load import Load
-from tests.trial.network import Network
-from tests.trial.shapes import COMPOSE, Service, Shape
-from tests.trial.sites import docker_site
-from tests.trial.waiting import wait_for
 
 pytestmark = [pytest.mark.needs("docker"), pytest.mark.needs("registry"), pytest.mark.deep]
 LIMITS = {"rate_limit": {"max": 50, "window_s": 3600}, "blast_radius": {"max_targets": 50, "window_s": 3600}}

@@ -8,9 +8,9 @@ from types import SimpleNamespace
 import pytest
 
 from tests.kubernetes_rig.plane import plane_for
+from tests.live.recovery.load import Load
+from tests.live.recovery.network import Network
 from tests.registries import SERVES, login_file, real_registry
-from tests.trial.load import Load
-from tests.trial.network import Network
 
 pytestmark = [pytest.mark.needs("kubernetes"), pytest.mark.needs("registry"), pytest.mark.deep]
 POLICY = """\

@@ -9,8 +9,8 @@ import pytest
 from fleetwarden.app.auth.identity import local_admin
 from fleetwarden.cli.client import PlaneClient
 from fleetwarden.cli.commands.changes import rollout
-from tests.simulation.stepped_site import POLICY, SteppedSite
-from tests.simulation.stepped_substrate import Behaviour
+from tests.histories.protocol.stepped_site import POLICY, SteppedSite
+from tests.histories.protocol.stepped_substrate import Behaviour
 
 
 @pytest.fixture

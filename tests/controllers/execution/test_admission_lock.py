@@ -17,7 +17,7 @@ from fleetwarden.domain.policy.parser import read_policy
 from fleetwarden.testing import FakeSubstrate, a_policy
 from tests.controllers.admission import test_capacity as capacity
 from tests.controllers.execution.test_batching import PATIENCE_S, admit, executor_on, lease, states
-from tests.simulation.planted import Through
+from tests.histories.protocol.planted import Through
 
 pytestmark = [pytest.mark.needs("postgresql"), pytest.mark.parametrize("database", ["postgresql"], indirect=True)]
 BLOCKED = """

@@ -18,7 +18,7 @@ from fleetwarden.domain.errors import OutcomeUnknown, Refused
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.lifecycles import OutboxState
 from fleetwarden.testing import a_fleet, a_policy, a_request, a_service
-from tests.simulation.planted import Through
+from tests.histories.protocol.planted import Through
 
 PATIENCE_S = 60
 NAMES = ["a", "b", "c", "d"]

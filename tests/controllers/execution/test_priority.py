@@ -10,8 +10,8 @@ from fleetwarden.controllers.execution.rollouts import THREADS
 from fleetwarden.domain.rollouts.revisions import declared
 from fleetwarden.testing import a_fleet, a_policy, a_service
 from tests.acceptance.cli.world import eventually
-from tests.simulation.stepped_site import SteppedSite
-from tests.simulation.stepped_substrate import Behaviour, SteppedSubstrate
+from tests.histories.protocol.stepped_site import SteppedSite
+from tests.histories.protocol.stepped_substrate import Behaviour, SteppedSubstrate
 
 NAMES = [f"app-{number}" for number in range(120)]
 

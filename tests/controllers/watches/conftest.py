@@ -2,7 +2,7 @@ from contextlib import closing
 
 import pytest
 
-from tests.simulation.stepped_site import SteppedSite
+from tests.histories.protocol.stepped_site import SteppedSite
 
 
 @pytest.fixture

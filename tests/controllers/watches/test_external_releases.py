@@ -11,8 +11,8 @@ from fleetwarden.app.auth.identity import local_admin
 from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.rollout_state import Halt
 from fleetwarden.domain.rollouts.steps import View
-from tests.simulation.stepped_site import POLICY, CoarseClock, SteppedSite
-from tests.simulation.stepped_substrate import Behaviour, SteppedSubstrate
+from tests.histories.protocol.stepped_site import POLICY, CoarseClock, SteppedSite
+from tests.histories.protocol.stepped_substrate import Behaviour, SteppedSubstrate
 
 
 @pytest.fixture
@@ -69,7 +69,7 @@ def test_a_service_that_opts_in_is_rolled_back_once_without_approval(site):
 @pytest.mark.parametrize(("image", "warnings"), [("app:bad", 1), ("app:2", 0)])
 def test_a_rollout_without_a_ready_replica_is_reported_before_the_platform_gives_up(site, monkeypatch, image, warnings):
     site.declare("web", docker={"swarm": "web"})
-    monkeypatch.setattr("tests.simulation.stepped_substrate.READY_WITHIN_S", 600)
+    monkeypatch.setattr("tests.histories.protocol.stepped_substrate.READY_WITHIN_S", 600)
     observed = site.substrate._observed
     monkeypatch.setattr(site.substrate, "_observed", lambda *words: replace(observed(*words), rolling_out=True))
     compose_up(site, image)
@@ -133,7 +133,7 @@ def test_a_deploy_that_changes_nothing_condemns_nothing(site):
 
 def test_a_release_within_the_start_period_of_its_health_check_is_not_failed(site, monkeypatch):
     site.substrate.behaviours["app:slow"] = Behaviour(boot_s=150)
-    monkeypatch.setattr("tests.simulation.stepped_substrate.READY_WITHIN_S", 200)
+    monkeypatch.setattr("tests.histories.protocol.stepped_substrate.READY_WITHIN_S", 200)
     compose_up(site, "app:slow")
     assert site.reaches("succeeded", "failed", step=16)["state"] == "succeeded"
 

@@ -5,8 +5,8 @@ from random import Random
 
 import pytest
 
-from tests.simulation.stepped_site import POLICY, SteppedSite
-from tests.simulation.stepped_substrate import Behaviour
+from tests.histories.protocol.stepped_site import POLICY, SteppedSite
+from tests.histories.protocol.stepped_substrate import Behaviour
 
 CANARY = {"order": "start-first", "steps": [1]}
 ERRORS = {"signal": "errors", "max": 0.01}

@@ -7,7 +7,7 @@ from fleetwarden.app.auth.identity import Caller, Forbidden
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.rollout_state import Rollout
 from fleetwarden.domain.rollouts.steps import Copy, Life, Replica, Situation, View, next_step
-from tests.simulation.stepped_site import POLICY, PROCESS
+from tests.histories.protocol.stepped_site import POLICY, PROCESS
 
 CANARY = {"steps": [1], "pause_s": 120}
 TWO_LEADS = "tier: approval_required, approvers: {teams: [leads], count: 2}"

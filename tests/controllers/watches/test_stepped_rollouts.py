@@ -16,9 +16,9 @@ from fleetwarden.domain.rollouts.revisions import declared
 from fleetwarden.ports.stores import Page
 from fleetwarden.testing import FakeSubstrate
 from tests.acceptance.cli.world import eventually
-from tests.simulation.rollout_histories import Killed
-from tests.simulation.stepped_site import POLICY, PROCESS, SteppedSite
-from tests.simulation.stepped_substrate import Behaviour, SteppedSubstrate
+from tests.histories.protocol.rollout_histories import Killed
+from tests.histories.protocol.stepped_site import POLICY, PROCESS, SteppedSite
+from tests.histories.protocol.stepped_substrate import Behaviour, SteppedSubstrate
 
 CANARY = {"order": "start-first", "steps": [1], "pause_s": 600}
 

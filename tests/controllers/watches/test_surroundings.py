@@ -10,7 +10,7 @@ import pytest
 from fleetwarden.adapters import front_door
 from fleetwarden.adapters.substrates.health.history import ProbeResult
 from fleetwarden.ports.pages import Page
-from tests.simulation.stepped_substrate import Behaviour
+from tests.histories.protocol.stepped_substrate import Behaviour
 
 WATCH = {"window_s": 60, "poll_s": 10, "grace_s": 5}
 SECRET = "hunter2"

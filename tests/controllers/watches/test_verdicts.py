@@ -7,8 +7,8 @@ from msgspec.structs import replace
 
 from fleetwarden.app.auth.identity import local_admin
 from fleetwarden.ports.pages import Page
-from tests.simulation.stepped_site import POLICY
-from tests.simulation.stepped_substrate import Behaviour
+from tests.histories.protocol.stepped_site import POLICY
+from tests.histories.protocol.stepped_substrate import Behaviour
 
 CANARY = {"steps": [2], "pause_s": 600}
 ASKS = POLICY + '  - {kind: rollback_service, target: "web", tier: approval_required}\n'

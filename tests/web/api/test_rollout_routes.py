@@ -6,7 +6,7 @@ from contextlib import closing
 import pytest
 from starlette.testclient import TestClient
 
-from tests.simulation.stepped_site import SteppedSite
+from tests.histories.protocol.stepped_site import SteppedSite
 
 ROLLOUT = "/api/fleet/services/web/rollout"
 

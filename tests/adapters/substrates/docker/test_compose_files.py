@@ -21,7 +21,7 @@ from tests.acceptance.cli.world import eventually
 from tests.adapters.substrates.docker.test_containers import succeeds
 from tests.adapters.substrates.docker.test_revisions import act
 from tests.docker_rig import CONFIGURATION, IMAGE, NEXT_IMAGE, PODMAN, PROBE, not_on_podman
-from tests.trial.waiting import wait_for
+from tests.live.recovery.waiting import wait_for
 
 pytestmark = pytest.mark.needs("docker")
 HOOKED = {"post_start": [{"command": ["sh", "-c", "echo $$VERSION >/tmp/hooked"]}]}

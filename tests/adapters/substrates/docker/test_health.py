@@ -11,7 +11,7 @@ from fleetwarden.domain.actions import Kind
 from tests.acceptance.cli.world import eventually
 from tests.adapters.substrates.docker.benches import DockerBench, repair
 from tests.docker_rig import IMAGE, NEXT_IMAGE, PODMAN
-from tests.trial.network import enter
+from tests.live.recovery.network import enter
 
 pytestmark = pytest.mark.needs("docker")
 HTTP = {"http": "http://{address}:8080/index.html"}

@@ -19,7 +19,7 @@ from tests.adapters.substrates.docker.benches import DockerBench
 from tests.adapters.substrates.docker.test_compose_files import up
 from tests.adapters.substrates.docker.test_containers import succeeds
 from tests.docker_rig import CONFIGURATION, NEXT_IMAGE
-from tests.trial.network import enter
+from tests.live.recovery.network import enter
 
 pytestmark = [pytest.mark.needs("docker"), pytest.mark.deep]
 REBUILT = "localhost/rebuilt:1"

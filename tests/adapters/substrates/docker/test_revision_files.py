@@ -13,11 +13,11 @@ from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.rollouts.restoring import cannot_restore
 from fleetwarden.testing import FakeClock
-from tests.guarantees.simulated.compose import Compose
-from tests.guarantees.simulated.engine import Registry, refusal
-from tests.guarantees.simulated.transport import Transport
-from tests.guarantees.story import Shape
-from tests.guarantees.world import Build
+from tests.histories.guarantees.simulated.compose import Compose
+from tests.histories.guarantees.simulated.engine import Registry, refusal
+from tests.histories.guarantees.simulated.transport import Transport
+from tests.histories.guarantees.story import Shape
+from tests.histories.guarantees.world import Build
 
 SHAPE, DAY_S = Shape("web", probed_by=""), 86_400
 WEB = Service(name="web", substrate_spec=DockerSpec(project="shop", service="web"), replicas_unmanaged=True)

@@ -9,13 +9,13 @@ import yaml
 from scripts.components import COMPONENTS
 from tests.adapters.substrates.process.yard import free_ports
 from tests.docker_rig import ROOT
-from tests.trial.arms.proxied import ProxiedArm, recipe, replaced
-from tests.trial.plane import Plane
-from tests.trial.release import CHANGES, ReleaseCase
-from tests.trial.shapes import PROCESS, Service, Shape
-from tests.trial.sites import host_site
-from tests.trial.verdict import release_harms
-from tests.trial.waiting import wait_for
+from tests.live.recovery.arms.proxied import ProxiedArm, recipe, replaced
+from tests.live.recovery.plane import Plane
+from tests.live.recovery.release import CHANGES, ReleaseCase
+from tests.live.recovery.shapes import PROCESS, Service, Shape
+from tests.live.recovery.sites import host_site
+from tests.live.recovery.verdict import release_harms
+from tests.live.recovery.waiting import wait_for
 
 pytestmark = [pytest.mark.needs("haproxy"), pytest.mark.deep]
 [DEPLOY] = [change for change in CHANGES if change.name == "deploy"]

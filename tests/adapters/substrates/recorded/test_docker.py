@@ -17,8 +17,8 @@ from fleetwarden.testing import FakeClock
 from tests.acceptance.cli.world import eventually
 from tests.adapters.substrates.recorded import replies
 from tests.docker_rig import IMAGE
-from tests.guarantees.simulated.engine import refusal
-from tests.guarantees.simulated.transport import Transport
+from tests.histories.guarantees.simulated.engine import refusal
+from tests.histories.guarantees.simulated.transport import Transport
 
 CHECKED = ("--health-cmd=test -e /ok", "--health-interval=10s", "--health-retries=1")
 SERVES, WAITS = "touch /ok; exec sleep 600", "exec sleep 600"

@@ -1,0 +1,96 @@
+"""Play simulated histories: `python -m tests.histories.guarantees`.
+
+With SEED, shrink one history and print it. With FIRST END, play a range.
+"""
+
+import argparse
+import sys
+from collections import Counter
+from concurrent.futures import ProcessPoolExecutor
+
+from tests.histories.guarantees import messages
+from tests.histories.guarantees.simulated.world import play
+from tests.histories.guarantees.story import (
+    generate,
+    generate_afterthoughts,
+    generate_application,
+    generate_decisions,
+    generate_failed_returns,
+    generate_fixes,
+    generate_folders,
+    generate_halts,
+    generate_host_faults,
+    generate_interruptions,
+    generate_job_images,
+    generate_outages,
+    generate_rare_passes,
+    generate_recreations,
+    generate_rejections,
+    generate_relapses,
+    generate_releases,
+    generate_sequels,
+    generate_withdrawals,
+    shrink,
+)
+
+
+def _judged(story):
+    return play(story)[0]
+
+
+def _show(story, rule):
+    def broken(story):
+        return [each.rule for each in _judged(story) if rule in (None, each.rule)]
+
+    if rules := broken(story):
+        story = shrink(story, lambda simpler: rules[0] in broken(simpler))
+    sys.stdout.write(f"{play(story)[1]}\n")
+    return bool(rules)
+
+
+def _survey(generate, seeds, processes, *, listed):
+    histories, lines = Counter(), []
+    with ProcessPoolExecutor(processes) as pool:
+        for seed, (found, trace) in zip(seeds, pool.map(play, map(generate, seeds)), strict=True):
+            lines += messages.lines_of(trace) * listed
+            histories["failed" if found else "passed"] += 1
+            sys.stdout.writelines(f"{seed} {generate(seed).platform}: {each}\n" for each in found)
+            sys.stdout.flush()
+    sys.stdout.write(messages.listing(lines))
+    sys.stdout.writelines(f"{count:6} {outcome}\n" for outcome, count in histories.most_common())
+    return bool(histories["failed"])
+
+
+if __name__ == "__main__":
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("first", type=int)
+    parser.add_argument("end", type=int, nargs="?")
+    parser.add_argument("--processes", type=int, default=1)
+    parser.add_argument("--rule", help="shrink to a failure of this rule")
+    parser.add_argument("--messages", action="store_true", help="list each wording in the messages of a range")
+    for flag, generator, subject in (
+        ("--releases", generate_releases, "several releases of one service"),
+        ("--application", generate_application, "services that share an image"),
+        ("--interruptions", generate_interruptions, "a release with a job or a snapshot that is interrupted"),
+        ("--fixes", generate_fixes, "failing fixes of a release with a snapshot"),
+        ("--decisions", generate_decisions, "a bad release, a fix that may need a person, and what they decide"),
+        ("--outages", generate_outages, "a release whose database has outages"),
+        ("--sequels", generate_sequels, "a second event right after a failure"),
+        ("--relapses", generate_relapses, "a failure that may return after a recovery"),
+        ("--hosts", generate_host_faults, "a restart of the engine, a lost network, or data at risk"),
+        ("--folders", generate_folders, "a data folder that is moved, recreated or emptied"),
+        ("--returns", generate_failed_returns, "a failed release whose predecessor does not start either"),
+        ("--withdrawals", generate_withdrawals, "a release that ends between its job and its first replica"),
+        ("--job-images", generate_job_images, "a rollback after a prune of a job or its image"),
+        ("--recreations", generate_recreations, "a rollback after Compose has recreated an updated service"),
+        ("--rejections", generate_rejections, "an update or rollback of which the engine rejects a write"),
+        ("--halts", generate_halts, "an update with a snapshot, or its rollback, that ends halfway"),
+        ("--afterthoughts", generate_afterthoughts, "a rollback, an edit or rare crashes after a release's verdict"),
+        ("--rare-passes", generate_rare_passes, "the general histories under the reconciler's built-in interval"),
+    ):
+        parser.add_argument(flag, dest="generator", action="store_const", const=generator, help=f"play {subject}")
+    given = parser.parse_args()
+    generator = given.generator or generate
+    if given.end is None:
+        sys.exit(_show(generator(given.first), given.rule))
+    sys.exit(_survey(generator, range(given.first, given.end), given.processes, listed=given.messages))

@@ -1,0 +1,59 @@
+"""The configuration files of a story, as a user would write them. Timings are those that `init` writes."""
+
+import json
+
+from tests.histories.guarantees.story import PROCESS
+
+JOBS_PER_REPLICA = 10
+
+
+def settings(story):
+    return {
+        "FLEET_RECONCILER": "true",
+        "FLEET_RECONCILER_INTERVAL": str(story.observation_s),
+        "FLEET_AUTOSCALER": "true",
+        "FLEET_AUTOSCALER_INTERVAL": "15",
+    }
+
+
+def entry(story, shape, version, *, mistyped=False, **substrate):
+    """A service of fleet.yml, with this substrate block."""
+    scaling = {"min": shape.replicas, "max": 6, "signal": "jobs", "target": JOBS_PER_REPLICA}
+    in_set = any(each.own_image and shape.name in (each.name, each.image_of) for each in story.shapes)
+    follow = {"track": "digest", "interval_s": 60} | ({"set": "shop"} if in_set else {})
+    optional = {
+        "replicas": story.platform == PROCESS and shape.replicas,
+        "version": shape.released_by == "file" and version,
+        "follow": shape.released_by == "follow" and follow,
+        "replcias": mistyped and shape.replicas,
+        "depends_on": shape.declares_need and shape.needs and [shape.needs],
+        "rollout": dict(shape.rollout) | ({"steps": [1], "pause_s": shape.pause_s} if shape.pause_s else {}),
+        "scaling": shape.autoscaled and scaling | {"scale_up_step": 6, "cooldown_up_s": 15},
+    }
+    return {"name": shape.name, **substrate} | {key: value for key, value in optional.items() if value}
+
+
+def write(folder, story, entries, webhook):
+    def rule(kind, most):
+        tier = "approval_required" if kind in story.needs_approval else "auto_notify"
+        return {"kind": f"{kind}_service", "target": "*", "tier": tier, "rate_limit": {"max": most, "window_s": 3600}}
+
+    limits = {"restart": story.restarts_per_hour, "start": 20, "deploy": 20, "rollback": 20, "scale": 240}
+    jobs = {"source": "pushed", "kind": "queue", "aggregation": "fleet_total", "unit": "items"}
+    selectors = {"discover": [{"from": "docker", "selector": "selected", "mode": "live"}]}
+    files = {
+        "fleet.yml": {"services": entries} | (selectors if any(each.selected for each in story.shapes) else {}),
+        "policy.yml": {
+            "defaults": {"blast_radius": {"max_targets": 20, "window_s": 3600}},
+            "rules": [rule(kind, most) for kind, most in limits.items()],
+            "options": {"allow_self_approval": True},
+        },
+        "signals.yml": {"signals": {"jobs": jobs}},
+        "notify.yml": {
+            "targets": {"oncall": {"url": webhook} | ({} if story.repeats else {"repeats": False})},
+            "routes": [{"to": ["oncall"]}],
+        },
+    }
+    for name, content in files.items():
+        (folder / "next").write_text(json.dumps({"version": 1, **content}))
+        (folder / "next").replace(folder / name)

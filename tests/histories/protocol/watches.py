@@ -1,0 +1,48 @@
+"""A simulated plane's watches, wired as in the product."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from fleetwarden.controllers.autoscaler.intent_writer import IntentWriter
+from fleetwarden.controllers.watches.rollback import WatchFollowUp
+from fleetwarden.controllers.watches.watcher import DeployWatches, WatchDefaults
+from fleetwarden.ports.stores import Page, Tx
+from tests.histories.protocol.auditor_watches import LATE
+
+if TYPE_CHECKING:
+    from tests.histories.protocol.plane import SimPlane
+
+__all__ = ["POLL_S", "overdue", "watches_of"]
+
+POLL_S = 5.0
+
+
+def watches_of(plane: SimPlane) -> DeployWatches:
+    """The watch controller, on the plane's own store, gate and observers."""
+    files = plane.files
+    follow_up = WatchFollowUp(
+        plane.store,
+        files,
+        plane.sightings,
+        plane.gate,
+        IntentWriter(plane.store, files, plane.wakes, plane.gate.texts),
+        acting=frozenset(plane.history.substrates),
+        refusal=plane._refusal,
+    )
+    return DeployWatches(
+        plane.store,
+        files,
+        plane.sightings,
+        None,
+        follow_up.step,
+        holder=plane.name,
+        lease_s=30.0,
+        terms=WatchDefaults(poll_s=POLL_S),
+    )
+
+
+def overdue(tx: Tx) -> list[str]:
+    """Watches long past their deadline. A stall may last into convergence, and the history must wait for it."""
+    running = tx.watches.list(Page(state="running", limit=500))
+    return [f"{entry.id} is overdue" for entry in running if entry.deadline < tx.now() - LATE]
