@@ -21,7 +21,9 @@ from fleetwarden.controllers.reconciler.controller import Reconciler, ReconcileR
 from fleetwarden.controllers.runtime.readiness import Readiness
 from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.controllers.runtime.worker import Worker
-from fleetwarden.controllers.watches.rollback import WatchFollowUp
+from fleetwarden.controllers.watches.follow_up import WatchFollowUp
+from fleetwarden.controllers.watches.rollback import RollbackFollowUp
+from fleetwarden.controllers.watches.scale_back import ScaleBackFollowUp
 from fleetwarden.controllers.watches.watcher import CADENCE as WATCHES
 from fleetwarden.controllers.watches.watcher import DeployWatches, WatchDefaults
 from fleetwarden.domain.actions import ActionApproval, ActionDecision, ActionExecution, LeaseFence, OutboxRecord
@@ -102,14 +104,13 @@ class Bench:
         carry_out = self.readiness.gated(self.desk.carry_out)
         self.worker = Worker(self.store, {WORK_KIND: carry_out}, holder=self.holder, lease_s=60.0)
         self.signals = FakeSignals()
+        acting, intents = frozenset({""}), IntentWriter(self.store, self.files, self.wakes, self.gate.texts)
         self.follow_up = WatchFollowUp(
             self.store,
             self.files,
             self.sightings,
-            self.gate,
-            IntentWriter(self.store, self.files, self.wakes, self.gate.texts),
-            acting=frozenset({""}),
-            refusal=lambda request, service: None,
+            RollbackFollowUp(self.store, self.files, self.sightings, self.gate, acting=acting, refusal=lambda *_: None),
+            ScaleBackFollowUp(self.store, self.files, intents, acting=acting),
         )
         self.watches = DeployWatches(
             self.store,

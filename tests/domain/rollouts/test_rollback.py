@@ -8,7 +8,7 @@ from fleetwarden.domain.fleet import ProcessSpec, Service, VersionSpec
 from fleetwarden.domain.lifecycles import Phase
 from fleetwarden.domain.rollouts import progression
 from fleetwarden.domain.rollouts.releases import Failure, FailureCause, History, Origin, Release
-from fleetwarden.domain.rollouts.rollback import NoRollback, Restorable, stable
+from fleetwarden.domain.rollouts.rollback import Escalate, Restorable, stable
 from fleetwarden.store.sql.columns import document
 
 WEB = Service(name="web", process=ProcessSpec(command=("web",), versions=dict.fromkeys("1239", VersionSpec())))
@@ -59,7 +59,7 @@ def test_the_newest_revision_that_was_ready_and_has_not_failed_is_stable(second)
     ],
 )
 def test_an_unfit_revision_is_passed_over_with_its_reason(second, service, why):
-    assert target(*second, service=service) == NoRollback(
+    assert target(*second, service=service) == Escalate(
         reason=f"no other version of web was verified healthy here{why}"
     )
     assert target(release("1"), *second, service=service).params == {"version": "1"}

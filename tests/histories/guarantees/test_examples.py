@@ -510,6 +510,19 @@ def test_a_release_with_data_that_crashes_again_is_rolled_back_unasked(platform)
     assert any("Its data stays as the release left it" in each["text"] for each in result.messages)
 
 
+@pytest.mark.parametrize(("database_probed_by", "asks"), [("platform", False), ("plane", False), ("", True)])
+def test_a_database_error_makes_the_rollback_ask_unless_the_database_passes_a_health_check(database_probed_by, asks):
+    story = Story(COMPOSE, (replace(DB, probed_by=database_probed_by), APP), (Event(3, "release", "web", 0, "late"),))
+    with (
+        patch.object(Compose, "get_containers_logs", return_value='could not translate host name "postgres"'),
+        SimulatedWorld(story) as world,
+    ):
+        world.start().begin(story.events[0], Build(2, "late"))
+        world.wait(400)
+        asked = "its database was unavailable" in str(world.get("/approvals"))
+        assert (asked, [run.build.number for run in world.runs("web")]) == (asks, [2 if asks else 1])
+
+
 def test_a_reversible_release_is_rolled_back_after_one_crash():
     shape = replace(APP, rollout=(("reversible", True),))
     assert outcome(single(COMPOSE, shape, (3, "release", 0, "good"), (100, "crash", 0, 1))).builds == [1]

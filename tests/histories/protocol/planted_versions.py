@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from fleetwarden.controllers.execution import settlement
 from fleetwarden.controllers.runtime.worker import Step
 from fleetwarden.controllers.state import desired, quarantine, watch_finish, watch_start
-from fleetwarden.controllers.watches.rollback import WatchFollowUp
+from fleetwarden.controllers.watches.rollback import RollbackFollowUp
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.rollouts import rollback
 from fleetwarden.domain.rollouts.rollback import Target
@@ -86,7 +86,7 @@ class NoRollback(OnVersions):
     name = "a failed watch leads to nothing"
 
     def into(self, history: History) -> None:
-        self.replace(WatchFollowUp, "_roll_back", lambda *_: Step.done("it will do"))
+        self.replace(RollbackFollowUp, "step", lambda *_: Step.done("it will do"))
 
 
 class NotOnRecord(OnVersions):

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, ClassVar
 import msgspec
 
 from fleetwarden.controllers.execution import settlement
-from fleetwarden.controllers.watches import rollback, watcher
+from fleetwarden.controllers.watches import scale_back, watcher
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.rollouts import watch as rollouts_watch
 from fleetwarden.domain.rollouts.watch import DeployWatch, Sight, WatchStatus, WatchVerdict
@@ -78,13 +78,14 @@ class BackToAnotherCount(OnLoad):
     acts = ("crash",) * 8  # a count goes back only while no replica is ready
 
     def weaken(self, history: History) -> None:
-        step = rollback.WatchFollowUp._scale_back
+        step = scale_back.ScaleBackFollowUp.step
 
-        def more(follow_up: Any, watch: DeployWatch, *rest: Any) -> object:
-            count = watch.from_replicas
-            return step(follow_up, watch if count is None else _from(watch, count + 1), *rest)
+        def more(follow_up: Any, failed: Any, *rest: Any) -> object:
+            count = failed.watch.from_replicas
+            watch = failed.watch if count is None else _from(failed.watch, count + 1)
+            return step(follow_up, msgspec.structs.replace(failed, watch=watch), *rest)
 
-        self.replace(rollback.WatchFollowUp, "_scale_back", more)
+        self.replace(scale_back.ScaleBackFollowUp, "step", more)
 
 
 def _from(watch: DeployWatch, count: int) -> DeployWatch:

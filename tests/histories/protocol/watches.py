@@ -5,7 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from fleetwarden.controllers.autoscaler.intent_writer import IntentWriter
-from fleetwarden.controllers.watches.rollback import WatchFollowUp
+from fleetwarden.controllers.watches.follow_up import WatchFollowUp
+from fleetwarden.controllers.watches.rollback import RollbackFollowUp
+from fleetwarden.controllers.watches.scale_back import ScaleBackFollowUp
 from fleetwarden.controllers.watches.watcher import DeployWatches, WatchDefaults
 from fleetwarden.ports.stores import Page, Tx
 from tests.histories.protocol.auditor_watches import LATE
@@ -21,14 +23,16 @@ POLL_S = 5.0
 def watches_of(plane: SimPlane) -> DeployWatches:
     """The watch controller, on the plane's own store, gate and observers."""
     files = plane.files
+    acting, intents = (
+        frozenset(plane.history.substrates),
+        IntentWriter(plane.store, files, plane.wakes, plane.gate.texts),
+    )
     follow_up = WatchFollowUp(
         plane.store,
         files,
         plane.sightings,
-        plane.gate,
-        IntentWriter(plane.store, files, plane.wakes, plane.gate.texts),
-        acting=frozenset(plane.history.substrates),
-        refusal=plane._refusal,
+        RollbackFollowUp(plane.store, files, plane.sightings, plane.gate, acting=acting, refusal=plane._refusal),
+        ScaleBackFollowUp(plane.store, files, intents, acting=acting),
     )
     return DeployWatches(
         plane.store,

@@ -38,8 +38,8 @@ from fleetwarden.domain.rollouts import revisions
 from fleetwarden.domain.rollouts.applications import with_application
 from fleetwarden.domain.rollouts.releases import APPROVAL, History, Origin, Release, running_revisions
 from fleetwarden.domain.rollouts.revisions import AS_BEFORE
-from fleetwarden.domain.rollouts.rollback import NoRollback, Outlook, Restorable, Target, as_observed, checked, stable
-from fleetwarden.domain.rollouts.snapshots import writes_at_stake
+from fleetwarden.domain.rollouts.rollback import Escalate, Restorable, Target, as_observed, checked, stable
+from fleetwarden.domain.rollouts.rollback_decision import writes_at_stake
 from fleetwarden.domain.rollouts.versions import RUN_JOB_BY_HAND, SNAPSHOT
 from fleetwarden.domain.sentences import listed
 from fleetwarden.domain.updates.sets import may_be_job
@@ -207,13 +207,13 @@ class ProposalOperations:
         copied = self._store.read(lambda tx: _copy_to_restore(tx, history, seen))
         target = checked(stable(history, leaving, service, known), service, seen)
         if current is not None and current.origin is Origin.ROLLBACK:
-            target = NoRollback(reason=f"{service.name} was rolled back, and a rollback is not rolled back")
+            target = Escalate(reason=f"{service.name} was rolled back, and a rollback is not rolled back")
         elif current is not None and copied is not None and isinstance(target, Target):
             removed = self._store.read(lambda tx: removed_snapshot(tx, history, history.released or current))
-            target = NoRollback(reason=removed, outlook=Outlook.UNRESTORABLE) if removed else target
-        if isinstance(target, NoRollback) and target.outlook is Outlook.UNRESTORABLE:
+            target = Escalate(reason=removed, unrestorable=True) if removed else target
+        if isinstance(target, Escalate) and target.unrestorable:
             raise Refused(f"nothing was proposed: {target.reason}", code="not_served")
-        if isinstance(target, NoRollback):
+        if isinstance(target, Escalate):
             raise Refused(
                 f"nothing was proposed: {target.reason}",
                 code="no_verified_version",

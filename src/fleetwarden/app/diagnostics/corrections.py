@@ -506,6 +506,13 @@ CORRECTIONS = (
         affects=lambda _: False,  # it affects scripts, which the plane cannot see
     ),
     Correction(
+        code="healthy_database",
+        release="0.5.0",
+        wrong="a database error in a failed release's output held its rollback, although the database was healthy",
+        right="that rollback follows policy if the declared database passes a health check",
+        affects=lambda subject: bool(subject.service.depends_on),
+    ),
+    Correction(
         code="unproven_restore",
         release="0.5.0",
         wrong="a restore could miss data, overwrite a writer or cut off a mount, and still be reported as done",

@@ -10,7 +10,9 @@ from fleetwarden.app.context import Component, ComponentContext
 from fleetwarden.controllers.autoscaler.intent_writer import IntentWriter
 from fleetwarden.controllers.runtime.scheduler import Subscription
 from fleetwarden.controllers.watches import watcher
-from fleetwarden.controllers.watches.rollback import WatchFollowUp
+from fleetwarden.controllers.watches.follow_up import WatchFollowUp
+from fleetwarden.controllers.watches.rollback import RollbackFollowUp
+from fleetwarden.controllers.watches.scale_back import ScaleBackFollowUp
 from fleetwarden.controllers.watches.watcher import DeployWatches, WatchDefaults
 from fleetwarden.domain.actions import LeaseFence
 
@@ -25,23 +27,25 @@ class Rollouts(Component):
     def __init__(self, parts: ComponentContext) -> None:
         self.parts = parts
         settings = parts.settings
-        self.follow_up = WatchFollowUp(
+        rollbacks = RollbackFollowUp(
             parts.store,
             parts.configuration,
             parts.sightings,
             parts.gate,
-            IntentWriter(
-                parts.store,
-                parts.configuration,
-                parts.wakes,
-                parts.gate.texts,
-                skew_s=settings.ledger_skew_s,
-                patience=approval_validity_of(settings),
-            ),
             acting=parts.acting,
             refusal=parts.refusal,
             captures=parts.captures,
         )
+        intents = IntentWriter(
+            parts.store,
+            parts.configuration,
+            parts.wakes,
+            parts.gate.texts,
+            skew_s=settings.ledger_skew_s,
+            patience=approval_validity_of(settings),
+        )
+        scale_backs = ScaleBackFollowUp(parts.store, parts.configuration, intents, acting=parts.acting)
+        self.follow_up = WatchFollowUp(parts.store, parts.configuration, parts.sightings, rollbacks, scale_backs)
         self.watches = DeployWatches(
             parts.store,
             parts.configuration,

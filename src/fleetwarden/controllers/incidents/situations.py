@@ -11,7 +11,7 @@ from fleetwarden.controllers.admission.preconditions import postponed
 from fleetwarden.controllers.observation.collector import SOURCE as FROM_ALERTS
 from fleetwarden.controllers.state.applications import parts_of, split_of
 from fleetwarden.controllers.state.desired import effective_configuration
-from fleetwarden.controllers.state.versions import remedy_of
+from fleetwarden.controllers.state.rollback_facts import remedy_of
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, OutboxRecord, Source
 from fleetwarden.domain.availability.judgement import has_failed
 from fleetwarden.domain.availability.outages import Shortage, outage_among

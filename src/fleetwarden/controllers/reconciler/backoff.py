@@ -13,7 +13,7 @@ import msgspec
 from fleetwarden.controllers.admission.callers import account_of_approval
 from fleetwarden.controllers.admission.context import PolicyInputs
 from fleetwarden.controllers.admission.gate import DeferralCheck
-from fleetwarden.controllers.reconciler.failed_revisions import NeededRollback, rollback_before
+from fleetwarden.controllers.reconciler.failed_revisions import rollback_before
 from fleetwarden.controllers.state.watch_start import had_no_effect
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, OutboxRecord
 from fleetwarden.domain.blocks import Block, Cause
@@ -34,6 +34,7 @@ from fleetwarden.domain.reconciliation.backoff import (
 )
 from fleetwarden.domain.reconciliation.dependencies import dependants_to_stop, holds_up, repairs
 from fleetwarden.domain.records import Record
+from fleetwarden.domain.rollouts.failed_repairs import NeededRollback
 from fleetwarden.domain.rollouts.revisions import DEFINITION
 from fleetwarden.domain.rollouts.watch import WatchStatus
 from fleetwarden.ports.configuration import ConfigurationSource

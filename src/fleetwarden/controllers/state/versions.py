@@ -8,15 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from fleetwarden.controllers.state.applications import removed_snapshot
 from fleetwarden.domain.actions import Kind, OutboxRecord, Outcome, Revision
-from fleetwarden.domain.fleet import ObservedService, Service
+from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import JsonValue, show_id
 from fleetwarden.domain.lifecycles import OutboxState
-from fleetwarden.domain.reconciliation.planner import facts as facts_of
 from fleetwarden.domain.rollouts import revisions
-from fleetwarden.domain.rollouts.releases import History, Release
-from fleetwarden.domain.rollouts.rollback import NoRollback, Outlook, Restorable, Target, remedy
+from fleetwarden.domain.rollouts.releases import History
+from fleetwarden.domain.rollouts.rollback import Restorable
 from fleetwarden.domain.rollouts.versions import ROLLOUTS
 from fleetwarden.domain.rollouts.watch import WatchStatus
 from fleetwarden.ports.stores import Page, Tx
@@ -29,7 +27,6 @@ __all__ = [
     "is_irreversible",
     "note_version",
     "redeploy_refusal",
-    "remedy_of",
     "restorable",
     "rolled_back",
 ]
@@ -96,14 +93,6 @@ def restorable(tx: Tx, service: Service, history: History, facts: Mapping[str, J
         stored=[known.revision for known in revisions.known_from(facts) if known.stored],
         irreversible={name for name in {*names, *service.versions} if _marked(tx, service, name, started.get(name))},
     )
-
-
-def remedy_of(
-    tx: Tx, history: History, release: Release, service: Service, seen: ObservedService
-) -> Target | NoRollback:
-    found = remedy(history, release, service, seen, restorable(tx, service, history, facts_of(seen)))
-    removed = isinstance(found, Target) and removed_snapshot(tx, history, release)
-    return NoRollback(reason=removed, outlook=Outlook.UNRESTORABLE) if removed else found
 
 
 def failed_revisions(tx: Tx, service: str) -> set[Revision]:

@@ -13,18 +13,16 @@ its restore, the rollout is one-way: a halt then replaces the stopped replicas t
 
 from __future__ import annotations
 
-import math
 from collections.abc import Mapping
 from enum import StrEnum, auto
 
 from msgspec.structs import replace
 
-from fleetwarden.domain.identifiers import SECOND, Micros, digest, rfc3339, seconds
+from fleetwarden.domain.identifiers import SECOND, Micros, digest
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollout_state import Halt, Rollout, Stage, Step, Task, Verb
 from fleetwarden.domain.rollouts.jobs import JobState
 from fleetwarden.domain.rollouts.members import Others
-from fleetwarden.domain.rollouts.releases import Release
 from fleetwarden.domain.rollouts.versions import INCOMPLETE, SNAPSHOT, SNAPSHOT_FAILED, UNCOVERED_DATA, UNRESTORED
 from fleetwarden.domain.sentences import prose
 
@@ -46,7 +44,6 @@ __all__ = [
     "stall_accepted",
     "stall_report",
     "with_writes",
-    "writes_at_stake",
 ]
 
 RETRY_AFTER: Micros = 15 * SECOND
@@ -128,13 +125,6 @@ def with_writes(rollout: Rollout, data: Data) -> Rollout:
         return rollout
     note = f"{data.started} was started after the copy, so its data is not restored unasked"
     return replace(rollout, resumed=True, notes=(*rollout.notes, note))
-
-
-def writes_at_stake(copied: Release, now: Micros) -> str:
-    """Why the restore of its snapshot requires approval."""
-    since = f"{rfc3339(copied.stopped_at)}, {math.ceil(seconds(now - copied.stopped_at) / 60)} min before this request"
-    caveat = f", but {UNCOVERED_DATA}" * copied.uncovered
-    return f"it restores the snapshot of {since}, and sets aside every write since{caveat}"
 
 
 def is_one_way(rollout: Rollout, others: Others) -> bool:

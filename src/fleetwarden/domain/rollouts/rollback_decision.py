@@ -1,0 +1,382 @@
+"""Decide whether a release is rolled back now, and whether a person has to approve that. Pure.
+
+`decide` answers the follow-up of a failed watch, the reconciler and incidents alike. `APPROVAL_RULES` lists the reasons
+for an approval. Policy is applied afterwards, by the gate.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Mapping
+from enum import Enum, auto
+
+from fleetwarden.domain.availability.allowance import keeps_crashing
+from fleetwarden.domain.availability.judgement import is_healthy
+from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService, Presence, Service
+from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, rfc3339, seconds
+from fleetwarden.domain.records import Record
+from fleetwarden.domain.rollouts import rollback, versions
+from fleetwarden.domain.rollouts.applications import Application
+from fleetwarden.domain.rollouts.releases import FailureCause, History, Origin, Release
+from fleetwarden.domain.rollouts.rollback import Escalate, Nothing, Restorable, Target
+
+__all__ = [
+    "APPROVAL_RULES",
+    "ApprovalCause",
+    "ApprovalReason",
+    "DataEffect",
+    "Decision",
+    "Facts",
+    "Members",
+    "OpenApproval",
+    "PolicyAnswer",
+    "RollBack",
+    "Wait",
+    "WaitCause",
+    "decide",
+    "find_target",
+    "target_of",
+    "writes_at_stake",
+]
+
+RESTART_S = 60.0  # the least time for a release to serve again after one crash
+_MAY_NOT_FIT = "the earlier one may not work with its data"
+
+
+class DataEffect(Enum):
+    """What a rollback does to the data that its release may have changed."""
+
+    NONE = auto()  # the service holds no data, or declares its releases reversible
+    KEEPS = auto()  # the earlier revision starts on the data as the release left it
+    RESTORES = auto()  # a snapshot replaces the data
+
+
+class PolicyAnswer(Enum):
+    """What policy would do with the rollback."""
+
+    ALLOWS = auto()  # unless one of `APPROVAL_RULES` applies
+    ASKS = auto()  # it requires approval in any case
+    SETTLED = auto()  # no approval would be requested: it denies the rollback, or another member's approval covers it
+
+
+class OpenApproval(Record):
+    """A pending or granted approval of a member's rollback."""
+
+    id: str
+    provisional: bool = False  # see `Rollback.provisional`
+
+
+class Members(Record):
+    """What the other members of the release's application have done. The defaults describe a service on its own."""
+
+    application: Application | None = None  # the members that go back together
+    restoring: bool = False  # a member's rollback to the snapshot has begun, and waits for this one
+    snapshot_skipped: bool = False  # the failed member has gone back without the snapshot, so this one does too
+    leader_left: bool = False  # a member that this one waited for in the rollout no longer runs the release
+    approved: bool = False  # a member's rollback has begun, under an approval that covers this one
+    approvals: tuple[OpenApproval, ...] = ()
+
+
+class Facts(Record):
+    """Everything that the decision depends on.
+
+    The fields from `may_hold_data` on never change the target, so a caller that only needs the target leaves them out.
+    """
+
+    service: Service
+    seen: ObservedService
+    history: History
+    release: Release  # the one to take back
+    restorable: Restorable = Restorable()
+    removed_snapshot: str = ""  # why the snapshot to restore is gone, with the next step
+    members: Members = Members()
+    may_hold_data: bool = False
+    database_error: bool = False  # the release's output shows that a database was unavailable
+    database_healthy: bool = False  # the declared database passes a health check
+    policy: PolicyAnswer = PolicyAnswer.ALLOWS
+
+    @property
+    def copied(self) -> Release:
+        """Return the release whose snapshot holds the data of the last good revision, if there is a snapshot."""
+        return self.history.copied_before(self.release)
+
+    @property
+    def data(self) -> DataEffect:
+        """Return what the rollback would do to the data."""
+        if self.copied.stopped_at and not self.members.snapshot_skipped:
+            return DataEffect.RESTORES
+        return DataEffect.KEEPS if self.may_hold_data else DataEffect.NONE
+
+    def params_for(self, target: Target) -> Mapping[str, JsonValue]:
+        """Return the parameters of the rollback to `target`, with the snapshot that the rollback restores."""
+        if self.data is DataEffect.RESTORES and self.copied.snapshot:
+            return {**target.params, versions.SNAPSHOT: self.copied.snapshot}
+        return target.params
+
+
+class ApprovalCause(Enum):
+    """The reasons why a rollback requires approval whatever its tier."""
+
+    RESTORES_SNAPSHOT = auto()
+    SNAPSHOT_SKIPPED = auto()
+    MAY_BE_MIGRATING = auto()
+    DEPENDANT_FAILED = auto()
+    JOB_HAS_RUN = auto()
+    HALTED_WHILE_SERVING = auto()
+    APPLIED_AGAIN = auto()
+    OWNED_BY_OTHER_TOOL = auto()
+    SERVES_BESIDE_FAILED_MEMBER = auto()
+    DATABASE_ERROR = auto()
+    SERVES_AFTER_ONE_CRASH = auto()
+
+
+class ApprovalReason(Record):
+    """Why a rollback requires approval. `text` is shown to the approver."""
+
+    cause: ApprovalCause
+    text: str
+
+
+class RollBack(Record):
+    """Propose the rollback now."""
+
+    target: Target
+    approval_reason: ApprovalReason | None = None
+
+    def asks_for(self, cause: ApprovalCause) -> bool:
+        """Whether the rollback requires approval for this cause."""
+        return self.approval_reason is not None and self.approval_reason.cause is cause
+
+    @property
+    def is_provisional(self) -> bool:
+        """Whether another failure of the release would end the need for approval."""
+        return self.asks_for(ApprovalCause.SERVES_AFTER_ONE_CRASH)
+
+
+class WaitCause(Enum):
+    """What a rollback waits for."""
+
+    OBSERVATION = auto()
+    START_ALLOWANCE = auto()
+    RESTART = auto()  # after the release's only crash
+    SHARED_APPROVAL = auto()  # which another member of the application has requested
+
+
+class Wait(Record):
+    """Decide again later. `target` is None while the observation is too unclear to choose one."""
+
+    cause: WaitCause
+    reason: str
+    target: Target | None = None
+
+
+Decision = RollBack | Wait | Escalate | Nothing
+
+
+def decide(facts: Facts) -> Decision:
+    """Return what to do about the release now."""
+    target = find_target(facts)
+    if not isinstance(target, Target):
+        return target
+    name = facts.service.name
+    if _is_in_start_allowance(facts):
+        reason = f"a replica of {name} is within its start allowance"
+        return Wait(cause=WaitCause.START_ALLOWANCE, reason=reason, target=target)
+    decision = RollBack(target=target, approval_reason=_approval_reason(facts))
+    if decision.approval_reason is None and _may_serve_again(facts):
+        return Wait(cause=WaitCause.RESTART, reason=f"{name} is starting again after one crash", target=target)
+    if facts.members.application is None:
+        return decision
+    return _with_application(facts, decision)
+
+
+def find_target(facts: Facts) -> Target | Wait | Escalate | Nothing:
+    """Return the revision to go back to, or the decision if there is none. This is the first step of `decide`."""
+    service, seen = facts.service, facts.seen
+    if seen.presence is not Presence.STARTED:
+        return Escalate(reason=f"{service.name} is no longer running")
+    if versions.unclear(seen):
+        return Wait(cause=WaitCause.OBSERVATION, reason=f"a replica of {service.name} has not reported its version yet")
+    if (nothing := rollback.obsolete(facts.history, facts.release.number, service, seen)) is not None:
+        return nothing
+    target = rollback.stable(facts.history, facts.release.revision, service, facts.restorable)
+    target = rollback.checked(target, service, seen)
+    if isinstance(target, Target) and facts.removed_snapshot:
+        return Escalate(reason=facts.removed_snapshot, unrestorable=True)
+    return target
+
+
+def target_of(decision: Decision | None) -> Target | None:
+    """Return the revision that the decision goes back to, now or after its wait."""
+    return decision.target if isinstance(decision, RollBack | Wait) else None
+
+
+def _is_in_start_allowance(facts: Facts) -> bool:
+    """Whether a migration may still finish. None is worth awaiting once the application's restore has begun."""
+    if facts.members.restoring:
+        return False
+    return any(each.status is InstanceStatus.STARTING for each in _protected(facts))
+
+
+def _may_serve_again(facts: Facts) -> bool:
+    """Whether a release that has changed data is still within the time to restart after its only crash."""
+    failure = facts.release.failure
+    if failure is None or facts.data is not DataEffect.KEEPS or not _is_spared_one_crash(facts):
+        return False
+    start_times_s = (each.start_grace_s or each.start_period_s for each in facts.seen.instances)
+    return facts.seen.observed_at < failure.at + int(max([RESTART_S, *start_times_s]) * SECOND)
+
+
+def _with_application(facts: Facts, decision: RollBack) -> Decision:
+    """Return the decision for a member of an application, where one approval decides for all members."""
+    if facts.release.rejected and not facts.members.approved:
+        return Nothing(reason="the rollback of its application was rejected")
+    asks = facts.policy is PolicyAnswer.ASKS
+    if facts.policy is PolicyAnswer.ALLOWS:
+        asks = decision.approval_reason is not None
+    # A provisional approval lapses when its release recovers, so a member that needs a firm one requests its own.
+    shared = [each for each in facts.members.approvals if decision.is_provisional or not each.provisional]
+    if asks and shared:
+        reason = f"its rollback is a part of approval {shared[0].id}"
+        return Wait(cause=WaitCause.SHARED_APPROVAL, reason=reason, target=decision.target)
+    return decision
+
+
+def _restores_snapshot(facts: Facts) -> str:
+    return writes_at_stake(facts.copied, facts.seen.observed_at)
+
+
+def _snapshot_skipped(facts: Facts) -> str:
+    if not facts.copied.stopped_at:
+        return ""
+    return "another member has gone back without the snapshot, and the earlier release may not work with the data"
+
+
+def _may_be_migrating(facts: Facts) -> str:
+    if not _protected(facts):
+        return ""
+    return "a new replica has never been ready, and may still be migrating its data"
+
+
+def _dependant_failed(facts: Facts) -> str:
+    if facts.release.cause is not FailureCause.DEPENDANT:
+        return ""
+    return "the release itself serves, and the failure of its dependant may have another cause"
+
+
+def _job_has_run(facts: Facts) -> str:
+    if not facts.release.migrated or facts.service.rollout.reversible is True:
+        return ""
+    return f"a job of the release has run, and {_MAY_NOT_FIT}"
+
+
+def _halted_while_serving(facts: Facts) -> str:
+    if facts.release.cause is not FailureCause.HALTED or not _serves(facts):
+        return ""
+    return f"the release has not failed, and {_MAY_NOT_FIT}"
+
+
+def _applied_again(facts: Facts) -> str:
+    release = facts.release
+    failed_before = any(each.has_failed for each in facts.history.before(release) if each.revision == release.revision)
+    if release.origin is not Origin.EXTERNAL or not failed_before:
+        return ""
+    return "another tool has applied this failed revision again"
+
+
+def _owned_by_other_tool(facts: Facts) -> str:
+    if facts.release.origin is not Origin.EXTERNAL or facts.service.rollout.roll_back_external:
+        return ""
+    return "another tool made the release, and may own it (see rollout.roll_back_external)"
+
+
+def _serves_beside_failed_member(facts: Facts) -> str:
+    """Ask for a member that did not wait for the failed one in the rollout, since it may have migrated the data."""
+    if facts.release.cause is not FailureCause.TOGETHER or facts.members.leader_left or not _serves(facts):
+        return ""
+    return f"the release has not failed, and {_MAY_NOT_FIT}"
+
+
+def _database_error(facts: Facts) -> str:
+    """Ask if an outage may have failed the release. With a healthy database, the error is the release's own."""
+    if not facts.database_error or facts.database_healthy:
+        return ""
+    return f"its output shows that its database was unavailable, and {_MAY_NOT_FIT}"
+
+
+def _serves_after_one_crash(facts: Facts) -> str:
+    if not (_is_spared_one_crash(facts) and is_healthy(facts.seen)):
+        return ""
+    return f"the release serves again after one crash, and {_MAY_NOT_FIT}"
+
+
+_RESTORES = frozenset({DataEffect.RESTORES})
+_KEEPS = frozenset({DataEffect.KEEPS})
+_NO_RESTORE = frozenset({DataEffect.KEEPS, DataEffect.NONE})
+
+# Each row has a cause, the effects on data that it applies to, and a function that returns its text or "".
+# The first row with a text wins.
+APPROVAL_RULES: tuple[tuple[ApprovalCause, frozenset[DataEffect], Callable[[Facts], str]], ...] = (
+    (ApprovalCause.RESTORES_SNAPSHOT, _RESTORES, _restores_snapshot),
+    (ApprovalCause.SNAPSHOT_SKIPPED, _NO_RESTORE, _snapshot_skipped),
+    (ApprovalCause.MAY_BE_MIGRATING, _NO_RESTORE, _may_be_migrating),
+    (ApprovalCause.DEPENDANT_FAILED, _NO_RESTORE, _dependant_failed),
+    (ApprovalCause.JOB_HAS_RUN, _NO_RESTORE, _job_has_run),
+    (ApprovalCause.HALTED_WHILE_SERVING, _KEEPS, _halted_while_serving),
+    (ApprovalCause.APPLIED_AGAIN, _NO_RESTORE, _applied_again),
+    (ApprovalCause.OWNED_BY_OTHER_TOOL, _NO_RESTORE, _owned_by_other_tool),
+    (ApprovalCause.SERVES_BESIDE_FAILED_MEMBER, _KEEPS, _serves_beside_failed_member),
+    (ApprovalCause.DATABASE_ERROR, _KEEPS, _database_error),
+    (ApprovalCause.SERVES_AFTER_ONE_CRASH, _KEEPS, _serves_after_one_crash),
+)
+
+
+def _approval_reason(facts: Facts) -> ApprovalReason | None:
+    """Return the first reason of `APPROVAL_RULES` that applies."""
+    data = facts.data
+    for cause, effects, rule in APPROVAL_RULES:
+        text = rule(facts) if data in effects else ""
+        if text:
+            return ApprovalReason(cause=cause, text=text)
+    return None
+
+
+def writes_at_stake(copied: Release, now: Micros) -> str:
+    """Return what an approver loses by restoring the snapshot that was taken before the release `copied`."""
+    minutes = math.ceil(seconds(now - copied.stopped_at) / 60)
+    taken = f"{rfc3339(copied.stopped_at)}, {minutes} min before this request"
+    text = f"it restores the snapshot of {taken}, and sets aside every write since"
+    return f"{text}, but {versions.UNCOVERED_DATA}" if copied.uncovered else text
+
+
+def _protected(facts: Facts) -> list[ObservedInstance]:
+    """Return the replicas that the rollback may not stop without approval. A person's abort protects none."""
+    if facts.release.cause is FailureCause.ABORTED:
+        return []
+    seen = facts.seen
+    return [each for each in seen.instances if each.protected and not keeps_crashing(each, seen.observed_at)]
+
+
+def _serves(facts: Facts) -> bool:
+    """Whether a replica of the release is ready."""
+    version = facts.release.revision.version
+    return any(each.status is InstanceStatus.UP and each.version == version for each in facts.seen.instances)
+
+
+def _is_spared_one_crash(facts: Facts) -> bool:
+    """Whether the release has crashed only once, and policy would not ask a person anyway."""
+    return facts.policy is not PolicyAnswer.ASKS and _crashed_once(facts.release, facts.seen)
+
+
+def _crashed_once(release: Release, seen: ObservedService) -> bool:
+    """Whether the release had served, and its only failure is one restart by the platform or by a repair."""
+    if release.cause is not FailureCause.UNHEALTHY or release.relapsed:
+        return False
+    if not (release.ready_at or release.partial):
+        return False
+    own = [each for each in seen.instances if not each.outdated and each.version == release.revision.version]
+    restarts = max((each.restarts for each in own), default=0)
+    if restarts:
+        return restarts == 1
+    replaced_by_repair = bool(own) and all((each.started_at or 0) > release.at for each in own)
+    return replaced_by_repair and is_healthy(seen)
