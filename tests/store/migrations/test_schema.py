@@ -117,7 +117,7 @@ def test_a_newer_sqlite_database_is_refused_and_left_alone(tmp_path):
     open_store(str(path), FakeClock()).close()
     set_revision_sqlite(path, "9999")
     before = shape_of_sqlite(path)
-    with pytest.raises(Misconfigured, match=r"has schema 9999, this version knows schemas up to 0022.*newer version"):
+    with pytest.raises(Misconfigured, match=r"has schema 9999, this version knows schemas up to \d+.*newer version"):
         open_store(str(path), FakeClock())
     assert shape_of_sqlite(path) == before
     assert lock_holder(path) is None

@@ -10,7 +10,7 @@ from fleetwarden.store.migrate import MIGRATED_FROM
 __all__ = ["note_release", "release_number"]
 
 FACT = "releases"  # {"current": …, "previous": …}
-# Releases before 0.5.0 did not record themselves. Each had a schema of its own, the last of them today's.
+# Releases before 0.5.0 did not record themselves. Each had a schema of its own.
 _BY_LAST_SCHEMA = (("0015", "0.1.0"), ("0020", "0.2.0"), ("0021", "0.3.0"))
 _LAST_UNRECORDED = "0.4.0"
 

@@ -193,7 +193,8 @@ def _recovers_beside_fix(tx: Tx, history: History, observed: ObservedService) ->
 
 
 def _has_lost_rollback(tx: Tx, name: str, release: Release) -> bool:
-    due = release.rollback_due and release.phase is Phase.FAILED and not (release.accepted or release.undecided)
+    displaced = release.rollback is not None and release.rollback.displaced
+    due = displaced and release.phase is Phase.FAILED and not (release.accepted or release.undecided)
     return due and not tx.approvals.open_of(name, Kind.ROLLBACK)
 
 

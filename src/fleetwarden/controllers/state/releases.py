@@ -9,7 +9,7 @@ from fleetwarden.domain.actions import ActionRequest, Kind, OutboxRecord, Outcom
 from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.domain.lifecycles import Phase
 from fleetwarden.domain.rollouts import progression
-from fleetwarden.domain.rollouts.releases import FailureCause, History, Release, Rollback
+from fleetwarden.domain.rollouts.releases import FailureCause, History, Peers, Release, Rollback
 from fleetwarden.domain.rollouts.revisions import releases_edit
 from fleetwarden.domain.rollouts.rollback import as_observed
 from fleetwarden.domain.rollouts.versions import ROLLOUTS
@@ -90,7 +90,7 @@ def reopened(tx: Tx, service: str, release: Release) -> None:
 
 
 def left_alone(tx: Tx, service: str, release: Release) -> None:
-    tx.releases.change(service, lambda history: progression.left_alone(history, release))
+    tx.releases.change(service, lambda history: progression.with_peers(history, release, Peers.ROLLED_BACK))
 
 
 def reprieve_members(tx: Tx, kept: Release) -> None:
@@ -102,7 +102,7 @@ def reprieve_members(tx: Tx, kept: Release) -> None:
     failed = {name: each for name, each in same.items() if each.phase is Phase.FAILED}
     if same.keys() == parts.keys() and all(each.cause is FailureCause.TOGETHER for each in failed.values()):
         for name, part in failed.items():
-            tx.releases.change(name, partial(progression.reprieved, release=part))
+            tx.releases.change(name, partial(progression.with_peers, release=part, peers=Peers.KEPT))
 
 
 def recalled(tx: Tx, service: str) -> None:

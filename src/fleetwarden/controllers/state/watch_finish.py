@@ -113,7 +113,7 @@ def _keep(tx: Tx, watch: DeployWatch, release: Release) -> None:
     for row in tx.quarantines.standing([watch.service]):
         if not release.revision.matches(Revision(version=row.version, definition=row.definition)):
             continue
-        if release.verified:
+        if not watch.findings.unchecked:
             tx.quarantines.clear(row.seq, by="deploy_watch", note=note)
         else:
             note += f" without its checks, so {row.id} stays: fleetwarden quarantine clear {row.service} --reason …"

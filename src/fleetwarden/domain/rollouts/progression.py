@@ -6,11 +6,11 @@ from collections.abc import Callable, Collection, Mapping
 
 from msgspec.structs import replace
 
-from fleetwarden.domain.actions import Kind, OutboxRecord, Outcome, Revision, Source
+from fleetwarden.domain.actions import ActionRequest, Kind, OutboxRecord, Outcome, Revision, Source
 from fleetwarden.domain.fleet import ObservedService, Presence, ServiceStatus
 from fleetwarden.domain.identifiers import JsonValue, Micros, digest
 from fleetwarden.domain.images import parse_reference, same_tag
-from fleetwarden.domain.lifecycles import RELEASE, Phase
+from fleetwarden.domain.lifecycles import RELEASE, DataState, Phase
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollout_state import Rollout
 from fleetwarden.domain.rollouts import revisions, versions
@@ -21,6 +21,7 @@ from fleetwarden.domain.rollouts.releases import (
     FailureCause,
     History,
     Origin,
+    Peers,
     Release,
     Rollback,
     running_revisions,
@@ -33,18 +34,17 @@ __all__ = [
     "action_began",
     "action_ended",
     "is_behind_job",
-    "left_alone",
     "observed",
     "quarantine_cleared",
     "recalled",
     "reopened",
-    "reprieved",
     "rollback_accepted",
     "rollback_decided",
     "rollback_lost",
     "rollback_rejected",
     "watch_began",
     "watch_ended",
+    "with_peers",
 ]
 
 KEPT_MAX = 100  # besides those that run, and the last that can be restored
@@ -55,7 +55,7 @@ WITHHELD_MAX = 20
 
 
 class Running(Record):
-    """The revisions that a service runs. `healthy`: every replica is ready."""
+    """What an observation shows of a service's revisions. With `healthy`, every replica is ready."""
 
     revisions: tuple[Revision, ...]
     healthy: bool = False
@@ -66,13 +66,15 @@ class Running(Record):
 
     @property
     def complete(self) -> bool:
+        """Whether every replica is ready on one revision."""
         return self.healthy and len(self.revisions) == 1
 
     @classmethod
     def of(cls, seen: ObservedService) -> Running:
-        """Without revisions if the observation does not show them."""
-        known = seen.presence is Presence.STARTED and seen.status is not ServiceStatus.UNKNOWN and seen.total
-        running = running_revisions(seen) if known and not (versions.unclear(seen) or seen.rollout_paused) else ()
+        """Return what runs according to an observation. `revisions` is empty if the observation does not show them."""
+        known = seen.presence is Presence.STARTED and seen.status is not ServiceStatus.UNKNOWN and seen.total > 0
+        in_flux = versions.unclear(seen) or seen.rollout_paused
+        running = running_revisions(seen) if known and not in_flux else ()
         healthy = seen.status is ServiceStatus.UP and not seen.rolling_out
         labels = {each.definition: each.version_label for each in seen.instances if each.version_label}
         return cls(
@@ -86,6 +88,7 @@ class Running(Record):
 
     @classmethod
     def in_evidence(cls, facts: Mapping[str, JsonValue]) -> Running:
+        """Return what ran according to the evidence of a request."""
         running = [each.revision for each in revisions.known_from(facts) if each.replicas]
         healthy = facts.get("status") == ServiceStatus.UP and not (facts.get("template") and len(running) > 1)
         if facts.get("template") or (facts.get("version") and not running):
@@ -94,70 +97,93 @@ class Running(Record):
 
 
 def action_began(history: History, record: OutboxRecord, now: Micros, others: Collection[History] = ()) -> History:
-    """Commit 1 of a deploy, a rollback or the release of an edit. Its evidence is an observation too.
+    """Add the release that a deploy, a rollback or the restart for an edit begins. Part of commit 1.
 
-    `others` are the histories of the services that were released with its current release.
+    `others` are the histories of the services that were released with the current release.
     """
     request, facts = record.request, record.request.evidence.facts
     history = observed(history, Running.in_evidence(facts), now, external=False)
-    if (left := history.current) is not None and left.application and left.is_deploy:
-        parts = (each for other in others for each in other.releases if each.application == left.application)
-        failed_elsewhere = any(each.is_deploy and each.has_failed for each in parts)
-        history = _with(history, replace(left, failed_elsewhere=failed_elsewhere))
-    revision, current = request.revision or Revision(), history.current
-    if current is not None and request.kind == Kind.DEPLOY and facts.get(revisions.DIGEST):
-        reference = parse_reference(current.revision.version)
-        if reference is not None and not reference.digest and same_tag(current.revision.version, revision.version):
-            history = _with(history, replace(current, pinned=reference.pinned(reference.tag, facts[revisions.DIGEST])))
-    if current is not None and request.kind == Kind.RESTART and not (current.ready_at or current.failure):
-        history = _with(history, replace(current, ready_at=now))  # an edit that a repair tries may always be undone
-    if current is not None and request.kind == Kind.ROLLBACK and current.phase is Phase.WATCHING:
-        history = _with(history, replace(current, recalled=True))
-    origins = {Kind.ROLLBACK.value: Origin.ROLLBACK, Kind.RESTART.value: Origin.EDIT}
-    origin = origins.get(request.kind, Origin.FOLLOW if request.source == Source.FOLLOW else Origin.DEPLOY)
+    current = history.current
+    if current is not None:
+        history = _with(history, _about_to_be_left(current, request, now, others))
     failed = history.of_rollback(request.key) if request.kind == Kind.ROLLBACK else None
-    if failed is not None and (target := history.of_revision(revision)) and target.phase is Phase.WATCHING:
-        origin = target.origin  # it has no verdict yet, so it is judged like a release
-    elif origin is Origin.ROLLBACK and history.is_candidate(revision):
-        origin = Origin.DEPLOY
-    release = replace(_next(history, revision, origin, Phase.ROLLING, now), action_seq=record.seq)
-    if (application := application_of(request)) is not None and (own := application.member(request.target)):
-        release = replace(
-            release, application=application.id, members=application.names, follows=own.after + own.behind
-        )
-    unexplained = not (facts.get("ready") or history.unrecovered or (current is not None and current.has_failed))
-    release = replace(release, in_outage=request.source == Source.FOLLOW and unexplained)
-    release = replace(release, catches_up=tuple(facts.get(AHEAD, ())))
-    return _added(history, replace(release, undoes=None if failed is None else failed.number))
+    down_for_release = history.unrecovered or (current is not None and current.has_failed)
+    release = replace(
+        _next(history, request.revision or Revision(), _origin(history, request, failed), Phase.ROLLING, now),
+        action_seq=record.seq,
+        undoes=None if failed is None else failed.number,
+        in_outage=request.source == Source.FOLLOW and not (facts.get("ready") or down_for_release),
+        catches_up=tuple(facts.get(AHEAD, ())),
+    )
+    application = application_of(request)
+    member = None if application is None else application.member(request.target)
+    if application is not None and member is not None:
+        follows = member.after + member.behind
+        release = replace(release, application=application.id, members=application.names, follows=follows)
+    return _added(history, release)
+
+
+def _about_to_be_left(current: Release, request: ActionRequest, now: Micros, others: Collection[History]) -> Release:
+    """Return the running release with what a later rollback has to know, before the request replaces it."""
+    if current.application and current.is_deploy:
+        parts = (each for other in others for each in other.releases if each.application == current.application)
+        current = replace(current, failed_elsewhere=any(each.is_deploy and each.has_failed for each in parts))
+    if request.kind == Kind.DEPLOY:
+        return replace(current, pinned=_pinned_before(current, request) or current.pinned)
+    if request.kind == Kind.RESTART and not (current.ready_at or current.failure):
+        return replace(current, ready_at=now)  # an edit that a repair tries may always be undone
+    if request.kind == Kind.ROLLBACK and current.phase is Phase.WATCHING:
+        return replace(current, recalled=True)
+    return current
+
+
+def _pinned_before(current: Release, deploy: ActionRequest) -> str:
+    """Return the running tag with its digest if the deploy brings another image of that tag, or else ""."""
+    running_digest = deploy.evidence.facts.get(revisions.DIGEST)
+    reference = parse_reference(current.revision.version)
+    if not running_digest or reference is None or reference.digest or deploy.revision is None:
+        return ""
+    if not same_tag(current.revision.version, deploy.revision.version):
+        return ""
+    return reference.pinned(reference.tag, running_digest)
+
+
+def _origin(history: History, request: ActionRequest, failed: Release | None) -> Origin:
+    """Return the origin of the request's release. `failed` is the release that the request rolls back automatically."""
+    if request.kind == Kind.RESTART:
+        return Origin.EDIT
+    if request.kind != Kind.ROLLBACK:
+        return Origin.FOLLOW if request.source == Source.FOLLOW else Origin.DEPLOY
+    revision = request.revision or Revision()
+    target = history.of_revision(revision)
+    if failed is not None and target is not None and target.phase is Phase.WATCHING:
+        return target.origin  # the target has no verdict yet, so it is judged like a release
+    return Origin.DEPLOY if history.is_candidate(revision) else Origin.ROLLBACK
 
 
 def action_ended(
     history: History, record: OutboxRecord, outcome: Outcome | None, now: Micros, *, watched: bool
 ) -> History:
-    """Without an outcome, its call did not begin. If it is `watched`, its watch begins in the same transaction."""
-    if (release := history.rolling) is None or release.action_seq != record.seq:
+    """End the rollout of the action's release. Part of commit 2.
+
+    `outcome` is None if the action's call did not begin. With `watched`, a watch begins in the same transaction.
+    """
+    release, rollout = history.rolling, record.rollout
+    if release is None or release.action_seq != record.seq:
         return history
-    reverted = record.rollout is not None and record.rollout.replacing and not (outcome and outcome.ok)
-    behind_job = record.rollout is not None and bool(record.rollout.jobs) and not (outcome and outcome.ok)
-    history = replace(history, at=now, unrecovered=history.unrecovered or reverted or behind_job or release.is_rollback)
-    if release.is_deploy and (reverted or watched) and record.rollout is not None and not record.rollout.replaced:
+    halted = rollout if outcome is None or not outcome.ok else None
+    reverted = halted is not None and halted.replacing
+    disturbed = reverted or (halted is not None and bool(halted.jobs)) or release.is_rollback
+    history = replace(history, at=now, unrecovered=history.unrecovered or disturbed)
+    replaced_none = rollout is not None and not rollout.replaced
+    if release.is_deploy and replaced_none and (reverted or watched):
         history = _each(history, _displaced)
     if outcome is None or not (watched or outcome.code == "partial"):
         if outcome is not None and reverted and release.in_outage:  # repeating it would only disturb its application
             failure = Failure(cause=FailureCause.ALREADY_DOWN, at=now, text=outcome.detail[:TEXT_MAX])
             release = replace(release, failure=failure)
         return _with(history, _moved(release, Phase.CANCELLED, runs=False, at=now))
-    definition = str(outcome.evidence.get(revisions.DEFINITION, release.revision.definition))
-    release = replace(
-        release, revision=replace(release.revision, definition=definition), at=now, partial=not outcome.ok
-    )
-    release = replace(release, unrestored=str(outcome.evidence.get(versions.UNRESTORED, ""))[:TEXT_MAX])
-    if (rollout := record.rollout) is not None:
-        snapshot = str(rollout.evidence.get(versions.SNAPSHOT, ""))
-        release = replace(release, migrated=bool(rollout.jobs), stopped_at=rollout.stopped_at, snapshot=snapshot)
-        release = replace(release, undone=not (outcome.ok or rollout.has_served), uncovered=rollout.uncovered)
-        if not outcome.ok and is_behind_job(rollout):
-            release = replace(release, unrestored=versions.DATA_STAYS)
+    release = _with_outcome(release, outcome, rollout, now)
     if not watched:
         release = _moved(release, Phase.UNVERIFIED, due=True)
     if record.request.kind == Kind.ROLLBACK:
@@ -170,6 +196,35 @@ def action_ended(
     return replace(_closed(history), unconfirmed=release.number)
 
 
+def _with_outcome(release: Release, outcome: Outcome, rollout: Rollout | None, now: Micros) -> Release:
+    """Return the release with what its action has done to the replicas and to the data."""
+    definition = str(outcome.evidence.get(revisions.DEFINITION, release.revision.definition))
+    release = replace(
+        release,
+        revision=replace(release.revision, definition=definition),
+        at=now,
+        partial=not outcome.ok,
+        unrestored=str(outcome.evidence.get(versions.UNRESTORED, ""))[:TEXT_MAX],
+    )
+    if rollout is None:
+        return release
+    release = replace(
+        release,
+        migrated=bool(rollout.jobs),
+        stopped_at=rollout.stopped_at,
+        snapshot=str(rollout.evidence.get(versions.SNAPSHOT, "")),
+        uncovered=rollout.uncovered,
+    )
+    if outcome.ok:
+        return release
+    if is_behind_job(rollout):
+        release = replace(release, unrestored=versions.DATA_STAYS)
+    if rollout.has_served:
+        return release
+    restored = release.is_copied and not release.unrestored
+    return replace(release, data=DataState.RESTORED if restored else DataState.CHANGED)
+
+
 def is_behind_job(halted: Rollout) -> bool:
     """Whether it has left every old replica on data that one of its jobs may have changed."""
     restored = halted.stopped_at and not (halted.uncovered or halted.resumed)
@@ -177,51 +232,46 @@ def is_behind_job(halted: Rollout) -> bool:
 
 
 def _displaced(release: Release) -> Release:
-    rollback = release.rollback if release.phase is Phase.FAILED and release.runs else None
-    return (
-        replace(release, rollback_due=True) if rollback and not (rollback.action_seq or rollback.refusal) else release
-    )
+    """Mark the rollback of a failed, running release as due again, unless it has begun or was refused."""
+    rollback = release.rollback
+    if release.phase is not Phase.FAILED or not release.runs or rollback is None:
+        return release
+    if rollback.action_seq or rollback.refusal:
+        return release
+    return replace(release, rollback=replace(rollback, displaced=True))
 
 
 def _withheld(history: History, rollback: Release) -> tuple[str, ...]:
-    """A person's rollback withholds all that it leaves, and an automatic one only what has failed."""
-    failed = (each for each in history.releases if each.has_failed or each.cause is FailureCause.NOT_PULLED)
-    left = (each for each in (history.releases if rollback.undoes is None else failed) if each.runs)
+    """Return the versions that no controller may deploy again after this rollback.
+
+    A person's rollback withholds every version that it leaves, and an automatic one only those that have failed.
+    """
+    left = [each for each in history.releases if each.runs]
+    if rollback.undoes is not None:
+        left = [each for each in left if each.has_failed or each.cause is FailureCause.NOT_PULLED]
     names = dict.fromkeys((*(each.revision.version for each in left), *history.withheld))
     return tuple(name for name in names if name != rollback.revision.version)[:WITHHELD_MAX]
 
 
 def observed(history: History, running: Running, at: Micros, *, external: bool) -> History:
-    """No action is open. With `external`, other tools can release the service too."""
+    """Record which releases run, from an observation made while no action is open.
+
+    With `external`, other tools can release the service too, so an unknown revision counts as their release.
+    """
     if not running.revisions or at < history.at:
         return history
-    after = _each(history, lambda each: _moved(each, Phase.CANCELLED, runs=False) if each is history.rolling else each)
-    own, owners = after.numbered(history.unconfirmed), set[int]()
-    skipped = own is not None and len(running.revisions) > 1 and any(map(own.revision.matches, running.revisions))
+    after = history
+    if history.rolling is not None:  # its action has ended without a record of that
+        after = _with(history, _moved(history.rolling, Phase.CANCELLED, runs=False))
+    unconfirmed = after.numbered(history.unconfirmed)
+    owners: set[int] = set()
     for revision in running.revisions:
-        known = (each for each in after.releases if each.runs and each.number not in owners)
-        same = sorted(known, key=lambda each: each.revision != revision)
-        owner = next((each for each in same if each.revision.matches(revision)), None)
-        is_own = own is not None and own.revision.version == revision.version
-        if owner is None and own is not None and is_own and own.number not in owners and not own.partial:
-            owner = own  # the platform has completed its definition
-        if owner is None and (running.reverted or skipped or not external):
-            owner = _returned(after, revision, owners, any_phase=running.reverted or skipped)
+        owner = _known_owner(after, revision, running, unconfirmed, owners, external=external)
         if owner is None:
-            released = external and revision.definition and history.at and not (is_own or running.reverted)
-            if released and not any(each.due and each.at == at for each in after.releases):  # one is enough to watch
-                owner = replace(_next(after, revision, Origin.EXTERNAL, Phase.UNVERIFIED, at), due=True)
-            else:
-                owner = _next(after, revision, Origin.FOUND, Phase.UNVERIFIED, at)
+            is_own = unconfirmed is not None and unconfirmed.revision.version == revision.version
+            owner = _new_owner(after, revision, at, external=external and not (is_own or running.reverted))
             after = _added(after, owner)
-        since = 0 if owner.failure is None else owner.failure.at
-        ready = running.healthy if owner.origin is Origin.ROLLBACK else running.complete  # that one has proved itself
-        ready_at = at if ready and (owner.ready_at or 0) <= since else owner.ready_at
-        completed = revision if revision.definition else owner.revision
-        if owner.origin in (Origin.EXTERNAL, Origin.DEPLOY) and not owner.is_rollback:
-            owner = replace(owner, digests=running.digests or owner.digests)
-        label = "" if owner.action_seq else running.labels.get(revision.definition, owner.label)
-        after = _with(after, replace(owner, revision=completed, runs=True, ready_at=ready_at, label=label))
+        after = _with(after, _seen_running(owner, revision, running, at))
         owners.add(owner.number)
     after = _closed(_each(after, lambda each: each if each.number in owners else replace(each, runs=False)))
     if (stored := running.snapshots) is not None:
@@ -230,77 +280,141 @@ def observed(history: History, running: Running, at: Micros, *, external: bool) 
     return history if after == history else replace(after, at=at)
 
 
-def _returned(history: History, revision: Revision, taken: Collection[int], *, any_phase: bool) -> Release | None:
-    """The earlier release that runs again without a new one, as after a start or the platform's own rollback.
+def _known_owner(
+    history: History,
+    revision: Revision,
+    running: Running,
+    unconfirmed: Release | None,
+    taken: Collection[int],
+    *,
+    external: bool,
+) -> Release | None:
+    """Return the recorded release that a running revision belongs to, or None if the revision is a new release.
 
-    Its replicas may also have been stopped or paused while a rollout replaced the others.
+    `unconfirmed` is the plane's own release that no observation has shown yet. `taken` releases own other revisions.
     """
-    known = history.of_revision(revision)
-    return known if known is not None and known.number not in taken and (any_phase or known.has_failed) else None
+    free = (each for each in history.releases if each.runs and each.number not in taken)
+    for release in sorted(free, key=lambda each: each.revision != revision):  # an exact match first
+        if release.revision.matches(revision):
+            return release
+    skipped = False  # by the plane's rollout, as a replica that was stopped or paused meanwhile
+    if unconfirmed is not None:
+        is_free = unconfirmed.number not in taken and not unconfirmed.partial
+        if is_free and unconfirmed.revision.version == revision.version:
+            return unconfirmed  # the platform has completed its definition
+        skipped = len(running.revisions) > 1 and any(map(unconfirmed.revision.matches, running.revisions))
+    earlier = history.of_revision(revision)
+    if earlier is None or earlier.number in taken:
+        return None
+    if running.reverted or skipped:
+        return earlier
+    return earlier if earlier.has_failed and not external else None  # a start has brought it back
+
+
+def _new_owner(history: History, revision: Revision, at: Micros, *, external: bool) -> Release:
+    """Return a release for a running revision that has none: another tool's, which is watched, or else a found one."""
+    is_first_observation = not history.at
+    has_one_to_watch = any(each.due and each.at == at for each in history.releases)
+    if external and revision.definition and not (is_first_observation or has_one_to_watch):
+        return replace(_next(history, revision, Origin.EXTERNAL, Phase.UNVERIFIED, at), due=True)
+    return _next(history, revision, Origin.FOUND, Phase.UNVERIFIED, at)
+
+
+def _seen_running(release: Release, revision: Revision, running: Running, at: Micros) -> Release:
+    """Return the release with what an observation shows of its revision."""
+    # The target of a rollback has proved itself, so it need not be the only revision.
+    ready = running.healthy if release.origin is Origin.ROLLBACK else running.complete
+    failed_at = 0 if release.failure is None else release.failure.at
+    if ready and (release.ready_at or 0) <= failed_at:
+        release = replace(release, ready_at=at)
+    if running.digests and release.origin in (Origin.EXTERNAL, Origin.DEPLOY) and not release.is_rollback:
+        release = replace(release, digests=running.digests)
+    label = "" if release.action_seq else running.labels.get(revision.definition, release.label)
+    return replace(release, revision=revision if revision.definition else release.revision, runs=True, label=label)
 
 
 def watch_began(history: History, watch: DeployWatch, replaced: DeployWatch | None) -> History:
-    """Link a watch to the release that it judges. One that a program has started reports a release."""
-    revision = Revision(version=watch.version, definition=watch.definition)
-    if not watch.changes_version:
+    """Link a watch to the release that it judges. A watch that a program has started adds that release."""
+    if not watch.changes_version:  # it watches the recovery of a failed release
         failed = history.released
         return history if failed is None else _with(history, replace(failed, recheck_at=watch.deadline))
-    release = history.rolling if history.rolling and history.rolling.action_seq == watch.action_seq else None
-    if release is None and replaced is not None and replaced.version == watch.version and watch.action_seq:
-        release = history.of_watch(replaced.seq)
-    if release is None:
-        unjudged = (each for each in history.releases if each.runs and (each.due or each.phase is Phase.WATCHING))
-        release = next((each for each in unjudged if each.revision.matches(revision)), None)
+    revision = Revision(version=watch.version, definition=watch.definition)
+    release = _judged_by(history, watch, replaced)
     if release is None:
         release = _next(history, revision, Origin.DEPLOY, Phase.ROLLING, watch.started)
-        history = _each(history, lambda each: replace(each, runs=False))
-        history = _closed(_added(history, release := replace(release, action_seq=watch.action_seq)))
-    number, resumed = release.number, release.resumed + (release.due and release.watch_seq is not None)
+        release = replace(release, action_seq=watch.action_seq)
+        history = _closed(_added(_each(history, lambda each: replace(each, runs=False)), release))
+    for earlier in history.before(release):
+        if earlier.phase is Phase.WATCHING and not earlier.runs and earlier.revision.matches(revision):
+            history = _with(history, _moved(earlier, Phase.SUPERSEDED))
+    if release.due and release.watch_seq is not None:
+        release = replace(release, resumed=release.resumed + 1)
+    return _with(history, _moved(release, Phase.WATCHING, watch_seq=watch.seq, due=False))
 
-    def outdated(other: Release) -> Release:
-        again = other.number < number and other.phase is Phase.WATCHING and other.revision.matches(revision)
-        return _moved(other, Phase.SUPERSEDED) if again and not other.runs else other
 
-    release = _moved(release, Phase.WATCHING, watch_seq=watch.seq, due=False, resumed=resumed)
-    return _with(_each(history, outdated), release)
+def _judged_by(history: History, watch: DeployWatch, replaced: DeployWatch | None) -> Release | None:
+    """Return the release that a new watch judges: its action's, the replaced watch's, or one that lacks a verdict."""
+    if history.rolling is not None and history.rolling.action_seq == watch.action_seq:
+        return history.rolling
+    takes_over = replaced is not None and replaced.version == watch.version and watch.action_seq
+    inherited = history.of_watch(replaced.seq) if replaced is not None and takes_over else None
+    if inherited is not None:
+        return inherited
+    revision = Revision(version=watch.version, definition=watch.definition)
+    unjudged = (each for each in history.releases if each.runs and (each.due or each.phase is Phase.WATCHING))
+    return next((each for each in unjudged if each.revision.matches(revision)), None)
 
 
 def watch_ended(history: History, watch: DeployWatch, verdict: WatchVerdict, *, rolls_back: bool) -> History:
-    now = watch.ended_at or 0
+    """Record the verdict of a watch. With `rolls_back`, a failed release gets a rollback to decide on."""
     if not watch.changes_version:
-        history = history if watch.proven else _seen_ready(history, watch)
-        if watch.status is WatchStatus.FAILED:
-            return _each(history, lambda each: replace(each, relapsed=True) if each.phase is Phase.FAILED else each)
-        return _passed_again(history, watch) if watch.proven else history
-    if (release := history.of_watch(watch.seq)) is None or release.phase is not Phase.WATCHING:
+        return _service_watch_ended(history, watch)
+    release, now = history.of_watch(watch.seq), watch.ended_at or 0
+    if release is None or release.phase is not Phase.WATCHING:
         return history
     if watch.healthy and not (release.ready_at or watch.findings.partial):
         release = replace(release, ready_at=now)
     if not release.revision.version:  # a watch adopts the version that it finds
         release = replace(release, revision=replace(release.revision, version=watch.version))
     if watch.status is WatchStatus.FAILED:
-        failing = any(each.problem and not each.shared for each in watch.findings.checks.values())
-        cause = verdict.cause or (FailureCause.CHECK if failing else FailureCause.UNHEALTHY)
-        unproven = cause is FailureCause.UNHEALTHY and not (release.ready_at or release.migrated)
-        if release.in_outage and (unproven or (cause is FailureCause.HALTED and release.unrestored)):
-            cause = FailureCause.ALREADY_DOWN
-        failure = Failure(cause=cause, at=now, text=watch.reason[:TEXT_MAX])
+        failure = Failure(cause=_failure_cause(release, watch, verdict), at=now, text=watch.reason[:TEXT_MAX])
         rollback = Rollback(key=_key(watch, 0)) if rolls_back else None
         failed = _moved(release, Phase.FAILED, failure=failure, rollback=rollback)
         return replace(_with(history, failed), unrecovered=True)
-    if watch.proven or (watch.status is WatchStatus.SUCCESS and not (watch.version or watch.findings.partial)):
-        return _after_success(history, _moved(release, Phase.PASSED, verified=True))
+    passed_without_version = watch.status is WatchStatus.SUCCESS and not (watch.version or watch.findings.partial)
+    if watch.proven or passed_without_version:
+        return _after_success(history, _moved(release, Phase.PASSED))
     if watch.status is WatchStatus.REPLACED:
         return _with(history, release)
     due = verdict.repeatable and release.resumed < RESUMED_MAX
     return _with(history, _moved(release, Phase.UNVERIFIED, due=due))
 
 
+def _failure_cause(release: Release, watch: DeployWatch, verdict: WatchVerdict) -> FailureCause:
+    """Return why the release has failed its watch. An update is not blamed for an outage that had begun before it."""
+    fails_check = any(each.problem and not each.shared for each in watch.findings.checks.values())
+    cause = verdict.cause or (FailureCause.CHECK if fails_check else FailureCause.UNHEALTHY)
+    made_no_difference = cause is FailureCause.UNHEALTHY and not (release.ready_at or release.migrated)
+    halted_on_changed_data = cause is FailureCause.HALTED and bool(release.unrestored)
+    if release.in_outage and (made_no_difference or halted_on_changed_data):
+        return FailureCause.ALREADY_DOWN
+    return cause
+
+
+def _service_watch_ended(history: History, watch: DeployWatch) -> History:
+    """Record the verdict of a watch that judged no new release, as after a start, a repair or a recovery."""
+    if watch.proven:
+        return _passed_again(history, watch)
+    history = _seen_ready(history, watch)
+    if watch.status is not WatchStatus.FAILED:
+        return history
+    return _each(history, lambda each: replace(each, relapsed=True) if each.phase is Phase.FAILED else each)
+
+
 def _seen_ready(history: History, watch: DeployWatch) -> History:
-    """A start that was fully ready is a rollback target, although its watch has not passed."""
-    ready_at = next(
-        (each.at for each in watch.probes if each.sight is Sight.HEALTHY and each.version == watch.version), None
-    )
+    """Record that a start was fully ready, which makes its revision a rollback target without a passed watch."""
+    healthy = (each for each in watch.probes if each.sight is Sight.HEALTHY and each.version == watch.version)
+    ready_at = next((each.at for each in healthy), None)
     if ready_at is None or watch.kind != Kind.START or not watch.version:
         return history
     revision = Revision(version=watch.version, definition=watch.definition)
@@ -313,79 +427,89 @@ def _seen_ready(history: History, watch: DeployWatch) -> History:
 
 
 def _passed_again(history: History, watch: DeployWatch) -> History:
-    """A watch of the whole service after a start, a repair or a recovery verifies what runs."""
+    """Verify the running release, or keep a failed one, after the whole service has passed a watch."""
     now, revision = watch.ended_at or 0, Revision(version=watch.version, definition=watch.definition)
     release = next((each for each in history.releases if each.runs and each.revision.matches(revision)), None)
-    if history.rolling is not None and not (watch.kind == RECOVERY and release is not None and release.may_be_kept):
+    recovered = watch.kind == RECOVERY and release is not None and release.may_be_kept
+    if history.rolling is not None and not recovered:
         return history
     if release is None:
         history = _closed(_each(history, lambda each: replace(each, runs=False)))
-        history = _added(history, release := _next(history, revision, Origin.FOUND, Phase.UNVERIFIED, now))
+        release = _next(history, revision, Origin.FOUND, Phase.UNVERIFIED, now)
+        history = _added(history, release)
     release = replace(release, ready_at=release.ready_at or now)
     if release.phase is Phase.UNVERIFIED:
-        return _after_success(history, _moved(release, Phase.PASSED, verified=True, due=False))
-    attended = 2 * watch.usable * watch.poll >= watch.deadline - watch.settled  # no plane may have run
+        return _after_success(history, _moved(release, Phase.PASSED, due=False))
+    # Its probes must cover half of its window: no plane may have run for the rest.
+    attended = 2 * watch.usable * watch.poll >= watch.deadline - watch.settled
     if release.may_be_kept and attended and not watch.findings.crashes:
-        return _after_success(history, _moved(release, Phase.KEPT, verified=not watch.findings.unchecked))
+        return _after_success(history, _moved(release, Phase.KEPT))
     return _with(history, release)
 
 
 def _after_success(history: History, release: Release) -> History:
-    def superseded(other: Release) -> Release:
-        waits = other.number < release.number and other.phase is Phase.WATCHING
-        return _moved(other, Phase.SUPERSEDED, runs=False) if waits else other
-
-    return _with(_each(history, superseded), release)
+    """Store a release that has passed, and supersede the earlier ones that still await a verdict."""
+    for earlier in history.before(release):
+        if earlier.phase is Phase.WATCHING:
+            history = _with(history, _moved(earlier, Phase.SUPERSEDED, runs=False))
+    return _with(history, release)
 
 
 def reopened(history: History, release: Release) -> History:
-    """It gets another verdict."""
+    """Withdraw the verdict on a release, so that the release gets another."""
     phase = release.phase if release.phase is Phase.WATCHING else Phase.UNVERIFIED
-    return _with(history, _moved(release, phase, due=True, verified=False, failure=None, rollback=None))
+    return _with(history, _moved(release, phase, due=True, failure=None, rollback=None))
 
 
-def left_alone(history: History, release: Release) -> History:
-    """Its recovery no longer keeps it, which would split its application."""
-    return _with(history, replace(release, left_alone=True))
-
-
-def reprieved(history: History, release: Release) -> History:
-    return _with(history, replace(release, reprieved=True))
+def with_peers(history: History, release: Release, peers: Peers) -> History:
+    """Record what the other members of a failed release's application have done."""
+    return _with(history, replace(release, peers=peers))
 
 
 def recalled(history: History) -> History:
-    """A person's rollback is about to end its rollout."""
+    """Record that a person's rollback is about to end the rollout in progress."""
     return history if history.rolling is None else _with(history, replace(history.rolling, recalled=True))
 
 
 def rollback_decided(history: History, decision: Rollback) -> History:
-    if (release := history.of_rollback(decision.key)) is None or release.rollback is None:
+    """Record the action, approval or refusal with which an attempt at a rollback was answered."""
+    release = history.of_rollback(decision.key)
+    if release is None or release.rollback is None:
         return history
-    rollback = replace(decision, attempt=release.rollback.attempt, decided=True, refusal=decision.refusal[:TEXT_MAX])
+    rollback = replace(
+        decision,
+        attempt=release.rollback.attempt,
+        displaced=release.rollback.displaced,
+        decided=True,
+        refusal=decision.refusal[:TEXT_MAX],
+    )
     return _with(history, replace(release, rollback=rollback))
 
 
 def rollback_lost(history: History, watch: DeployWatch) -> History:
-    """The attempt had no effect, so the next one gets another key."""
-    if (release := history.of_watch(watch.seq)) is None or release.rollback is None:
+    """Begin the next attempt at a rollback, under a new key, since the last one had no effect."""
+    release = history.of_watch(watch.seq)
+    if release is None or release.rollback is None:
         return history
     attempt = release.rollback.attempt + 1
-    rollback = Rollback(key=_key(watch, attempt), attempt=attempt)
-    return _with(history, replace(release, rollback=rollback, rollback_due=False))
+    return _with(history, replace(release, rollback=Rollback(key=_key(watch, attempt), attempt=attempt)))
 
 
 def rollback_accepted(history: History) -> History:
-    """A person has dealt with the part that a rollback could not restore, or with a split of its application."""
+    """Record that a person has dealt with what a rollback could not restore, or with a split of the application."""
     return _each(history, lambda each: replace(each, unrestored="", split_accepted=each.runs))
 
 
 def rollback_rejected(history: History) -> History:
+    """Record that a person has rejected the rollback of each failed release."""
     return _each(
         history, lambda each: replace(each, rejected=True, recheck_at=0) if each.phase is Phase.FAILED else each
     )
 
 
 def quarantine_cleared(history: History, cleared: Collection[Revision]) -> History:
+    """Record that a person has cleared the quarantine of these revisions."""
+
     def forgiven(release: Release) -> Release:
         named = release.failure is not None and any(map(release.revision.matches, cleared))
         return replace(release, cleared=True, recheck_at=0) if named else release
@@ -394,12 +518,13 @@ def quarantine_cleared(history: History, cleared: Collection[Revision]) -> Histo
 
 
 def _key(watch: DeployWatch, attempt: int) -> str:
+    """Return the idempotency key of an attempt at the rollback after this watch. Stored actions depend on it."""
     named = ["deploy_watch", watch.service, watch.seq, watch.started]
     return digest([*named, attempt] if attempt else named).removeprefix("sha256:")
 
 
 def _closed(history: History) -> History:
-    """End the failed releases that no longer run. One whose rollback is still to be decided may have left a mixture."""
+    """End the failed releases that no longer run, as rolled back or superseded."""
     current = history.current
     mixed = sum(each.runs for each in history.releases) > 1
 
@@ -407,7 +532,7 @@ def _closed(history: History) -> History:
         if release.phase is not Phase.FAILED or release.runs or current is None:
             return release
         if current.number < release.number and mixed and release.rollback is not None:
-            return release
+            return release  # its rollback still has to bring the replicas onto one revision
         back = current.number < release.number or current.is_rollback
         return _moved(release, Phase.ROLLED_BACK if back else Phase.SUPERSEDED)
 
@@ -415,21 +540,25 @@ def _closed(history: History) -> History:
 
 
 def _moved(release: Release, to: Phase, **changes: object) -> Release:
+    """Return the release in this phase. Raises IllegalMove if its lifecycle forbids that."""
     return replace(release, phase=to if to is release.phase else RELEASE.advance(release.phase, to), **changes)
 
 
 def _next(history: History, revision: Revision, origin: Origin, phase: Phase, at: Micros) -> Release:
+    """Return a running release with the next free number."""
     number = history.releases[0].number + 1 if history.releases else 1
     return Release(number=number, revision=revision, origin=origin, phase=phase, at=at, runs=True)
 
 
 def _added(history: History, release: Release) -> History:
+    """Add the newest release. Beyond `KEPT_MAX`, drop the oldest, unless they run or are the last good one."""
     last_good = next((each for each in history.candidates() if not (each.has_failed or each.runs)), None)
     newer, older = history.releases[: KEPT_MAX - 1], history.releases[KEPT_MAX - 1 :]
     return replace(history, releases=(release, *newer, *(each for each in older if each.runs or each is last_good)))
 
 
 def _with(history: History, release: Release) -> History:
+    """Replace the release that has the same number."""
     return _each(history, lambda each: release if each.number == release.number else each)
 
 

@@ -14,7 +14,7 @@ from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.fleet import ObservedService
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.images import digest_in, with_image_id
-from fleetwarden.domain.lifecycles import Phase
+from fleetwarden.domain.lifecycles import DataState, Phase
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts import versions
 
@@ -27,6 +27,7 @@ __all__ = [
     "FailureCause",
     "History",
     "Origin",
+    "Peers",
     "Release",
     "Rollback",
     "running_revisions",
@@ -39,7 +40,7 @@ REPLACES = "replaces"  # in the evidence of an update: the version that it is to
 
 
 class Origin(StrEnum):
-    """It decides whether a failure quarantines and a rollback needs approval, and never the rollback's target."""
+    """Who made a release. The origin decides on quarantine and approval, and never on the target of a rollback."""
 
     FOUND = auto()  # it was running when the plane first saw it, or came with a start
     DEPLOY = auto()
@@ -50,6 +51,8 @@ class Origin(StrEnum):
 
 
 class FailureCause(StrEnum):
+    """Why a release has failed, or was ended without a verdict on its revision."""
+
     UNHEALTHY = auto()
     CHECK = auto()
     ABORTED = auto()  # by a person, so only a person can keep it
@@ -63,7 +66,17 @@ class FailureCause(StrEnum):
 _NO_VERDICT = (FailureCause.HALTED, FailureCause.NOT_PULLED, FailureCause.ALREADY_DOWN, FailureCause.TOGETHER)
 
 
+class Peers(StrEnum):
+    """What the other members of an application have done since one member's release failed."""
+
+    UNDECIDED = auto()
+    ROLLED_BACK = auto()  # one has gone back, so keeping this release would split the application
+    KEPT = auto()  # the one that failed has recovered, so this release need not go back with it
+
+
 class Failure(Record):
+    """The cause and time of a release's failure. `text` is the reason that its watch gave."""
+
     cause: FailureCause
     at: Micros
     text: str
@@ -77,110 +90,145 @@ class Rollback(Record, omit_defaults=True):
     decided: bool = False
     approval_seq: int | None = None
     action_seq: int | None = None
-    provisional: bool = False  # it needs that approval only for as long as the release does not fail again
-    refusal: str = ""  # why none was proposed or allowed
+    provisional: bool = False  # the approval is required only for as long as the release does not fail again
+    displaced: bool = False  # a deploy took its place before it ran, and was then undone: it is due again
+    refusal: str = ""  # why no rollback was proposed or allowed
 
 
 class Release(Record, omit_defaults=True):
-    """One attempt to run a revision. A repair is not a release."""
+    """One attempt to run a revision. A repair is not a release.
 
+    `phase`, `failure`, `data` and `peers` are its states. Each boolean is a fact that varies independently of them.
+    """
+
+    # What was released
     number: int  # within its service
     revision: Revision
     origin: Origin
-    phase: Phase
     at: Micros  # when its action ended, or else when it began or was found
     pinned: str = ""  # its tag with the digest that ran, where the tag has moved since
-    label: str = ""  # the version label of its image, if the plane has not deployed that
+    label: str = ""  # the version label of its image, if the plane has not deployed that image
     digests: tuple[str, ...] = ()  # of a followed image that a person or another tool has released
     action_seq: int | None = None
     undoes: int | None = None  # the number of the release that it rolls back automatically
-    unrestored: str = ""  # what this rollback, or the revert of this deploy, has left to a person
-    runs: bool = False  # on some replica, when that was last known
-    partial: bool = False  # its rollout ended before every replica ran it
+    in_outage: bool = False  # its service was down already. No cause, since it is known before any failure
+
+    # How far it has come
+    phase: Phase
+    runs: bool = False  # on some replica, when last observed. No phase, since a stop or rollback ends it in any phase
+    partial: bool = False  # its rollout ended halfway. No phase, since it is still watched and judged afterwards
+    recalled: bool = False  # a rollback began before its verdict. No cause, since the release has not failed
     ready_at: Micros | None = None  # when it was first fully ready, or first again after its failure
     watch_seq: int | None = None  # the watch that judges it, or that gave its verdict
-    due: bool = False  # it is unverified, and gets another watch once it can be judged
+    due: bool = False  # it gets another watch once it can be judged. No phase, since the API shows it as `unverified`
     resumed: int = 0  # how many such watches it has had
+
+    # After a failure
     failure: Failure | None = None
     rollback: Rollback | None = None
-    relapsed: bool = False  # its service has failed another watch since
-    rejected: bool = False  # by a person: its rollback
-    cleared: bool = False  # by a person: its quarantine
+    relapsed: bool = False  # its service has failed another watch since. No cause, since the first one stays
     recheck_at: Micros = 0  # no watch of its recovery begins earlier
+    # A person can do both of these, in either order, so they are no enum.
+    rejected: bool = False  # a person has rejected its rollback
+    cleared: bool = False  # a person has cleared its quarantine
+
+    # Its application
     application: str = ""  # the id of the release of several services that it is a part of, or takes back
-    members: tuple[str, ...] = ()  # of that one
-    follows: tuple[str, ...] = ()  # those of them that it has waited for
+    members: tuple[str, ...] = ()  # the services of that release
+    follows: tuple[str, ...] = ()  # the members that its rollout has waited for
     catches_up: tuple[str, ...] = ()  # with these services, which took its image while it was left out
-    failed_elsewhere: bool = False  # on another member, by the time that the next release began
-    migrated: bool = False  # a job has run before it
-    stopped_at: Micros = 0  # for a snapshot of its application
-    snapshot: str = ""  # the id of that, if it has the data
+    peers: Peers = Peers.UNDECIDED
+    # These two are no states of `peers`, since they also apply to a release that has not failed itself.
+    failed_elsewhere: bool = False  # it had failed on another member by the time that the next release began
+    split_accepted: bool = False  # a person accepts that another member runs a different release
+
+    # Its data
+    data: DataState = DataState.IN_USE  # CHANGED or RESTORED if its rollout was undone before a new replica served
+    migrated: bool = False  # a job has run. No data state, since the job still matters once the data is IN_USE
+    stopped_at: Micros = 0  # when it stopped its application for a snapshot
+    snapshot: str = ""  # the id of that snapshot, if this member has the data
+    # These two describe the snapshot and not the data, and both can be true.
     snapshot_removed: bool = False  # since, as by a prune
-    uncovered: bool = False  # it may also keep data that no snapshot has
-    recalled: bool = False  # a rollback has begun before its verdict
-    undone: bool = False  # its own rollout has taken back all that it had changed
-    rollback_due: bool = False  # a deploy has displaced its pending rollback, and was then undone
-    in_outage: bool = False  # it is an update of a service that was down for another cause than a release
-    verified: bool = False  # it has passed a whole watch with its checks
-    left_alone: bool = False  # it had failed by itself when another member of its application went back
-    reprieved: bool = False  # it was to go back with members that have since been kept
-    split_accepted: bool = False  # by a person: that it and another member have gone back to different releases
+    uncovered: bool = False  # the service may also keep data that the snapshot lacks
+    unrestored: str = ""  # what this rollback, or the revert of this deploy, has left to a person
 
     @property
     def name(self) -> str:
-        """Its version, for a text."""
-        return with_image_id(self.revision.version, self.revision.definition * (self.origin is Origin.EXTERNAL))
+        """Return its version as a message names it. Another tool may reuse a tag, so its release has the image's id."""
+        definition = self.revision.definition if self.origin is Origin.EXTERNAL else ""
+        return with_image_id(self.revision.version, definition)
 
     @property
     def cause(self) -> FailureCause | None:
+        """Return the cause of its failure, or None without a failure."""
         return None if self.failure is None else self.failure.cause
 
     @property
     def halted(self) -> bool:
-        """Whether it has ended for a cause that says nothing about its revision."""
+        """Whether the release has ended for a cause that says nothing about its revision."""
         return self.cause in _NO_VERDICT
 
     @property
     def ending(self) -> str:
-        """The words that follow its version, if it has a failure."""
-        return "was halted" if self.halted else "was aborted" if self.cause is FailureCause.ABORTED else "failed"
+        """Return the words that follow its version in a message about its failure."""
+        if self.halted:
+            return "was halted"
+        return "was aborted" if self.cause is FailureCause.ABORTED else "failed"
 
     @property
     def has_failed(self) -> bool:
         """Whether a failure counts against its revision."""
-        failure = self.failure
-        if failure is None or self.halted or self.phase is Phase.KEPT:
+        if self.failure is None or self.halted or self.phase is Phase.KEPT:
             return False
-        return self.origin is not Origin.ROLLBACK or (self.ready_at or 0) <= failure.at  # it worked before
+        # The target of a rollback worked before, so being ready again is enough to clear it.
+        recovered = self.origin is Origin.ROLLBACK and (self.ready_at or 0) > self.failure.at
+        return not recovered
+
+    @property
+    def verified(self) -> bool:
+        """Whether the release has passed a whole watch with its checks."""
+        if self.phase is Phase.KEPT:
+            checks_waived = self.accepted and self.cause is FailureCause.CHECK
+            return not checks_waived
+        return self.phase is Phase.PASSED
+
+    @property
+    def undone(self) -> bool:
+        """Whether its own rollout has put the old replicas back before a new one served."""
+        return self.data is not DataState.IN_USE
 
     @property
     def is_copied(self) -> bool:
-        """Whether the restore of a snapshot takes back all that it may have done to data."""
+        """Whether a snapshot has all the data that the release may have changed."""
         return bool(self.stopped_at) and not self.uncovered
 
     @property
     def is_good(self) -> bool:
-        failed = self.has_failed or self.failed_elsewhere
-        return not failed and (self.ready_at is not None or self.origin is Origin.FOUND)
+        """Whether its revision has worked: it was ready or found running, and has failed on no member."""
+        if self.has_failed or self.failed_elsewhere:
+            return False
+        return self.ready_at is not None or self.origin is Origin.FOUND
 
     @property
     def is_open(self) -> bool:
-        """Whether an observation may have to move it on."""
-        unjudged = self.phase is Phase.WATCHING or self.due
-        return self.phase in (Phase.ROLLING, Phase.FAILED) or (self.runs and unjudged)
+        """Whether an observation may still change the release's phase."""
+        if self.phase in (Phase.ROLLING, Phase.FAILED):
+            return True
+        return self.runs and (self.phase is Phase.WATCHING or self.due)
 
     @property
     def is_rollback(self) -> bool:
-        """A return to a release that had no verdict yet has the origin of that one."""
+        """Whether it returns to an earlier revision. A return to a release without a verdict has that one's origin."""
         return self.origin is Origin.ROLLBACK or self.undoes is not None
 
     @property
     def is_deploy(self) -> bool:
+        """Whether the plane has made it to bring a new version."""
         return self.origin in (Origin.DEPLOY, Origin.FOLLOW) and not self.is_rollback
 
     @property
     def quarantines(self) -> bool:
-        """Another tool's release is for its owner to withdraw."""
+        """Whether its failure puts its revision in quarantine. Another tool's release is for that tool to withdraw."""
         return self.has_failed and self.origin in (Origin.DEPLOY, Origin.EDIT, Origin.FOLLOW)
 
     @property
@@ -190,16 +238,26 @@ class Release(Record, omit_defaults=True):
 
     @property
     def accepted(self) -> bool:
+        """Whether a person has chosen to keep the release despite its failure."""
         return self.rejected or self.cleared
 
     @property
+    def left_alone(self) -> bool:
+        """Whether another member has gone back while this failed release still ran."""
+        return self.peers is Peers.ROLLED_BACK
+
+    @property
     def may_be_kept(self) -> bool:
-        on_request = self.left_alone or self.cause in (FailureCause.ABORTED, FailureCause.TOGETHER)
-        return self.phase is Phase.FAILED and (self.accepted or self.reprieved or not on_request)
+        """Whether this failed release is kept if it passes another watch."""
+        if self.phase is not Phase.FAILED:
+            return False
+        if self.accepted or self.peers is Peers.KEPT:
+            return True
+        return not self.left_alone and self.cause not in (FailureCause.ABORTED, FailureCause.TOGETHER)
 
 
 class History(Record, omit_defaults=True):
-    """A service's releases, newest first. Observations up to `at` are out of date; 0 before the first."""
+    """A service's releases, newest first. Observations up to `at` are out of date; `at` is 0 before the first."""
 
     service: str
     releases: tuple[Release, ...] = ()
@@ -210,96 +268,122 @@ class History(Record, omit_defaults=True):
 
     @property
     def is_open(self) -> bool:
+        """Whether an observation may still change this history."""
         return self.unconfirmed is not None or self.unrecovered or any(each.is_open for each in self.releases)
 
     @property
     def effective(self) -> list[Release]:
-        """Without those that changed nothing."""
+        """Return the releases without the cancelled ones, which changed no replica."""
         return [each for each in self.releases if each.phase is not Phase.CANCELLED]
 
     @property
     def latest(self) -> Release | None:
-        """The last one that somebody made, and whose rollout has ended."""
+        """Return the newest release whose rollout has ended, other than one that was merely found running."""
         made = (each for each in self.effective if each.origin is not Origin.FOUND)
         return next((each for each in made if each.phase is not Phase.ROLLING), None)
 
     @property
     def current(self) -> Release | None:
-        """The newest that runs."""
+        """Return the newest release that runs."""
         return next((each for each in self.releases if each.runs), None)
 
     @property
     def released(self) -> Release | None:
-        """The newest that runs, without one that is still rolling out."""
+        """Return the newest release that runs and whose rollout has ended."""
         return next((each for each in self.releases if each.runs and each.phase is not Phase.ROLLING), None)
 
     @property
     def rolling(self) -> Release | None:
+        """Return the release whose rollout is in progress."""
         return next((each for each in self.releases if each.phase is Phase.ROLLING), None)
 
     @property
     def watched(self) -> Release | None:
-        """The newest that runs and awaits its verdict."""
+        """Return the newest release that runs and awaits its verdict."""
         return next((each for each in self.releases if each.runs and each.phase is Phase.WATCHING), None)
 
     @property
     def ready(self) -> list[Revision]:
-        """The revisions that have been fully ready."""
+        """Return the revisions that have been fully ready."""
         return list(dict.fromkeys(each.revision for each in self.releases if each.ready_at is not None))
 
     def numbered(self, number: int | None) -> Release | None:
+        """Return the release with this number, if it is still on record."""
         return next((each for each in self.releases if each.number == number), None)
 
     def of_watch(self, seq: int) -> Release | None:
+        """Return the release that this watch judges or has judged."""
         return next((each for each in self.releases if each.watch_seq == seq), None)
 
     def of_rollback(self, key: str) -> Release | None:
-        """The release whose current rollback attempt has this key. A grant's key is prefixed with it."""
+        """Return the release whose current rollback attempt has this key. The key of a grant begins with that key."""
         key = key.partition(".")[0]
         return next((each for each in self.releases if each.rollback and each.rollback.key == key), None)
 
     def of_revision(self, revision: Revision) -> Release | None:
+        """Return the newest release of this revision whose rollout has ended."""
         matching = (each for each in self.effective if each.revision.matches(revision))
         return next((each for each in matching if each.phase is not Phase.ROLLING), None)
 
     def of_image(self, name: str) -> Revision | None:
-        """The revision that a `with_image_id` names, a good one if there is any."""
-        known = (each.revision for each in sorted(self.candidates(), key=lambda each: each.has_failed))
-        return next(
-            (each for each in known if each.version != name == with_image_id(each.version, each.definition)), None
-        )
+        """Return the revision with this name from `with_image_id`, preferring one that has not failed."""
+        for release in sorted(self.candidates(), key=lambda each: each.has_failed):
+            revision = release.revision
+            if name != revision.version and name == with_image_id(revision.version, revision.definition):
+                return revision
+        return None
 
     def before(self, release: Release) -> list[Release]:
+        """Return the effective releases that are older than this one, newest first."""
         return [each for each in self.effective if each.number < release.number]
 
     def successor(self, release: Release) -> Release | None:
-        """A later release that has taken its place, and answers for the service now."""
+        """Return a later release that runs and is judged by itself, so that this one no longer needs a rollback."""
         later = (each for each in self.releases if each.number > release.number and each.runs)
         judged = (each for each in later if each.watch_seq or each.origin is Origin.EXTERNAL)
         return next((each for each in judged if not (each.origin is Origin.ROLLBACK and each.partial)), None)
 
     def copied_before(self, release: Release) -> Release:
-        """The release whose snapshot a rollback of this one restores, or else itself.
+        """Return the release whose snapshot a rollback of `release` restores, or `release` itself if there is none.
 
-        That is the first since the last good one, since a fix copies data that may already be migrated.
+        That is the first snapshot since the last good release, because a fix copies data that may already be migrated.
         """
         lasting = (each for each in self.before(release) if not each.undone)
         bad = takewhile(lambda each: not each.is_good, lasting)
-        return [release, *(each for each in bad if each.stopped_at and each.is_deploy)][-1]
+        copied = [each for each in bad if each.stopped_at and each.is_deploy]
+        return copied[-1] if copied else release
 
     def migration_since(self, revision: Revision) -> Release | None:
-        """The first release since that revision last ran that brought a later one, deployed with a job or snapshot."""
+        """Return the first release that may have migrated the data since this revision last ran.
+
+        Only a revision that came after this one counts, and only if it was deployed with a job or a snapshot.
+        """
         lasting = [each for each in reversed(self.effective) if not each.undone]
-        own = (each for each in lasting if each.revision.matches(revision) or each.pinned == revision.version != "")
-        runs = [each.number for each in own if not each.partial] or [0]
-        deploys = (each for each in lasting if each.is_deploy and each.number > runs[0])
-        later = [each.revision for each in deploys if each.migrated or each.stopped_at]
-        return next(
-            (each for each in lasting if each.number > runs[-1] and any(map(each.revision.matches, later))), None
-        )
+        own = [each.number for each in lasting if _is_of(each, revision) and not each.partial]
+        first_run, last_run = (own[0], own[-1]) if own else (0, 0)
+        deploys = (each for each in lasting if each.is_deploy and each.number > first_run)
+        migrating = [each.revision for each in deploys if each.migrated or each.stopped_at]
+        since = (each for each in lasting if each.number > last_run)
+        return next((each for each in since if any(map(each.revision.matches, migrating))), None)
+
+    def is_back_on_changed_data(self, revision: Revision) -> bool:
+        """Whether this revision was put back on data that a later release has changed, and has yet to recover."""
+        if not self.unrecovered:
+            return False
+        ended = [each for each in self.effective if each.phase is not Phase.ROLLING]
+        last_ready = next((each for each in ended if _is_of(each, revision) and each.ready_at), None)
+        if last_ready is None:
+            return False
+        for release in takewhile(lambda each: each is not last_ready, ended):
+            if release.is_rollback and release.is_copied and not release.unrestored:
+                return False  # it has restored the snapshot
+            left_no_change = release.data is DataState.RESTORED or release.cause is FailureCause.NOT_PULLED
+            if not (left_no_change or _is_of(release, revision)):
+                return True
+        return False
 
     def candidates(self) -> Iterator[Release]:
-        """For each revision, the latest release that failed or was fully ready."""
+        """Yield for each revision its latest release that failed or was fully ready."""
         seen: list[Revision] = []
         for release in self.effective:
             decisive = release.has_failed or (release.ready_at is not None and release.phase is not Phase.ROLLING)
@@ -308,15 +392,15 @@ class History(Record, omit_defaults=True):
                 yield release
 
     def pinned(self, version: str) -> str:
-        """A tag with the digest that it named when it ran, where the platform would resolve it again."""
+        """Return the version with the digest that it named when it ran, if its tag has moved. Else the version."""
         return next((each.pinned for each in self.effective if each.revision.version == version), "") or version
 
     def has_run(self, revision: Revision) -> bool:
-        ran = (each for each in self.effective if each.phase is not Phase.ROLLING)
-        return any(each.revision.matches(revision) or each.pinned == (revision.version or None) for each in ran)
+        """Whether a release of this revision has ended its rollout here."""
+        return any(_is_of(each, revision) for each in self.effective if each.phase is not Phase.ROLLING)
 
     def is_candidate(self, revision: Revision) -> bool:
-        """Whether only a deploy that has not completed has brought it, so that going there is no return."""
+        """Whether only unfinished deploys have brought this revision, so that going there is a deploy, not a return."""
         own = [
             each
             for each in self.releases
@@ -332,8 +416,13 @@ class History(Record, omit_defaults=True):
         return next((each.verified for each in named), False)
 
 
+def _is_of(release: Release, revision: Revision) -> bool:
+    """Whether the release brought this revision, which may be spelled with the digest of a tag that has moved."""
+    return release.revision.matches(revision) or (bool(release.pinned) and release.pinned == revision.version)
+
+
 def running_revisions(observed: ObservedService) -> list[Revision]:
-    """The platform's template, or else those of the replicas, or else only their versions."""
+    """Return the revisions that run: the platform's template, or else those of the replicas, or only their versions."""
     if observed.template:
         return [Revision(version=observed.version, definition=observed.template)]
     known = (Revision(version=each.version, definition=each.definition) for each in observed.instances)
