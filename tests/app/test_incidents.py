@@ -11,7 +11,7 @@ from fleetwarden.controllers.incidents import controller
 from fleetwarden.domain.errors import FleetError, Retryable
 from fleetwarden.domain.fleet import ServiceStatus
 from fleetwarden.domain.identifiers import SECOND
-from fleetwarden.domain.incidents.lifecycle import REMIND_AFTER
+from fleetwarden.domain.incidents.notifying import REMIND_AFTER
 from fleetwarden.ports.stores import Page
 from fleetwarden.presentation.postmortem import markdown
 from fleetwarden.testing import FakeSubstrate

@@ -14,6 +14,7 @@ from fleetwarden.domain.errors import IllegalMove
 
 __all__ = [
     "APPROVAL",
+    "FAULT",
     "INTENT",
     "LIVE_INTENTS",
     "OPEN_APPROVALS",
@@ -23,6 +24,7 @@ __all__ = [
     "WORK",
     "ApprovalState",
     "DataState",
+    "FaultState",
     "IntentState",
     "Lifecycle",
     "OutboxState",
@@ -106,6 +108,15 @@ class DataState(StrEnum):
     RESTORED = "restored"
 
 
+class FaultState(StrEnum):
+    """States of a service's fault. A fault that has ended is deleted after a while, which resolves its incident."""
+
+    FAILING = "failing"
+    UNOBSERVED = "unobserved"  # nothing shows whether the service runs
+    RECOVERING = "recovering"  # the service is healthy, and has yet to stay so
+    WITHDRAWN = "withdrawn"  # the service was stopped or removed, so it need not serve
+
+
 class Lifecycle(Generic[S]):
     """A named transition table. States without a row are terminal."""
 
@@ -172,6 +183,16 @@ RELEASE: Lifecycle[Phase] = Lifecycle(
         _P.PASSED: frozenset({_P.UNVERIFIED}),  # these two if another member of its application is taken back
         _P.KEPT: frozenset({_P.UNVERIFIED}),
         _P.FAILED: frozenset({_P.ROLLED_BACK, _P.KEPT, _P.SUPERSEDED}),
+    },
+)
+_F = FaultState
+FAULT: Lifecycle[FaultState] = Lifecycle(
+    "fault",
+    {
+        _F.FAILING: frozenset({_F.UNOBSERVED, _F.RECOVERING, _F.WITHDRAWN}),
+        _F.UNOBSERVED: frozenset({_F.FAILING, _F.RECOVERING, _F.WITHDRAWN}),
+        _F.RECOVERING: frozenset({_F.FAILING, _F.WITHDRAWN}),
+        _F.WITHDRAWN: frozenset({_F.FAILING, _F.RECOVERING}),
     },
 )
 LIVE_INTENTS = (_I.PROPOSED, _I.INTENT_ACCEPTED, _I.RECOVERY_PENDING)  # their action has not finished

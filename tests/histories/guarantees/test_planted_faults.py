@@ -28,7 +28,7 @@ from fleetwarden.controllers.state import applications
 from fleetwarden.controllers.updates import planner
 from fleetwarden.controllers.watches import rollback, watcher
 from fleetwarden.domain.fleet import Inactive
-from fleetwarden.domain.incidents import faults, lifecycle, remedies
+from fleetwarden.domain.incidents import advice, lifecycle, notifying, remedies, situation, states, summary
 from fleetwarden.domain.rollouts import steps
 from fleetwarden.domain.rollouts.releases import History
 from tests.histories.guarantees.simulated.world import play
@@ -45,17 +45,21 @@ from tests.histories.guarantees.story import (
 )
 
 
+def without(patch, module, table, rule):
+    patch(module, table, tuple(each for each in getattr(module, table) if each is not rule))
+
+
 def an_outage_needs_a_failed_replica(patch):
-    patch(faults, "is_overdue", lambda *_: False)
+    patch(states, "is_overdue", lambda *_: False)
 
 
 def a_page_names_only_the_root_cause(patch):
-    patch(lifecycle, "listed", lambda *_: "others")
+    patch(summary, "listed", lambda *_: "others")
 
 
 def every_start_pages(patch):
     patch(recorder, "OUTAGE_MIN", 0)
-    patch(faults, "is_overdue", lambda *_: True)
+    patch(states, "is_overdue", lambda *_: True)
 
 
 def the_store_fails_silently(patch):
@@ -92,7 +96,7 @@ def a_presumed_job_is_up(patch):
 
 
 def an_incident_never_resolves(patch):
-    patch(faults, "_recovering", lambda fault, *_: fault)
+    patch(states, "_still_healthy", lambda fault, *_: fault)
 
 
 def an_incident_resolves_by_age(patch):
@@ -148,7 +152,7 @@ def a_shutdown_looks_like_the_end_of_a_job(patch):
 
 
 def a_service_that_is_found_down_is_no_news(patch):
-    patch(lifecycle, "_turns_out_down", lambda *_: False)
+    without(patch, notifying, "REASONS_TO_REPEAT", notifying._found_down)
 
 
 def a_container_without_a_network_is_up(patch):
@@ -186,7 +190,7 @@ def a_namesake_inherits_the_selection(patch):
 
 
 def a_failed_version_counts_as_its_own_rollback(patch):
-    patch(faults, "_precedes_rollback", lambda *_: False)
+    patch(states, "_precedes_rollback", lambda *_: False)
 
 
 def a_canary_has_no_known_networks(patch):
@@ -194,7 +198,8 @@ def a_canary_has_no_known_networks(patch):
 
 
 def a_service_that_is_left_alone_counts_as_in_repair(patch):
-    patch(lifecycle, "_is_in_repair", lambda fault: bool(fault.progress))
+    person = advice._person
+    patch(advice, "_person", lambda text, *steps: (advice._plane if text else person)(text, *steps))
 
 
 def the_source_of_a_bind_mount_is_not_checked(patch):
@@ -247,20 +252,19 @@ def a_scale_up_needs_no_folder(patch):
 
 
 def a_scale_that_keeps_failing_is_resolved(patch):
-    patch(faults, "RETRY_MAX", 0)
+    patch(situation, "RETRY_MAX", 0)
 
 
 def a_promotion_is_offered_without_the_folder(patch):
-    patch(faults, "_without_data", lambda *_: None)
+    without(patch, advice, "ADVICE", advice._missing_data)
 
 
 def a_failed_rollback_is_not_mentioned(patch):
-    way_out = faults._way_out
-    patch(faults, "_way_out", lambda *given: way_out(*given)[-1:])
+    patch(advice, "_failed_rollback_step", lambda *_: [])
 
 
 def a_restored_revision_is_taken_for_the_failed_one(patch):
-    patch(faults, "_EARLIER", "it")
+    patch(advice, "_EARLIER", "It")
 
 
 def a_final_save_gets_no_time(patch):

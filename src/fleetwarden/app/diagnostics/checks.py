@@ -20,7 +20,7 @@ from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.errors import FleetError
 from fleetwarden.domain.health import HealthStatus
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, rfc3339, show_id
-from fleetwarden.domain.lifecycles import OutboxState, WorkState
+from fleetwarden.domain.lifecycles import FaultState, OutboxState, WorkState
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts.names import short
 from fleetwarden.ports.stores import Lease, Page, Store, StoreHealth, Tx
@@ -111,9 +111,7 @@ def _incidents(tx: Tx) -> list[Finding]:
     lines = [
         (short(each.title, names[each.seq]), f"fleetwarden incidents show {each.id}", each.subject) for each in shown
     ]
-    relapsed = (
-        each for each in tx.faults.all().values() if each.relapsed and each.healthy_since and not each.withdrawn
-    )
+    relapsed = (each for each in tx.faults.all().values() if each.relapsed and each.state is FaultState.RECOVERING)
     lines += [
         (f"{each.service} is up, but has failed repeatedly", "fleetwarden incidents", each.service)
         for each in islice(relapsed, INCIDENTS_MAX)

@@ -14,8 +14,8 @@ from fleetwarden.controllers.incidents.timeline import with_ledger
 from fleetwarden.controllers.state.names import incident_names
 from fleetwarden.domain.identifiers import parse_id, rfc3339, show_id
 from fleetwarden.domain.incidents import wording
-from fleetwarden.domain.incidents.faults import is_repair
 from fleetwarden.domain.incidents.model import PREFIX, Entry, Incident
+from fleetwarden.domain.incidents.situation import is_repair
 from fleetwarden.domain.lifecycles import ApprovalState
 from fleetwarden.domain.rollouts.names import Names, named
 from fleetwarden.ports.pages import Page

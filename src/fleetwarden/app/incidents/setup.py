@@ -11,7 +11,7 @@ from fleetwarden.controllers.incidents import controller, recorder
 from fleetwarden.controllers.runtime.scheduler import Subscription
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.identifiers import SECOND
-from fleetwarden.domain.incidents.faults import Delays
+from fleetwarden.domain.incidents.situation import Delays
 
 __all__ = ["Incidents"]
 

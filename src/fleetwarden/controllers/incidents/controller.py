@@ -1,7 +1,7 @@
 """Keep one incident for each group of faults, and write its notices.
 
-It reads only the store, and a notice is written with the incident that records it, so a new leader neither repeats nor
-loses one.
+The controller reads only the store, and writes each notice in one transaction with its incident. So a new leader
+neither repeats nor loses a notice.
 """
 
 from __future__ import annotations
@@ -15,13 +15,12 @@ from fleetwarden.controllers.observation.circuit_breaker import known_storms
 from fleetwarden.controllers.state.names import incident_names
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.identifiers import SECOND, Micros, show_id
-from fleetwarden.domain.incidents import lifecycle
+from fleetwarden.domain.incidents import lifecycle, notifying, summary
 from fleetwarden.domain.incidents.grouping import Group, grouped
 from fleetwarden.domain.incidents.model import Incident, Remedy
 from fleetwarden.domain.notifications.kinds import REPORTS
 from fleetwarden.domain.redaction import split_output
 from fleetwarden.domain.rollouts.names import named
-from fleetwarden.domain.sentences import listed, sentence
 from fleetwarden.ports.stores import Store, Tx
 
 __all__ = ["CADENCE", "KEPT_FOR", "KEPT_MAX", "IncidentController"]
@@ -35,89 +34,95 @@ _FATAL = re.compile(r"\bFATAL\b|^panic:|^[\w.]*(Error|Exception): ")
 
 
 class IncidentController:
+    """Opens, updates, merges and resolves incidents from the stored faults and circuit breakers."""
+
     def __init__(self, store: Store) -> None:
         self._store = store
 
     def run(self, fence: LeaseFence | None) -> int:
-        """Return the number of incidents that changed. Raises StoreUnavailable or Fenced."""
+        """Make one pass, and return the number of incidents that changed. Raises StoreUnavailable or Fenced."""
         if not self._store.read(_changes):
             return 0
         return self._store.transact("incidents", partial(_write, fence))
 
 
 def _changes(tx: Tx) -> list[tuple[Group, Mapping[str, int]]]:
-    """The groups whose incident is out of date."""
+    """Return the groups whose incident is out of date, each with the incident numbers of the services."""
     now, incidents, storms = tx.now(), tx.incidents.open(), known_storms(tx).open
-    faults = {
+    faults = {  # in a storm, even a short gap in the observations may be the cause
         name: fault for name, fault in tx.faults.all().items() if fault.opens_at <= now or (storms and fault.observer)
     }
     assigned = tx.faults.assigned() if faults else {}
+    groups = grouped(faults, assigned, incidents, storms, now)
+    return [(group, assigned) for group in groups if not _is_current(group, assigned, now)]
 
-    def current(group: Group) -> bool:
-        if len(group.incidents) != 1 or not (group.faults or group.storms):
-            return False
-        [incident] = group.incidents
-        return (
-            all(assigned.get(fault.service) == incident.seq for fault in group.faults)
-            and lifecycle.advanced(group, now) == incident
-            and not lifecycle.severity_due(incident, group, now)
-        )
 
-    return [(group, assigned) for group in grouped(faults, assigned, incidents, storms, now) if not current(group)]
+def _is_current(group: Group, assigned: Mapping[str, int], now: Micros) -> bool:
+    """Whether a group has exactly one incident, which needs no update and no notification."""
+    if len(group.incidents) != 1 or not (group.faults or group.storms):
+        return False
+    [incident] = group.incidents
+    if any(assigned.get(fault.service) != incident.seq for fault in group.faults):
+        return False
+    return lifecycle.advanced(group, now) == incident and not notifying.severity_due(incident, group, now)
 
 
 def _write(fence: LeaseFence | None, tx: Tx) -> int:
+    """Bring every outdated incident up to date, and return their number."""
     if fence is not None:
         tx.leases.check(fence)
     now, changes = tx.now(), _changes(tx)
     for group, assigned in changes:
-        if not (group.faults or group.storms):
-            for incident in group.incidents:
-                after = _close(tx, lifecycle.resolved(incident, now))
-                _notify(tx, after, "info", f"Resolved: {after.title}")
-            continue
-        incident = lifecycle.advanced(group, now)
-        if not incident.seq:
-            incident = tx.incidents.put(incident)
-            tx.incidents.prune(now - KEPT_FOR, keep=KEPT_MAX)
-        if severity := lifecycle.severity_due(incident, group, now):
-            names = [fault.service for fault in lifecycle.unannounced(incident, group)]
-            news = f"New in this incident: {listed(names)}" if names and incident.failing > 1 else ""
-            if not news and (again := lifecycle.new_outages(incident, group)):
-                news = f"This is a new outage of {listed(again)}"
-            incident = lifecycle.notified(incident, group, severity, now)
-            steps = [step.label for step in incident.steps[:1]]
-            _notify(
-                tx,
-                incident,
-                severity,
-                " ".join(map(sentence, filter(None, [incident.title, news, incident.progress, *steps]))),
-            )
-        tx.incidents.put(incident)
-        joined = [fault.service for fault in group.faults if assigned.get(fault.service) != incident.seq]
-        tx.faults.assign(joined, incident.seq)
-        for other in group.incidents[1:]:
-            after = tx.incidents.put(lifecycle.merged(other, incident, now))
-            title = named(incident.title, incident_names(tx, [incident])[incident.seq])
-            _notify(tx, after, "info", f"{other.subject or other.id} is now part of a wider incident: {title}")
+        if group.faults or group.storms:
+            _update(tx, group, assigned, now)
+        else:
+            _resolve(tx, group, now)
     return len(changes)
 
 
-def _close(tx: Tx, incident: Incident) -> Incident:
-    return tx.incidents.put(with_ledger(tx, incident))
+def _update(tx: Tx, group: Group, assigned: Mapping[str, int], now: Micros) -> None:
+    """Open or update the incident of a group, notify if that is due, and merge the group's other incidents into it."""
+    incident = lifecycle.advanced(group, now)
+    if not incident.seq:
+        incident = tx.incidents.put(incident)
+        tx.incidents.prune(now - KEPT_FOR, keep=KEPT_MAX)
+    severity = notifying.severity_due(incident, group, now)
+    if severity:
+        text = summary.notification_text(incident, group)
+        incident = lifecycle.notified(incident, group, severity, now)
+        _notify(tx, incident, severity, text)
+    tx.incidents.put(incident)
+    joined = [fault.service for fault in group.faults if assigned.get(fault.service) != incident.seq]
+    tx.faults.assign(joined, incident.seq)
+    for other in group.incidents[1:]:
+        after = tx.incidents.put(lifecycle.merged(other, incident, now))
+        title = named(incident.title, incident_names(tx, [incident])[incident.seq])
+        _notify(tx, after, "info", f"{other.subject or other.id} is now part of a wider incident: {title}")
 
 
-def _last_line(incident: Incident) -> str:
-    """A server that runs out of a resource says so, and then logs its shutdown. A restarted one logs its start."""
-    lines = [] if incident.output is None else [line for line in reversed(incident.output.lines) if line.strip()]
-    if (output := incident.output) and (output.restarted or (incident.release is not None and not output.ended)):
+def _resolve(tx: Tx, group: Group, now: Micros) -> None:
+    """Close the incidents of a group that has no fault and no open breaker left."""
+    for incident in group.incidents:
+        after = tx.incidents.put(with_ledger(tx, lifecycle.resolved(incident, now)))
+        _notify(tx, after, "info", f"Resolved: {after.title}")
+
+
+def _telling_line(incident: Incident) -> str:
+    """Return the line of output that best explains the failure: an exhausted resource, a fatal error, or the last."""
+    output = incident.output
+    if output is None:
+        return ""
+    lines = [line for line in reversed(output.lines) if line.strip()]
+    if output.restarted or (incident.release is not None and not output.ended):  # the last lines are a later start's
         lines.sort(key=lambda line: not _FATAL.search(line))
     return next(filter(_EXHAUSTED.search, lines), lines[0] if lines else "")
 
 
 def _reported(tx: Tx, incident: Incident) -> Iterator[str]:
-    """The ids of the quarantines, deploy and rollback of its failed release, if its cause is that failure."""
-    for release in tx.releases.of(incident.subject).releases if incident.release and incident.subject else ():
+    """Yield the ids of the quarantines and actions whose own notices would only repeat the incident's cause."""
+    if not (incident.release and incident.subject):
+        return
+    for release in tx.releases.of(incident.subject).releases:
         if release.action_seq != incident.release:
             continue
         rows = (row for row in tx.quarantines.standing([incident.subject]) if row.watch_seq == release.watch_seq)
@@ -127,20 +132,20 @@ def _reported(tx: Tx, incident: Incident) -> Iterator[str]:
             yield from (show_id("X", seq) for seq in (release.action_seq, rollback) if seq)
 
 
-def _notify(tx: Tx, incident: Incident, severity: str, summary: str) -> None:
-    """The end of an incident that nobody was notified of is no news."""
+def _notify(tx: Tx, incident: Incident, severity: str, text: str) -> None:
+    """Write a notice about an incident to the journal. An incident that was never notified ends without one."""
     if incident.notified_at is None:
         return
     step = incident.steps[0] if incident.steps else None
-    closed, (cause, quoted) = incident.resolved_at is not None, split_output(incident.cause)
-    recovered = (each.name for each in incident.services if incident.storms and not each.failing)
-    outdated = closed or (incident.failing and cause.partition(": ")[0] in recovered)
+    approval = step if step is not None and step.action is Remedy.APPROVE else None
+    closed = incident.resolved_at is not None
+    cause, quoted = split_output(incident.cause)
     tx.journal.write(
         topic="notice",
         actor="incident",
         subject=incident.subject,
         severity=severity,
-        summary=summary.removesuffix("."),
+        summary=text.removesuffix("."),
         detail={
             "incident": "incident",
             "id": incident.id,
@@ -150,11 +155,11 @@ def _notify(tx: Tx, incident: Incident, severity: str, summary: str) -> None:
             "type": incident.kind.value,
             "services": [each.name for each in incident.services[:NAMED_MAX]],
             "groups": list(incident.groups),
-            "cause": "" if outdated else cause,
-            "output": "" if outdated else quoted or _last_line(incident),
-            "blocked_by": "" if step is not None and step.action is Remedy.APPROVE else incident.blocked_by,
+            "cause": "" if closed else cause,
+            "output": "" if closed else quoted or _telling_line(incident),
+            "blocked_by": incident.blocked_by if approval is None else "",
             REPORTS: [] if closed else [*_reported(tx, incident), *incident.storms],
             "command": "" if step is None else step.command,
-            "approval": step.ref if step is not None and step.action is Remedy.APPROVE else "",
+            "approval": "" if approval is None else approval.ref,
         },
     )

@@ -16,7 +16,7 @@ KEPT_MAX = 2000
 
 
 def warn_of_presumed_jobs(tx: Tx, workloads: Iterable[tuple[str, str]]) -> None:
-    """`workloads` has the name and uid of each. One that is created again is reported again."""
+    """Warn of each workload, given by name and uid, that is taken for a job. A recreated one is reported again."""
     for name in _unreported(tx, "presumed_jobs", workloads):
         summary = (
             f"{name} {Availability.PRESUMED_JOB.exemption}, so it is not restarted. Label it "
@@ -26,16 +26,16 @@ def warn_of_presumed_jobs(tx: Tx, workloads: Iterable[tuple[str, str]]) -> None:
 
 
 def warn_of_lost_data(tx: Tx, services: Iterable[ObservedService]) -> None:
+    """Warn once of each start that seems to have been without the service's data."""
     by_name = {each.name: each for each in services}
     for name in _unreported(tx, "lost_data", ((name, str(each.lost_data_at)) for name, each in by_name.items())):
         _warn(tx, name, "error", f"{name}: {by_name[name].warning}", "explain")
 
 
 def warn_of_crashes(tx: Tx, replicas: Mapping[str, ObservedInstance]) -> None:
-    """`replicas` has one for each service. Each revision is reported once."""
-    for name in _unreported(
-        tx, "crashes", ((name, each.definition or each.version) for name, each in replicas.items())
-    ):
+    """Warn once for each revision of a service that keeps crashing. `replicas` has one replica for each service."""
+    revisions = [(name, each.definition or each.version) for name, each in replicas.items()]
+    for name in _unreported(tx, "crashes", revisions):
         replica = replicas[name]
         summary = (
             f"{name} {abbreviated(replica.version)} has crashed {replica.crashes} times, lately after about "
@@ -45,7 +45,7 @@ def warn_of_crashes(tx: Tx, replicas: Mapping[str, ObservedInstance]) -> None:
 
 
 def _unreported(tx: Tx, fact: str, occurrences: Iterable[tuple[str, str]]) -> Iterator[str]:
-    """The fact keeps the last reported occurrence of each service."""
+    """Yield the services whose occurrence differs from the last reported one, which is stored under `fact`."""
     tx.lock_admission(exclusive=True)
     reported = dict(tx.facts.get(fact) or {})
     for name, occurrence in occurrences:
@@ -56,6 +56,7 @@ def _unreported(tx: Tx, fact: str, occurrences: Iterable[tuple[str, str]]) -> It
 
 
 def _warn(tx: Tx, name: str, severity: str, summary: str, command: str) -> None:
+    """Write a notice that offers `fleetwarden COMMAND NAME`."""
     tx.journal.write(
         topic="notice",
         actor="reconciler",

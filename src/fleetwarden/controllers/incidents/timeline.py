@@ -28,7 +28,7 @@ SINGLY_MAX = 12  # more services are read in one query
 
 
 def with_ledger(tx: Tx, incident: Incident) -> Incident:
-    """A copy with what was tried, and with the approvals among its entries."""
+    """Return the incident with the actions that were tried, and with the approvals added to its timeline."""
     names, since = [each.name for each in incident.services], incident.opened_at - LEAD
     records = [
         record
@@ -47,6 +47,7 @@ def _in_order(entries: Sequence[Entry]) -> tuple[Entry, ...]:
 
 
 def _newest(query: Callable[[Page], Sequence[R]], names: Sequence[str], since: Micros) -> list[R]:
+    """Return the newest actions or approvals of these services, the newest first."""
     targets = names if len(names) <= SINGLY_MAX else [None]
     found = [row for name in targets for row in query(Page(target=name, since=since, limit=RECORDS_MAX))]
     return sorted((row for row in found if row.request.target in names), key=lambda row: -row.seq)[:RECORDS_MAX]
@@ -57,29 +58,34 @@ def _described(request: ActionRequest) -> str:
 
 
 def _tried(tx: Tx, record: OutboxRecord) -> Entry:
+    """Return the line of the timeline for an action and its result."""
     request, outcome = record.request, record.outcome
-    if request.dry_run:
-        result = "only simulated (dry run)"
-    elif outcome is not None and outcome.unknown_outcome and record.state in OPEN_RECORDS:
-        result = "has an unknown outcome"
-    elif record.state in OPEN_RECORDS:
-        result = "is in progress"
-    elif outcome is None:
-        result = f"did not start: {record.note}"
-    elif not outcome.ok:
-        result = f"failed: {failure_report(record.rollout, outcome) or outcome.code}"
-    elif (watch := tx.watches.of_action(record.seq)) is not None and watch.status is WatchStatus.FAILED:
-        result = f"was done, then failed: {watch.reason}"
-    else:
-        result = "was done"
     by = f" by {request.asked_by}" if request.is_manual else ""
-    text = clipped(f"{_described(request)}{by} {result}", 300)
+    text = clipped(f"{_described(request)}{by} {_result(tx, record)}", 300)
     if request.kind == Kind.ROLLBACK and not request.dry_run and outcome is not None and outcome.ok and outcome.detail:
         text = clipped(f"{text} ({outcome.detail})", ROLLBACK_TEXT_MAX)  # it warns of what a person still has to do
     return Entry(at=record.started_at or record.prepared_at, text=text, ref=record.id)
 
 
+def _result(tx: Tx, record: OutboxRecord) -> str:
+    """Return how an action has ended, as words that follow its name."""
+    outcome = record.outcome
+    if record.request.dry_run:
+        return "only simulated (dry run)"
+    if record.state in OPEN_RECORDS:
+        return "has an unknown outcome" if outcome is not None and outcome.unknown_outcome else "is in progress"
+    if outcome is None:
+        return f"did not start: {record.note}"
+    if not outcome.ok:
+        return f"failed: {failure_report(record.rollout, outcome) or outcome.code}"
+    watch = tx.watches.of_action(record.seq)
+    if watch is not None and watch.status is WatchStatus.FAILED:
+        return f"was done, then failed: {watch.reason}"
+    return "was done"
+
+
 def _approval(approval: ActionApproval) -> Iterator[Entry]:
+    """Yield the lines of the timeline for the request of an approval, its votes and its expiry."""
     action = _described(approval.request)
     yield Entry(at=approval.created_at, text=clipped(f"{action} needs approval", 300), ref=approval.id)
     for vote in approval.votes[:5]:

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.identifiers import parse_id
-from fleetwarden.domain.incidents.faults import is_repair
+from fleetwarden.domain.incidents.situation import is_repair
 from fleetwarden.domain.lifecycles import ApprovalState
 from fleetwarden.domain.notifications.grouping import WINDOW, Delivery, DeliveryState, Fields, Line
 from fleetwarden.domain.notifications.kinds import INTERRUPTED, RETRY, NoticeKind

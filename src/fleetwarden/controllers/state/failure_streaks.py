@@ -9,7 +9,7 @@ from __future__ import annotations
 from fleetwarden.controllers.state.escalations import escalate_service
 from fleetwarden.domain.actions import ActionRequest, Kind, OutboxRecord, Outcome, Source
 from fleetwarden.domain.identifiers import rfc3339
-from fleetwarden.domain.incidents.faults import REPEATED_FAILURE
+from fleetwarden.domain.incidents.situation import REPEATED_FAILURE
 from fleetwarden.domain.reconciliation.backoff import ESCALATE_AT, SPAN, escalation, streak_of
 from fleetwarden.domain.rollouts.report import failure_cause
 from fleetwarden.domain.rollouts.versions import (

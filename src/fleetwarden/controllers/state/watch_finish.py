@@ -16,7 +16,7 @@ from fleetwarden.controllers.state.failure_streaks import escalate
 from fleetwarden.controllers.state.quarantine import quarantine
 from fleetwarden.domain.actions import Kind, Outcome, Revision
 from fleetwarden.domain.identifiers import show_id
-from fleetwarden.domain.incidents.faults import RELAPSE
+from fleetwarden.domain.incidents.situation import RELAPSE
 from fleetwarden.domain.incidents.wording import action_phrase
 from fleetwarden.domain.lifecycles import Phase
 from fleetwarden.domain.notifications.kinds import AWAITS, INTERRUPTED, REPORTS, NoticeKind

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from enum import StrEnum, auto
 
 from fleetwarden.domain.identifiers import Micros, show_id
+from fleetwarden.domain.lifecycles import FaultState
 from fleetwarden.domain.records import Record
 
 __all__ = [
@@ -13,10 +14,13 @@ __all__ = [
     "Affected",
     "Entry",
     "Fault",
+    "Handler",
     "Incident",
     "IncidentKind",
     "NextStep",
     "Output",
+    "Reason",
+    "ReleaseState",
     "Remedy",
 ]
 
@@ -24,6 +28,8 @@ PREFIX = "INC"
 
 
 class IncidentKind(StrEnum):
+    """The kinds of incidents. The values appear in the API and in webhooks."""
+
     DOWN = auto()
     DEGRADED = auto()
     FAILED_RELEASE = auto()
@@ -43,13 +49,44 @@ class Remedy(StrEnum):
     LIFT_FREEZE = auto()
     SETTLE = auto()  # `ref` is the action whose outcome is unknown
     RESOLVE_DRIFT = auto()
-    INSPECT = (
-        auto()
-    )  # the plane cannot help: `label` says where to look. With a `ref`, that is worth another notification
+    INSPECT = auto()  # `label` says where to look; a step with a `ref` is worth another notification
+
+
+class Handler(StrEnum):
+    """Who has to act next on a fault."""
+
+    PLANE = auto()  # a repair or a start is under way, or may follow without a person
+    PERSON = auto()
+
+
+class Reason(StrEnum):
+    """Why a fault is notified at its `notify_at`. `urgency.py` has the rule for each reason."""
+
+    OVERDUE_OUTAGE = auto()
+    MISSING_REPLICA = auto()
+    ROLLBACK_UNDECIDED = auto()
+    FAILED_RELEASE = auto()
+    ESCALATED = auto()
+    FROZEN = auto()
+    ROUTINE_START = auto()
+    NEEDS_PERSON = auto()
+    DEGRADED = auto()
+    OUTAGE = auto()
+    UNOBSERVED = auto()
+
+
+class ReleaseState(StrEnum):
+    """The part that a release of the service itself has in a fault."""
+
+    NONE = auto()
+    WATCHED = auto()  # a release awaits its verdict
+    FAILED = auto()  # a failed release still runs, and a rollback or a deploy may replace it
+    LEFT_RUNNING = auto()  # a failed release still runs, and nothing will replace it without a person's request
+    ROLLBACK_REJECTED = auto()  # the same, since a person has rejected its rollback
 
 
 class NextStep(Record):
-    """`label` is an imperative such as "Approve the rollback to 1.1", and `command` does it in a terminal."""
+    """One thing for a person to do: a `label` such as "Approve the rollback to 1.1", and the `command` for it."""
 
     action: Remedy
     label: str
@@ -67,63 +104,73 @@ class Output(Record):
     version: str = ""
     ended: str = ""
     lines: tuple[str, ...] = ()
-    restarted: bool = False  # it fails by crashing, and its lines go on with a later run
+    restarted: bool = False  # the replica has crashed, and the lines continue with its next run
 
 
 class Fault(Record):
-    """A service from its failure until it has stayed healthy, as the plane that reconciles it reports it.
+    """The trouble of one service, from its failure until it has stayed healthy.
 
-    - `title`: one sentence with the service and its state.
-    - `opens_at`: when it becomes an incident; later than `since` only for a routine start that is blocked.
-    - `needs`: every service that it depends on, also indirectly. Its repair `waits_for` one of them, or "".
-    - `managed`: the plane is responsible for it. Others never notify by themselves.
-    - `notify_at`, `critical`: when it is worth a notification, if ever, and whether that is a page.
-    - `progress`: what the plane is doing about it, or "".
-    - `requested`: the approval among its steps that a person has requested, or "". It is no news to them.
-    - `escalation`: after what the plane has handed it to people, at `escalated_at`.
-    - `healthy_since`: set while it recovers, by the observation at `observed_at`.
-    - `relapsed`: it has failed again after a recovery. `withdrawn`: it has ended because it was stopped or removed.
-    - `declined`: a person has rejected the rollback of its release.
-    - `overdue`: its outage has lasted so long that a notification has to name it now.
+    The plane that reconciles the service stores the fault. Each group of fields is written by one function.
     """
 
+    # The state and the facts, from `states.advance`.
     service: str
-    group: str = ""
-    since: Micros
+    state: FaultState
     kind: IncidentKind
-    title: str
-    needs: tuple[str, ...] = ()
-    managed: bool = True
+    since: Micros
+    opens_at: Micros = 0  # when it becomes part of an incident: later than `since` for a start or a lost observation
+    ended_at: Micros = 0  # when it became RECOVERING or WITHDRAWN
+    observed_at: Micros = 0  # of the observation that showed the recovery
+    thawed_at: Micros = 0  # when a freeze that had blocked the repair was lifted
+    group: str = ""
+    needs: tuple[str, ...] = ()  # every service that this one depends on, also indirectly
+    waits_for: str = ""  # the dependency that blocks the repair
+    observer: str = ""  # the substrate and host that gave no observation; kept during the recovery from that
+    managed: bool = True  # the plane is responsible for the service; other faults cause no notification
     ready: int = 0
     total: int = 0
     version: str = ""
-    cause: str = ""
-    output: Output | None = None
-    blocked_by: str = ""
-    progress: str = ""
-    steps: tuple[NextStep, ...] = ()
-    requested: str = ""
-    waits_for: str = ""
-    observer: str = ""  # while it is unobserved: its substrate and host
-    opens_at: Micros = 0
-    notify_at: Micros | None = None
-    critical: bool = False
-    frozen: bool = False
-    was_down: bool = False
-    in_release: bool = False  # a release of its own has failed, or is being judged
-    application: str = ""  # the id of that, if it is a release of several services
-    failed_version: str | None = None  # of a failed release, "" if it has none
-    release: int | None = None  # the action that rolled it out
-    escalation: str = ""
+    started_at: Micros = 0  # of the oldest ready replica
+    was_down: bool = False  # at some time no replica was ready
+    relapsed: bool = False  # the service has failed again after a recovery
+    escalation: str = ""  # the code of the latest escalation
     escalated_at: Micros | None = None
-    healthy_since: Micros | None = None
-    observed_at: Micros = 0
-    unrelated_until: Micros = 0  # a release that had failed by then is not the cause of its current failure
-    relapsed: bool = False
-    withdrawn: bool = False
-    declined: bool = False
-    overdue: bool = False
-    started_at: Micros = 0  # of its oldest ready replica
+    release_state: ReleaseState = ReleaseState.NONE
+    application: str = ""  # the id of the release, if that covers several services
+    failed_version: str | None = None  # of the release that caused the fault; "" if that release has no version
+    release: int | None = None  # the action that rolled that release out
+    unrelated_until: Micros = 0  # a release that had failed by then did not cause the current failure
+
+    # The notification, from `urgency.urgency`.
+    reason: Reason | None = None
+    notify_at: Micros | None = None  # None: never
+    critical: bool = False  # the notification is a page
+
+    # The advice and the text, from `description.describe`. No decision reads the text.
+    handler: Handler = Handler.PERSON
+    steps: tuple[NextStep, ...] = ()
+    requested: str = ""  # the approval among the steps that a person has requested, and so knows of
+    title: str = ""  # one sentence with the service and its state
+    cause: str = ""
+    blocked_by: str = ""
+    progress: str = ""  # what the plane is doing, or why it is doing nothing
+
+    output: Output | None = None  # added by the recorder
+
+    @property
+    def has_ended(self) -> bool:
+        """Whether the service has recovered, or need not serve any more."""
+        return self.state in (FaultState.RECOVERING, FaultState.WITHDRAWN)
+
+    @property
+    def is_overdue(self) -> bool:
+        """Whether the outage has lasted so long that a notification has to name the service now."""
+        return self.reason is Reason.OVERDUE_OUTAGE
+
+    @property
+    def in_release(self) -> bool:
+        """Whether a release of the service itself may explain the fault."""
+        return self.release_state is not ReleaseState.NONE
 
 
 class Affected(Record):
@@ -153,11 +200,12 @@ class Incident(Record):
     - `services`: the first few hundred; `affected` counts all, and `failing` those that have not recovered.
     - `storms`: the scopes of the open circuit breakers that it covers.
     - `release`: the action that rolled out the failed release. `tried` is filled in when it is resolved.
-    - `grew_at`: when a service last joined it.
-    - `notified_at`, `notified_of`, `paged_at`: the last notification, the next step in it, and the last critical one.
-    - `announced`: the services that were failing at one of its notifications.
-    - `serving`: since when each has had a ready replica. `relapsed`: those that have lost it after a steady period,
-      since the last notification.
+    - `grew_at`: when a service last joined the incident.
+    - `notified_at`, `paged_at`: the times of the last notification and of the last critical one.
+    - `notified_of`: the key of the next step in the last notification.
+    - `announced`: the services that were failing at the time of any notification.
+    - `serving`: by service, since when it has had a ready replica.
+    - `relapsed`: the services that have served steadily and gone down again since the last notification.
     """
 
     seq: int = 0
@@ -182,7 +230,7 @@ class Incident(Record):
     grew_at: Micros = 0
     notified_at: Micros | None = None
     notified_of: str = ""
-    notified_unobserved: bool = False  # that notification could not tell whether its services run
+    notified_unobserved: bool = False  # at the last notification, a service could not be observed
     paged_at: Micros | None = None
     merged_into: int | None = None
     announced: tuple[str, ...] | None = None
@@ -195,7 +243,7 @@ class Incident(Record):
 
     @property
     def is_mass_failure(self) -> bool:
-        """Whether it has several services and no root cause among them."""
+        """Whether the incident has several services and no root cause among them."""
         return self.affected > 1 and not self.subject
 
     @property

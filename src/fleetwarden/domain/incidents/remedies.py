@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from msgspec.structs import replace
 
 from fleetwarden.domain.actions import ActionApproval, Kind
@@ -11,7 +13,6 @@ from fleetwarden.domain.incidents.model import NextStep, Remedy
 from fleetwarden.domain.incidents.wording import action_phrase
 
 __all__ = [
-    "IF_STUCK",
     "abort",
     "abort_rollback",
     "approve",
@@ -20,11 +21,13 @@ __all__ = [
     "clear_quarantine",
     "confirm",
     "correct_entry",
+    "decision_key",
     "explained",
     "fix_forward",
     "follow_rollback",
     "for_block",
     "inspect",
+    "news_key",
     "promote",
     "read_outcome",
     "restart",
@@ -33,11 +36,12 @@ __all__ = [
     "restore_snapshot",
     "reunite",
     "roll_back",
+    "roll_back_if_stuck",
     "start_anyway",
     "unblock",
 ]
 
-IF_STUCK = "If it is stuck, roll it back"
+_IF_STUCK = "If it is stuck, roll it back"
 _PREVIOUS = "its previous revision"
 _VERBS = {Kind.ROLLBACK.value: "roll it back"}
 _BY_CAUSE = {  # the labels are templates for {action}, {verb} and {ref}
@@ -60,8 +64,20 @@ _BY_CAUSE = {  # the labels are templates for {action}, {verb} and {ref}
 }
 
 
+def decision_key(steps: Sequence[NextStep]) -> str:
+    """Return a key for the decision that the first step asks of a person, or "" if that step is only advice."""
+    return news_key(steps) if steps and steps[0].action is not Remedy.INSPECT else ""
+
+
+def news_key(steps: Sequence[NextStep]) -> str:
+    """Return a key for the first step if that is worth a notification, or "". Advice is, if it has a `ref`."""
+    if not steps or (steps[0].action is Remedy.INSPECT and not steps[0].ref):
+        return ""
+    return f"{steps[0].action}:{steps[0].ref}"
+
+
 def for_block(block: Block, replica: str) -> NextStep:
-    """`replica` is the only failed one, or ""."""
+    """Return the step that ends a block. `replica` is the one to restart, or "" for the whole service."""
     kind = block.kind or Kind.RESTART
     action = action_phrase(kind, {})
     remedy, template = _BY_CAUSE.get(block.cause, (Remedy.INSPECT, ""))
@@ -80,14 +96,15 @@ def for_block(block: Block, replica: str) -> NextStep:
 
 
 def approve(approval: ActionApproval, current: str) -> NextStep:
-    """`current` is the version that runs, which a rollback keeps if only its configuration changed."""
+    """Return the step that grants an approval. Its label does not name `current`, the running version, as a target."""
     request, params = approval.request, approval.request.params
     target = with_image_id(str(params.get("version", "")), str(params.get("definition", "")))
     if request.kind == Kind.ROLLBACK and current in (target, params.get("version")):
         params = {"version": _PREVIOUS}
+    label = f"Approve the {action_phrase(request.kind, params)}"
     return NextStep(
         action=Remedy.APPROVE,
-        label=f"Approve the {action_phrase(request.kind, params)}" + " (dry run)" * request.dry_run,
+        label=f"{label} (dry run)" if request.dry_run else label,
         command=f"fleetwarden approvals grant {approval.id}",
         service=request.target,
         kind=request.kind,
@@ -96,10 +113,12 @@ def approve(approval: ActionApproval, current: str) -> NextStep:
 
 
 def approve_all(count: int) -> NextStep:
+    """Return the step that leads to the approvals of several repairs."""
     return NextStep(action=Remedy.APPROVE, label=f"Approve the {count} repairs", command="fleetwarden approvals list")
 
 
 def roll_back(service: str, version: str, current: str = "") -> NextStep:
+    """Return the step that rolls back from the `current` version to `version`, or to the last good one for ""."""
     version = _PREVIOUS if version and current in (version, version.partition("@")[0]) else version
     command = f"fleetwarden rollback {service} --reason …"
     return NextStep(
@@ -111,91 +130,115 @@ def roll_back(service: str, version: str, current: str = "") -> NextStep:
     )
 
 
+def roll_back_if_stuck(service: str) -> NextStep:
+    """Return the step that rolls back a release which may only be slow to start."""
+    return replace(roll_back(service, ""), label=_IF_STUCK)
+
+
 def abort(service: str) -> NextStep:
-    return replace(roll_back(service, ""), label=IF_STUCK, command=f"fleetwarden rollout abort {service}")
+    """Return the step that aborts a deploy which may only be slow."""
+    return replace(roll_back_if_stuck(service), command=f"fleetwarden rollout abort {service}")
 
 
 def abort_rollback(service: str) -> NextStep:
+    """Return the step that aborts a rollback whose revision may not fit the data."""
     step = inspect(service, "If it fails on the later release's data, restore the data or abort the rollback")
     return replace(step, command=f"fleetwarden rollout abort {service}")
 
 
 def restore_rest(service: str) -> NextStep:
+    """Return the step that closes the incident once a person has completed a partial rollback."""
     label = "Restore the rest with the tool that released it, and then close this incident"
     command = f"fleetwarden rollout accept {service}"
     return NextStep(action=Remedy.INSPECT, label=label, command=command, service=service)
 
 
 def confirm(service: str) -> NextStep:
+    """Return the step that closes the incident if the old revision works on migrated data."""
     label = "Try it. If it fails, release a fix or restore the backup; if it works, close this incident"
     return replace(restore_rest(service), label=label, ref="migrated")
 
 
 def fix_forward(service: str) -> NextStep:
+    """Return the step that is left when the old revision fails on migrated data."""
     step = inspect(service, "Release a fix, or restore the backup")
     return replace(step, command="fleetwarden updates", ref="migrated")
 
 
 def reunite(service: str) -> list[NextStep]:
+    """Return the steps for an application whose services run different releases."""
     fix = inspect(service, "Release a fix, which updates them together")
     fix = replace(fix, command="fleetwarden updates", ref="split")
     return [fix, replace(restore_rest(service), label="If they work together, close this incident")]
 
 
 def unblock(service: str) -> NextStep:
+    """Return the step that shows what has stalled a rollout."""
     step = inspect(service, "Remove the cause, and it goes on")
     return replace(step, command=f"fleetwarden rollout status {service}", ref="restore")
 
 
 def restore_by_hand(service: str) -> NextStep:
+    """Return the step that ends a stalled restore, and starts the service on the data as it is."""
     return replace(restore_rest(service), label="Or let it start on that data, as after you have restored it by hand")
 
 
 def start_anyway(service: str) -> NextStep:
+    """Return the step that starts stopped replicas on data that may not fit them."""
     return replace(restore_rest(service), label="Or let it start on the data of the other version")
 
 
 def restore_snapshot(service: str) -> NextStep:
+    """Return the step that lists the snapshots of a service without a good version to roll back to."""
     step = inspect(service, "Deploy a fix, or restore the snapshot of a version that worked")
     return replace(step, command=f"fleetwarden snapshots list {service}")
 
 
 def promote(service: str) -> NextStep:
+    """Return the step that accepts the risk that a deploy waits for."""
     command = f"fleetwarden rollout promote {service}"
     return NextStep(action=Remedy.INSPECT, label="If that is safe, let it go on", command=command, service=service)
 
 
 def restart(service: str, replica: str, label: str) -> NextStep:
+    """Return the step that restarts one replica, or the whole service for ""."""
     step = for_block(Block(cause=Cause.ON_REQUEST, reason="", service=service, kind=Kind.RESTART), replica)
     return replace(step, label=label)
 
 
 def clear_quarantine(service: str, version: str) -> NextStep:
+    """Return the step that lets a failed version be deployed again."""
     command = f"fleetwarden quarantine clear {service} --reason …"
     label = f"If {abbreviated(version)} is not at fault, clear its quarantine"
     return NextStep(action=Remedy.CLEAR_QUARANTINE, label=label, command=command, service=service)
 
 
 def clear_breaker() -> NextStep:
+    """Return the step that resumes automatic repairs after a storm."""
     label = "Once the cause is fixed, clear the circuit breaker"
     return NextStep(action=Remedy.CLEAR_BREAKER, label=label, command="fleetwarden storm clear --reason …")
 
 
 def correct_entry(service: str) -> NextStep:
+    """Return the step that shows the problem of an invalid entry in the registry."""
     return NextStep(action=Remedy.INSPECT, label="Correct its entry", command="fleetwarden status", service=service)
 
 
 def read_outcome(service: str, action: str) -> NextStep:
+    """Return the step that shows why an action failed."""
     return replace(inspect(service, "Read why it failed"), command=f"fleetwarden executions show {action}")
 
 
 def explained(service: str, label: str) -> NextStep:
+    """Return the step that has this label, and shows the plane's view of the service."""
     return replace(inspect(service, label), command=f"fleetwarden explain {service}")
 
 
 def follow_rollback(service: str) -> NextStep:
+    """Return the step that shows the progress of a rollback."""
     return replace(inspect(service, "Follow the rollback"), command=f"fleetwarden rollout status {service}")
 
 
 def inspect(service: str, label: str = "Read its logs") -> NextStep:
+    """Return the step that has this label, and shows the service's logs."""
     return NextStep(action=Remedy.INSPECT, label=label, command=f"fleetwarden logs {service}", service=service)

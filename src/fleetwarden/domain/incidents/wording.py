@@ -14,7 +14,7 @@ __all__ = ["action_phrase", "impact"]
 
 
 def action_phrase(kind: str, params: Mapping[str, JsonValue]) -> str:
-    """`rollback to 1.1`, `restart of replica 0`."""
+    """Return the words for an action, such as `rollback to 1.1` or `restart of replica 0`."""
     version, replicas, replica = params.get("version"), params.get("replicas"), params.get("replica")
     if kind == Kind.ROLLBACK:
         exact = with_image_id(str(version), str(params.get("definition", "")))
@@ -28,12 +28,11 @@ def action_phrase(kind: str, params: Mapping[str, JsonValue]) -> str:
 
 
 def impact(incident: Incident) -> str:
-    """The services that fail, or that failed."""
+    """Return a line on the services that fail, or on those that failed once none does."""
     current = [each for each in incident.services if each.failing]
     if not incident.failing:
-        return f"Affected: {listed([each.name for each in incident.services], incident.affected)}" * bool(
-            incident.services
-        )
+        affected = listed([each.name for each in incident.services], incident.affected)
+        return f"Affected: {affected}" if incident.services else ""
     if incident.failing == 1 and current:
         return f"{current[0].name}: {current[0].ready} of {current[0].total} ready"
     names = listed([each.name for each in current], incident.failing)

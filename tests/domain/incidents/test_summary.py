@@ -4,6 +4,7 @@ from fleetwarden.domain.incidents import remedies
 from fleetwarden.domain.incidents.grouping import Group
 from fleetwarden.domain.incidents.lifecycle import advanced
 from fleetwarden.domain.incidents.model import Fault, IncidentKind, NextStep, Remedy
+from fleetwarden.domain.lifecycles import FaultState
 
 APPROVAL = NextStep(action=Remedy.APPROVE, label="Approve the rollback", command="", ref="A-1")
 
@@ -12,7 +13,15 @@ APPROVAL = NextStep(action=Remedy.APPROVE, label="Approve the rollback", command
 @pytest.mark.parametrize("order", [1, -1])
 def test_the_approval_of_one_member_comes_before_advice_on_another(advice, order):
     faults = tuple(
-        Fault(service=name, since=0, kind=IncidentKind.FAILED_RELEASE, title=name, application="shop", steps=(step,))
+        Fault(
+            service=name,
+            state=FaultState.FAILING,
+            since=0,
+            kind=IncidentKind.FAILED_RELEASE,
+            title=name,
+            application="shop",
+            steps=(step,),
+        )
         for name, step in (("a", advice), ("b", APPROVAL))
     )
     assert advanced(Group(faults=faults[::order]), 0).steps == (APPROVAL,)

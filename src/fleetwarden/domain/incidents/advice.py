@@ -1,0 +1,512 @@
+"""Say who has to act on a failing service, what the plane is doing, and what a person can do next.
+
+The first rule of `ADVICE` that applies decides. A person may take the first step without reading on, so that step has
+to be safe, and possible now.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from msgspec.structs import replace
+
+from fleetwarden.domain.actions import Kind
+from fleetwarden.domain.availability.judgement import failed_replicas, has_failed
+from fleetwarden.domain.availability.outages import OUTAGE_MIN
+from fleetwarden.domain.blocks import Block, Cause
+from fleetwarden.domain.fleet import Inactive, Mode, ObservedInstance, ObservedService, Presence, ServiceStatus
+from fleetwarden.domain.identifiers import SECOND, Micros, show_id
+from fleetwarden.domain.images import abbreviated, same_tag
+from fleetwarden.domain.incidents import remedies
+from fleetwarden.domain.incidents.model import Fault, Handler, NextStep, Remedy
+from fleetwarden.domain.incidents.rollout_status import RolloutState
+from fleetwarden.domain.incidents.situation import APPROVAL_CAUSES, SHOWN_MIN, Situation, failed_at
+from fleetwarden.domain.incidents.wording import action_phrase
+from fleetwarden.domain.records import Record
+from fleetwarden.domain.rollouts import versions
+from fleetwarden.domain.rollouts.database_errors import DATABASE_UNAVAILABLE
+from fleetwarden.domain.rollouts.releases import APPROVAL, Origin
+from fleetwarden.domain.rollouts.rollback import NoRollback, Outlook, Target
+from fleetwarden.domain.sentences import clipped, prose
+
+__all__ = ["ADVICE", "STUCK_MIN", "TEXT_MAX", "Advice", "advise", "obstacle_text", "release_failure"]
+
+TEXT_MAX = 500
+STUCK_MIN: Micros = 30 * SECOND  # the restart of a younger run is not offered
+_EARLIER = "Its earlier revision"
+_PROPOSALS = (Remedy.PROPOSE, Remedy.BREAK_GLASS, Remedy.ROLL_BACK)  # the steps that policy may deny
+
+
+class Advice(Record):
+    """Who has to act next, a sentence on what is happening (or ""), and the steps for a person."""
+
+    handler: Handler
+    text: str
+    steps: tuple[NextStep, ...]
+
+
+def advise(fault: Fault, situation: Situation) -> Advice:
+    """Return the advice of the first rule that applies, with a first step that policy allows now."""
+    advice = next(filter(None, (rule(fault, situation) for rule in ADVICE)))
+    steps = _past_denial(advice.steps, situation.denial) or (remedies.inspect(fault.service),)
+    text = prose(advice.text, _quarantine_warning(situation))
+    return Advice(handler=advice.handler, text=text, steps=tuple(dict.fromkeys(steps)))
+
+
+def _plane(text: str, *steps: NextStep) -> Advice:
+    """Return advice for a fault that may end without a person."""
+    return Advice(handler=Handler.PLANE, text=text, steps=steps)
+
+
+def _person(text: str, *steps: NextStep) -> Advice:
+    """Return advice for a fault that needs a person."""
+    return Advice(handler=Handler.PERSON, text=text, steps=steps)
+
+
+# The rules, in their order
+
+
+def _observe_only(fault: Fault, situation: Situation) -> Advice | None:
+    """Leave the repair to a person if the plane does not act on the service."""
+    if situation.service.mode is Mode.OBSERVE:
+        how = "observes"
+    elif situation.simulated:
+        how = "simulates actions on"
+    else:
+        return None
+    return _person("", remedies.inspect(fault.service, f"The plane only {how} it: repair it by hand"))
+
+
+def _missing_data(fault: Fault, situation: Situation) -> Advice | None:
+    """Ask for a missing data folder first, since any start without that folder is unsafe."""
+    if not any(each.lacks_data for each in failed_replicas(situation.seen)):
+        return None
+    then = "promote its rollout" if situation.rollout.state is RolloutState.UNCONFIRMED else "restart it"
+    return _person("", remedies.explained(fault.service, f"Move its data folder back, and then {then}"))
+
+
+def _stalled_rollout(fault: Fault, situation: Situation) -> Advice | None:
+    """Name the obstacle of a rollout that cannot go on by itself."""
+    name, detail = fault.service, situation.rollout.detail
+    match situation.rollout.state:
+        case RolloutState.RESTORE_STALLED:
+            text = prose("The restore of its data has stalled", detail)
+            return _person(text, remedies.unblock(name), remedies.restore_by_hand(name))
+        case RolloutState.STUCK:
+            text = f"It stays stopped until it is replaced: {detail}"
+            return _person(text, remedies.unblock(name), remedies.start_anyway(name))
+        case RolloutState.RETRYING:
+            return _person(f"Its rollout retries a step that has failed: {detail}", remedies.unblock(name))
+        case RolloutState.UNCONFIRMED:
+            return _person(f"Its deploy waits, because {detail}", remedies.promote(name), remedies.inspect(name))
+        case RolloutState.STOPPED if situation.running is None:
+            return _person(f"It is stopped for its update, and {detail}", remedies.abort(name), remedies.inspect(name))
+        case _:
+            return None
+
+
+def _fails_on_migrated_data(fault: Fault, situation: Situation) -> Advice | None:
+    """Ask for a fix or the backup if the old revision keeps failing on migrated data, which no restart can cure."""
+    if not situation.is_on_migrated_data or situation.useful_approvals or not _keeps_failing(situation):
+        return None
+    return _person("", remedies.fix_forward(fault.service), remedies.inspect(fault.service))
+
+
+def _keeps_failing(situation: Situation) -> bool:
+    """Whether the service has failed, is being restarted, or has lacked a replica for longer than a start takes."""
+    if situation.running is not None:
+        return situation.is_running(Kind.RESTART)
+    shortage = situation.shortage
+    return has_failed(situation.seen) or (shortage is not None and situation.now - shortage.since > OUTAGE_MIN)
+
+
+def _partial_rollback(fault: Fault, situation: Situation) -> Advice | None:
+    """Ask a person to restore what a rollback could not."""
+    if not (situation.is_idle and situation.unrestored):
+        return None
+    text = f"It was rolled back in part: {situation.unrestored}"
+    return _person(text, remedies.restore_rest(fault.service), remedies.inspect(fault.service))
+
+
+def _runs_on_migrated_data(fault: Fault, situation: Situation) -> Advice | None:
+    """Ask a person to try an old revision that runs on migrated data, since its health check may not read that data."""
+    name, release = fault.service, situation.release
+    if release is None or not (situation.is_idle and situation.is_on_migrated_data):
+        return None
+    steps = [remedies.confirm(name)]
+    if situation.service.aside:
+        steps.append(remedies.clear_quarantine(name, release.revision.version))
+    state_of_data = release.unrestored if release.stopped_at else ""
+    text = prose("Its health check may pass although it does not work", state_of_data)
+    return _person(text, *steps, remedies.inspect(name))
+
+
+def _split_application(fault: Fault, situation: Situation) -> Advice | None:
+    """Ask for a fix if the services of an application are left on different releases."""
+    if not (situation.is_idle and situation.split) or has_failed(situation.seen):
+        return None
+    return _person("The services of its application run different versions", *remedies.reunite(fault.service))
+
+
+def _rollback_by_platform(fault: Fault, situation: Situation) -> Advice | None:
+    """Report a rollback that an orchestrator has accepted and is still rolling out."""
+    rollback = situation.rollback
+    if rollback is None or not situation.seen.template:
+        return None
+    if not (situation.is_idle and situation.awaits_restored_revision):
+        return None
+    text = f"It is being rolled back to {abbreviated(rollback.revision.version)}"
+    return _plane(text, remedies.follow_rollback(fault.service))
+
+
+def _lost_network(fault: Fault, situation: Situation) -> Advice | None:
+    """Ask for a lost network to be reconnected, which is no reason to roll back a release that has not failed."""
+    disconnected = any(each.disconnected for each in failed_replicas(situation.seen))
+    if not disconnected or situation.unresolved_release is not None:
+        return None
+    return _person("", remedies.explained(fault.service, "Reconnect its network"))
+
+
+def _shared_approval(fault: Fault, situation: Situation) -> Advice | None:
+    """Offer the approval of another member's rollback, which takes this service back too."""
+    if situation.shared is None or not situation.is_idle:
+        return None
+    return _person("", remedies.approve(situation.shared, ""), remedies.inspect(fault.service))
+
+
+def _risky_rollback(fault: Fault, situation: Situation) -> Advice | None:
+    """Put a warning or a safer step before a rollback that may do harm, or that would be refused."""
+    if situation.running is not None:
+        return None
+    name, release = fault.service, situation.unresolved_release
+    left_alone = _left_alone(fault, situation)
+    steps = tuple(_repair_steps(situation)) if left_alone is None else left_alone.steps
+    if not steps:
+        return None
+    offers_rollback = steps[0].action is Remedy.ROLL_BACK
+    if offers_rollback and release is not None and release.application and release.undecided:
+        return _plane("It goes back only with the other services of its release")
+    if any(each.request.evidence.facts.get(DATABASE_UNAVAILABLE) for each in situation.useful_approvals):
+        first = remedies.inspect(name, "It is kept if it recovers and passes a watch. Read its logs")
+        text = "Its output shows a database outage, and the earlier revision may not fit its data"
+        return _person(text, first, *steps)
+    if _is_on_probation(situation):
+        first = remedies.inspect(name, "It is kept if it passes another watch. Read its logs")
+        state = "serves" if situation.seen.ready else "is starting"
+        text = f"It {state} again after one crash, and the earlier revision may not work with its data"
+        return _person(text, first, *steps)
+    if offers_rollback and situation.rollback is not None:
+        return _second_rollback(situation, steps)
+    risk = _approval_reason(situation)
+    return _person(f"Its rollback requires approval, because {risk}", *steps) if risk else None
+
+
+def _is_on_probation(situation: Situation) -> bool:
+    """Whether a release runs again after one crash, and only its data keeps it from being rolled back."""
+    release = situation.unresolved_release
+    if release is None or release.rollback is None or release.left_alone:
+        return False
+    return release.rollback.provisional and not has_failed(situation.seen)
+
+
+def _second_rollback(situation: Situation, steps: tuple[NextStep, ...]) -> Advice:
+    """Replace the first step, a rollback, for a service that has just had one: a second one has to name its version."""
+    name, rollback, target = situation.service.name, situation.rollback, situation.remedy
+    if rollback is not None and rollback.failure is not None:
+        return _person("Its last rollback has failed", remedies.inspect(name), *steps[1:])
+    if isinstance(target, Target):
+        first = replace(steps[0], command=f"fleetwarden rollback {name} {target.params['version']} --reason …")
+    else:
+        first = remedies.inspect(name)
+    return _person("It has been rolled back once", first, *steps[1:])
+
+
+def _approval_reason(situation: Situation) -> str:
+    """Return why the pending rollback requires approval whatever the policy says, or ""."""
+    approvals = situation.useful_approvals
+    if not approvals or approvals[0].request.kind != Kind.ROLLBACK:
+        return ""
+    return str(approvals[0].request.evidence.facts.get(APPROVAL) or "")
+
+
+def _left_alone(fault: Fault, situation: Situation) -> Advice | None:
+    """Say why the plane does not touch a replica that is not ready: it has exited, or may be working on its data."""
+    if situation.useful_approvals:
+        return None
+    name, seen = fault.service, situation.seen
+    for replica in seen.instances:
+        if replica.inactive is Inactive.UNEXPLAINED_EXIT:
+            restart = remedies.restart(name, _to_restart(seen, [replica]), "If it should run, restart it")
+            text = "Nothing shows why it exited, so it may have been stopped on purpose"
+            return _person(text, restart, remedies.inspect(name))
+    found = (_protected_start(fault, situation, each) for each in seen.instances if each.protected)
+    return next(filter(None, found), None)
+
+
+def _protected_start(fault: Fault, situation: Situation, replica: ObservedInstance) -> Advice | None:
+    """Offer the way to end a start that the plane does not interrupt, or None if another rule has a better step."""
+    name, release = fault.service, situation.unresolved_release
+    if situation.is_running(Kind.DEPLOY):
+        step = remedies.abort(name)
+    elif situation.watched is not None or (release is not None and release.undecided):
+        step = remedies.roll_back_if_stuck(name)
+    elif situation.running is not None or release is not None or replica.incurable:
+        return None
+    elif situation.now - (replica.starting_since or 0) < STUCK_MIN and not replica.recovering:
+        return _starting_again(fault, situation)
+    else:
+        step = remedies.restart(name, _to_restart(situation.seen, [replica]), "If it is stuck, restart it")
+    state = "is" if replica.recovering else "has not been seen ready since its last start, and may be migrating or"
+    text = f"{_revision_of(replica, situation)} {state} recovering data, so it is left running"
+    return _person(text, step, remedies.inspect(name))
+
+
+def _revision_of(replica: ObservedInstance, situation: Situation) -> str:
+    """Return the subject of a sentence about a replica: the new version, the earlier revision, or "It"."""
+    running, release = situation.running, situation.release
+    if running is not None:
+        is_new = running.kind == Kind.DEPLOY and running.params.get("version") == replica.version
+        return f"Its new version {abbreviated(replica.version)}" if is_new else "It"
+    was_taken_back = release is not None and not release.runs and not situation.is_superseded
+    return _EARLIER if was_taken_back else "It"
+
+
+def _running_action(fault: Fault, situation: Situation) -> Advice | None:
+    """Report the action that is being executed."""
+    name, running = fault.service, situation.running
+    if running is None:
+        return None
+    text = f"The {action_phrase(running.kind, running.params)} is in progress"
+    steps = _around_block(_approval_step(situation), situation)
+    if steps:
+        return _person(text, *steps)
+    if running.kind != Kind.ROLLBACK:
+        return _plane(text)
+    keeps_data = not (running.application or versions.SNAPSHOT in running.params)
+    if running.is_manual and keeps_data and APPROVAL in running.evidence.facts:  # the data may not fit the revision
+        return _plane(text, remedies.abort_rollback(name), remedies.follow_rollback(name))
+    return _plane(text, remedies.follow_rollback(name))
+
+
+def _awaited_verdict(_: Fault, situation: Situation) -> Advice | None:
+    """Report a failing release whose watch has no verdict."""
+    if situation.watched is None:
+        return None
+    steps = _repair_steps(situation)
+    if not situation.outage:
+        return _person("Its watch has no verdict yet", *steps)
+    text = f"Its watch has no verdict, since {situation.outage}"
+    return _plane(text, *steps) if situation.obstacle is None and situation.is_idle else _person(text, *steps)
+
+
+def _blocked_repair(_: Fault, situation: Situation) -> Advice | None:
+    """Offer the steps that get a repair past its approval, its block or its failed release."""
+    steps = _repair_steps(situation)
+    if not steps:
+        return None
+    return _person("Restarts have not helped and are backing off" if _backs_off(situation) else "", *steps)
+
+
+def _usual_repair(fault: Fault, situation: Situation) -> Advice:
+    """Report that nothing stands in the way of an automatic repair, or that the service is starting."""
+    seen = situation.seen
+    if seen.status is ServiceStatus.UP:
+        return _person("")
+    if failed_replicas(seen):
+        return _plane("An automatic repair may follow")
+    unscheduled = seen.template and not any(each.starting_since for each in seen.instances)  # by its orchestrator
+    return _person("") if unscheduled else _starting_again(fault, situation)
+
+
+def _starting_again(fault: Fault, situation: Situation) -> Advice:
+    """Report a start. After a failed release, point to its record, since the failed replicas' logs are gone."""
+    release, returning = situation.release, f"{_EARLIER} is starting again"
+    if release is not None and _is_fault_of_release(fault, situation):
+        if release.undone and release.action_seq:
+            return _plane(returning, remedies.read_outcome(fault.service, show_id("X", release.action_seq)))
+        if situation.awaits_restored_revision:
+            return _plane(returning, remedies.follow_rollback(fault.service))
+    return _plane("It is starting again")
+
+
+ADVICE: tuple[Callable[[Fault, Situation], Advice | None], ...] = (
+    _observe_only,
+    _missing_data,
+    _stalled_rollout,
+    _fails_on_migrated_data,
+    _partial_rollback,
+    _runs_on_migrated_data,
+    _split_application,
+    _rollback_by_platform,
+    _lost_network,
+    _shared_approval,
+    _risky_rollback,
+    _left_alone,
+    _running_action,
+    _awaited_verdict,
+    _blocked_repair,
+    _usual_repair,
+)
+
+
+# The steps that several rules offer
+
+
+def _repair_steps(situation: Situation) -> list[NextStep]:
+    """Return the steps that could repair a service on which no action is running, the most useful first."""
+    name, release = situation.service.name, situation.unresolved_release
+    steps = _approval_step(situation)
+    if situation.watched is not None:
+        if situation.outage:
+            steps.append(remedies.inspect(name))
+        steps.append(remedies.roll_back(name, ""))
+    if _backs_off(situation):
+        steps.append(remedies.inspect(name))
+    if _is_rollback_late(situation):
+        steps.append(remedies.roll_back(name, ""))
+    if _has_no_rollback_ahead(situation):
+        steps = [*_way_out(situation), *steps]
+    steps = _around_block(steps, situation)
+    if release is not None and situation.service.quarantine_of(release.revision):
+        steps.append(remedies.clear_quarantine(name, release.revision.version))
+    return steps
+
+
+def _approval_step(situation: Situation) -> list[NextStep]:
+    """Return the step that grants the most useful pending approval, if there is one."""
+    return [remedies.approve(each, _current_version(situation)) for each in situation.useful_approvals[:1]]
+
+
+def _current_version(situation: Situation) -> str:
+    """Return the version that a rollback would leave."""
+    release = situation.unresolved_release
+    return situation.seen.version if release is None else release.name
+
+
+def _backs_off(situation: Situation) -> bool:
+    """Whether the next restart waits for its backoff."""
+    return situation.obstacle is not None and situation.obstacle.cause is Cause.BACKOFF
+
+
+def _is_rollback_late(situation: Situation) -> bool:
+    """Whether the rollback of a failed release should have been decided by now, and nothing else blocks it."""
+    release, block = situation.unresolved_release, situation.obstacle
+    if release is None or not release.undecided or situation.now - failed_at(release) <= SHOWN_MIN:
+        return False
+    return block is None or block.cause is Cause.ROLLBACK
+
+
+def _has_no_rollback_ahead(situation: Situation) -> bool:
+    """Whether a failed release runs, and no rollback is undecided, pending, blocked or offered by its watch."""
+    release, block = situation.unresolved_release, situation.obstacle
+    if release is None or release.undecided:
+        return False
+    if situation.running is not None or situation.watched is not None:
+        return False
+    if block is not None and block.kind == Kind.ROLLBACK and block.cause is not Cause.ROLLBACK:
+        return False
+    return all(each.request.kind != Kind.ROLLBACK for each in situation.useful_approvals)
+
+
+def _way_out(situation: Situation) -> list[NextStep]:
+    """Return the steps that end a failed release which the plane will not roll back by itself."""
+    service, remedy, seen = situation.service, situation.remedy, situation.seen
+    name = service.name
+    if seen.job and service.follow is not None and service.follow.set:
+        return [remedies.inspect(name)]  # the job's earlier image belongs to another release of that set
+    if isinstance(remedy, Target):
+        return [remedies.roll_back(name, remedy.name, _current_version(situation))]
+    if remedy is not None and remedy.outlook is Outlook.UNRESTORABLE:
+        return [remedies.inspect(name, f"It cannot be rolled back: {clipped(remedy.reason, TEXT_MAX)}")]
+    if seen.presence is Presence.STOPPED_BY_OTHER or (remedy is not None and remedy.outlook is not Outlook.ESCALATE):
+        return []
+    if service.rollout.snapshot is not None:
+        return [remedies.restore_snapshot(name)]
+    fix = remedies.inspect(name, "There is no good version to roll back to: deploy a fix")
+    return [*_failed_rollback_step(situation), fix]
+
+
+def _failed_rollback_step(situation: Situation) -> list[NextStep]:
+    """Return the step that shows why the last rollback failed halfway, if it did."""
+    rollback = situation.rollback
+    if rollback is None or not (rollback.failure and rollback.partial and rollback.action_seq):
+        return []
+    outcome = remedies.read_outcome(situation.service.name, show_id("X", rollback.action_seq))
+    return [replace(outcome, label="Its rollback has failed too. Read why")]
+
+
+def _around_block(steps: list[NextStep], situation: Situation) -> list[NextStep]:
+    """Add the step that ends the block of the repair: first if that block also stops the other steps, else last."""
+    block, seen = situation.obstacle, situation.seen
+    if block is None or block.cause in (*APPROVAL_CAUSES, Cause.ROLLBACK):  # these have their own steps
+        return steps
+    if seen.ephemeral and not seen.uid:
+        step = remedies.explained(seen.name, "Its container and logs are gone: run it again")
+    else:
+        step = remedies.for_block(block, _to_restart(seen, failed_replicas(seen)))
+    return [step, *steps] if block.info.postpones else [*steps, step]
+
+
+def _to_restart(seen: ObservedService, failed: list[ObservedInstance]) -> str:
+    """Return the replica that a person should restart, or "" for all. During a rollout, only one can be restarted."""
+    if not failed:
+        return ""
+    others_serve = len(failed) == 1 and seen.ready
+    return failed[0].id if seen.stepping or others_serve else ""
+
+
+def _past_denial(steps: tuple[NextStep, ...], denial: Block | None) -> tuple[NextStep, ...]:
+    """If policy would deny the first step, begin with lifting the freeze, or break glass for that step."""
+    if denial is None or not steps or steps[0].action not in _PROPOSALS:
+        return steps
+    first = steps[0]
+    if denial.cause is not Cause.RATE:
+        return (remedies.for_block(denial, ""), *steps)
+    if first.kind != denial.kind:  # that action has a budget of its own
+        return steps
+    return (replace(remedies.for_block(denial, first.ref), label=first.label), *steps[1:])
+
+
+# Further text
+
+
+def obstacle_text(fault: Fault, situation: Situation) -> str:
+    """Return what blocks the repair, or "". It omits what the title, the cause and the steps say already."""
+    if _left_alone(fault, situation) is not None:
+        return ""
+    release, remedy, block = situation.unresolved_release, situation.remedy, situation.obstacle
+    if release is not None and release.rollback and release.rollback.refusal and _has_no_rollback_ahead(situation):
+        in_first_step = isinstance(remedy, NoRollback) and remedy.outlook is Outlook.UNRESTORABLE
+        return "" if in_first_step else clipped(release.rollback.refusal, TEXT_MAX)
+    if block is None:
+        return ""
+    if block.cause is Cause.INCURABLE:
+        return "a restart cannot help, or might do harm"
+    text = block.text.partition(": fleetwarden ")[0] if block.cause is Cause.ON_REQUEST else block.text
+    return clipped(text, TEXT_MAX)
+
+
+def _quarantine_warning(situation: Situation) -> str:
+    """Return a warning if another tool has released a tag that may still name a quarantined image, or ""."""
+    release = situation.unresolved_release
+    if release is None or release.origin is not Origin.EXTERNAL or not release.revision.version:
+        return ""
+    tag = release.revision.version
+    for version in situation.service.aside:
+        if version != tag and same_tag(version, tag):
+            return f"Its tag may still name {abbreviated(version)}, which is in quarantine"
+    return ""
+
+
+def _is_fault_of_release(fault: Fault, situation: Situation) -> bool:
+    """Whether the last failed release caused the fault, and no newer release has followed."""
+    release = situation.release
+    return release is not None and fault.failed_version == release.revision.version and not situation.is_superseded
+
+
+def release_failure(fault: Fault, situation: Situation) -> str:
+    """Return why the release that caused the fault has failed, or ""."""
+    release = situation.release
+    if release is None or release.failure is None or not _is_fault_of_release(fault, situation):
+        return ""
+    return release.failure.text

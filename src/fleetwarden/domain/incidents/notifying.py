@@ -1,0 +1,208 @@
+"""Decide when an incident sends a notification, and with which severity.
+
+An incident is notified once it is due. After that, each rule of `REASONS_TO_REPEAT` can send another notification
+under the same key, and the first rule that applies decides the severity.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from fleetwarden.domain.identifiers import SECOND, Micros
+from fleetwarden.domain.incidents.grouping import Group, roots
+from fleetwarden.domain.incidents.model import Fault, Handler, Incident, Reason, ReleaseState, Remedy
+from fleetwarden.domain.incidents.remedies import news_key
+from fleetwarden.domain.lifecycles import FaultState
+from fleetwarden.domain.records import Record
+
+__all__ = ["CRITICAL", "ERROR", "REASONS_TO_REPEAT", "REMIND_AFTER", "new_outages", "severity_due", "unannounced"]
+
+CRITICAL, ERROR = "critical", "error"
+GATHER: Micros = 3 * SECOND  # without a new service, before the first notification
+GATHER_MAX: Micros = 30 * SECOND
+UPDATE_AFTER: Micros = 60 * SECOND
+JOINED_AFTER: Micros = 9 * SECOND  # between the notifications of outages that join an incident
+PAGE_AGAIN_AFTER: Micros = 900 * SECOND  # an earlier update is only an error: the person is still awake
+REMIND_AFTER: Micros = 4 * 3600 * SECOND
+WIDE = 3  # so many services without a ready replica are notified at once: as an error while they are being repaired
+
+
+class _Notified(Record):
+    """An incident that is due, with the `severity` of its faults and the time since its last notification."""
+
+    incident: Incident
+    group: Group
+    now: Micros
+    severity: str
+    quiet_for: Micros
+
+
+def severity_due(incident: Incident, group: Group, now: Micros) -> str:
+    """Return the severity of the notification to send now, or "" if none is due."""
+    severity = _severity(group, now)
+    if not severity:
+        return ""
+    if incident.notified_at is None:
+        return "" if _is_gathering(incident, group, now) else severity
+    case = _Notified(incident=incident, group=group, now=now, severity=severity, quiet_for=now - incident.notified_at)
+    return next(filter(None, (rule(case) for rule in REASONS_TO_REPEAT)), "")
+
+
+def _severity(group: Group, now: Micros) -> str:
+    """Return the severity that the group's breakers and faults call for by now, or ""."""
+    due, wide = _due_faults(group, now), _is_wide_outage(group, now)
+    if group.storms or any(fault.critical for fault in due):
+        return CRITICAL
+    if wide and not _is_being_repaired(group):
+        return CRITICAL
+    return ERROR if due or wide else ""
+
+
+def _due_faults(group: Group, now: Micros) -> list[Fault]:
+    """Return the faults whose time for a notification has come."""
+    return [each for each in group.faults if each.managed and each.notify_at is not None and each.notify_at <= now]
+
+
+def _has_overdue_outage(group: Group) -> bool:
+    return any(fault.managed and fault.is_overdue for fault in group.faults)
+
+
+def _is_wide_outage(group: Group, now: Micros) -> bool:
+    """Whether so many services are down that their own delays do not apply."""
+    managed = [fault for fault in group.faults if fault.managed]
+    down = [fault for fault in managed if fault.state is FaultState.FAILING and not fault.ready]
+    return len(down) >= WIDE and not any(_keeps_its_delay(fault, now) for fault in managed)
+
+
+def _keeps_its_delay(fault: Fault, now: Micros) -> bool:
+    """Whether even a wide outage waits: under a freeze, or for the seconds until a rollback has been decided."""
+    if fault.reason is Reason.ROLLBACK_UNDECIDED:
+        return fault.notify_at is not None and now < fault.notify_at
+    return fault.reason is Reason.FROZEN
+
+
+def _is_being_repaired(group: Group) -> bool:
+    """Whether the plane can repair every root cause that still fails without a person."""
+    return all(fault.waits_for or fault.handler is Handler.PLANE for fault in roots(group.failing))
+
+
+def _is_gathering(incident: Incident, group: Group, now: Micros) -> bool:
+    """Whether the first notification waits a moment, since further services or the root cause may fail too."""
+    opened_at = min((fault.opens_at for fault in group.faults if fault.opens_at <= now), default=0)
+    began_at = max(incident.opened_at, opened_at, *(breaker.since for breaker in group.storms.values()))
+    if now - began_at >= GATHER_MAX:
+        return False
+    if now - incident.grew_at < GATHER:
+        return True
+    if group.storms:
+        return now - began_at < GATHER
+    lacks_root_cause = all(fault.waits_for for fault in roots(group.faults))
+    return lacks_root_cause and not _has_overdue_outage(group)
+
+
+# The reasons to notify again. Each returns a severity, or "" if it does not apply.
+
+
+def _became_critical(case: _Notified) -> str:
+    """Page for an incident that has only been notified as an error so far."""
+    if case.severity != CRITICAL or case.incident.paged_at is not None:
+        return ""
+    if case.group.storms or _has_overdue_outage(case.group):
+        return CRITICAL
+    # An announced repair gets its time, also if a change of leader hides its outcome for a moment.
+    repair_has_time = _is_wide_outage(case.group, case.now) and case.quiet_for < UPDATE_AFTER
+    return "" if repair_has_time else CRITICAL
+
+
+def _outage_joined(case: _Notified) -> str:
+    """Notify the outage of a further service: only as an error if a dependency links it to an announced service."""
+    joined = unannounced(case.incident, case.group)
+    if not joined or case.quiet_for < JOINED_AFTER:
+        return ""
+    announced = set(case.incident.announced or ())
+    dependencies = {name for fault in case.group.faults if fault.service in announced for name in fault.needs}
+    linked = all(fault.service in dependencies or announced.intersection(fault.needs) for fault in joined)
+    return ERROR if linked else case.severity
+
+
+def _reminder(case: _Notified) -> str:
+    """Repeat the notification of an incident that has gone on for hours."""
+    active = case.incident.failing or case.incident.storms
+    return case.severity if active and case.quiet_for >= REMIND_AFTER else ""
+
+
+def _down_again(case: _Notified) -> str:
+    """Notify a new outage of a service that had been serving since the last notification."""
+    return case.severity if new_outages(case.incident, case.group) else ""
+
+
+def _new_step(case: _Notified) -> str:
+    """Notify a person who has something new to do."""
+    return _update(case) if _has_new_step(case.incident, case.group) else ""
+
+
+def _found_down(case: _Notified) -> str:
+    """Notify if the services can be observed again, and one has a failure that the plane is not repairing."""
+    if not case.incident.notified_unobserved or case.group.is_unobserved:
+        return ""
+    failing = roots([fault for fault in case.group.failing if fault.managed])
+    return _update(case) if any(fault.handler is Handler.PERSON for fault in failing) else ""
+
+
+REASONS_TO_REPEAT: tuple[Callable[[_Notified], str], ...] = (
+    _became_critical,
+    _outage_joined,
+    _reminder,
+    _down_again,
+    _new_step,
+    _found_down,
+)
+
+
+def _update(case: _Notified) -> str:
+    """Return the severity of an update: none just after a notification, and only an error soon after a page."""
+    if case.quiet_for < UPDATE_AFTER:
+        return ""
+    paged_at = case.incident.paged_at
+    return ERROR if paged_at is not None and case.now - paged_at < PAGE_AGAIN_AFTER else case.severity
+
+
+def _has_new_step(incident: Incident, group: Group) -> bool:
+    """Whether the first step has changed since the last notification, other than by a person's own doing."""
+    if news_key(incident.steps) in ("", incident.notified_of):
+        return False
+    step = incident.steps[0]
+    match step.action:
+        case Remedy.APPROVE:
+            return not (step.ref and any(fault.requested == step.ref for fault in group.faults))
+        case Remedy.ROLL_BACK:
+            return _has_approval_expired(incident, group)
+        case Remedy.PROPOSE:  # this step follows a rejection, of which the person knows
+            return False
+        case Remedy.CLEAR_BREAKER:
+            return bool(group.storms)
+        case _:
+            return True
+
+
+def _has_approval_expired(incident: Incident, group: Group) -> bool:
+    """Whether the last notification asked for an approval, and a failed release runs on without a rejection."""
+    states = {fault.release_state for fault in group.faults}
+    unanswered = ReleaseState.LEFT_RUNNING in states and ReleaseState.ROLLBACK_REJECTED not in states
+    return unanswered and incident.notified_of.startswith(Remedy.APPROVE)
+
+
+def unannounced(incident: Incident, group: Group) -> list[Fault]:
+    """Return the overdue outages that have joined the incident since its notifications."""
+    if incident.notified_at is None:
+        return []
+    missing = {each.name for each in incident.services}.difference(incident.announced or ())
+    return [fault for fault in group.faults if fault.is_overdue and fault.service in missing]
+
+
+def new_outages(incident: Incident, group: Group) -> list[str]:
+    """Return the services with an overdue outage that have served steadily since the last notification."""
+    if incident.notified_at is None:
+        return []
+    overdue = (fault.service for fault in group.faults if fault.managed and fault.is_overdue)
+    return [name for name in overdue if name in incident.relapsed]

@@ -1,0 +1,63 @@
+"""What incidents need to know about a rollout. No other module of incidents reads the fields of `Rollout`."""
+
+from __future__ import annotations
+
+from enum import Enum, auto
+
+from fleetwarden.domain.identifiers import Micros
+from fleetwarden.domain.records import Record
+from fleetwarden.domain.rollout_state import Rollout
+from fleetwarden.domain.rollouts.snapshots import stall_report
+
+__all__ = ["RolloutState", "RolloutStatus", "has_begun_job", "idle_since", "status_of"]
+
+
+class RolloutState(Enum):
+    """How a rollout is getting on, as far as that changes the advice for a fault."""
+
+    UNOBSTRUCTED = auto()  # also without a rollout
+    RESTORE_STALLED = auto()
+    STUCK = auto()  # the stopped replicas no longer fit the data, and cannot be replaced
+    RETRYING = auto()  # a step has failed for so long that a person is needed
+    UNCONFIRMED = auto()  # a person has to accept a risk to the data
+    ENDING = auto()  # the rollout has halted or was aborted, so another abort would be refused
+    STOPPED = auto()  # the replicas are stopped for a snapshot, and the rollout waits
+
+
+class RolloutStatus(Record):
+    """The state of a rollout, with the rollout's own words for the obstacle."""
+
+    state: RolloutState = RolloutState.UNOBSTRUCTED
+    detail: str = ""
+
+
+def status_of(rollout: Rollout) -> RolloutStatus:
+    """Return the most serious obstacle of a rollout."""
+    rejection = rollout.stalled_by
+    if rollout.restore_stalled:
+        state, detail = RolloutState.RESTORE_STALLED, stall_report(rollout)
+    elif rollout.is_stuck_one_way:
+        state, detail = RolloutState.STUCK, rollout.waiting if rejection is None else rejection.reason
+    elif rejection is not None:
+        state, detail = RolloutState.RETRYING, rejection.reason
+    elif rollout.unconfirmed:
+        state, detail = RolloutState.UNCONFIRMED, rollout.unconfirmed[0]
+    elif rollout.halt is not None:
+        state, detail = RolloutState.ENDING, ""
+    elif rollout.release and rollout.stopped and rollout.waiting:
+        state, detail = RolloutState.STOPPED, rollout.waiting
+    else:
+        return RolloutStatus()
+    return RolloutStatus(state=state, detail=detail)
+
+
+def idle_since(rollout: Rollout) -> Micros | None:
+    """Return when a rollout that waits between two replicas replaced the last one, or None if it is at work."""
+    if rollout.waiting and not (rollout.replica or rollout.restoring):
+        return rollout.replaced_at
+    return None
+
+
+def has_begun_job(rollout: Rollout) -> bool:
+    """Whether the rollout of a release runs a job, or has run one."""
+    return rollout.release and (rollout.runs_job or rollout.ran_job)

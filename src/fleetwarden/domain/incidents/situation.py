@@ -1,0 +1,278 @@
+"""The input for the assessment of one service, and the questions that several steps of the assessment ask about it."""
+
+from __future__ import annotations
+
+from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind
+from fleetwarden.domain.availability.judgement import Availability, has_failed, judge
+from fleetwarden.domain.availability.outages import Shortage
+from fleetwarden.domain.blocks import Block, Cause
+from fleetwarden.domain.fleet import InstanceStatus, ObservedService, Presence, Service, ServiceStatus
+from fleetwarden.domain.identifiers import SECOND, Micros
+from fleetwarden.domain.incidents.model import Fault
+from fleetwarden.domain.incidents.rollout_status import RolloutStatus
+from fleetwarden.domain.lifecycles import Phase
+from fleetwarden.domain.reconciliation.planner import still_needed
+from fleetwarden.domain.records import Record
+from fleetwarden.domain.rollouts import versions
+from fleetwarden.domain.rollouts.releases import Origin, Release, running_revisions
+from fleetwarden.domain.rollouts.rollback import NoRollback, Outlook, Target
+
+__all__ = [
+    "APPROVAL_CAUSES",
+    "RELAPSE",
+    "REPAIRS",
+    "REPEATED_FAILURE",
+    "SHOWN_MIN",
+    "Delays",
+    "Escalation",
+    "Situation",
+    "failed_at",
+    "is_repair",
+    "is_unobserved",
+]
+
+SHOWN_MIN: Micros = 4 * SECOND  # long enough for another controller to have had a pass
+RETRY_MAX: Micros = 480 * SECOND  # the longest backoff, and the wait for the next pass
+RELAPSE = "relapse"  # the code of an escalation that only reports a crash
+REPEATED_FAILURE = "repeated_failure"  # the code of an escalation after several failed actions in a row
+REPAIRS = (Kind.ROLLBACK, Kind.RESTART, Kind.START)
+APPROVAL_CAUSES = (Cause.APPROVAL, Cause.WINDOW, Cause.LIMIT)  # the blocks that an approval ends
+_FREEZES = (Cause.FREEZE, Cause.FREEZE_FILE, Cause.RESTORED)
+_FOR_A_PERSON = (*APPROVAL_CAUSES, Cause.RATE, Cause.RATE_ZERO, Cause.UNKNOWN_OUTCOME)
+
+
+class Delays(Record):
+    """The time from a fault to its notification: if it waits for a person, if no replica is ready, and otherwise."""
+
+    person: Micros = 0
+    outage: Micros = 60 * SECOND
+    other: Micros = 300 * SECOND
+
+
+class Escalation(Record):
+    """Another controller's report that a watch or an action has failed, and that people should know."""
+
+    at: Micros
+    code: str
+    reason: str
+
+
+class Situation(Record):
+    """Everything that is known about one service at `now`."""
+
+    now: Micros
+    service: Service
+    simulated: bool = False  # the service's actions are dry runs
+
+    # Observations
+    observed: ObservedService | None
+    final: bool = False  # the observation will not be repeated, as with a resolved alert
+    shortage: Shortage | None = None
+    first_start: bool = False  # the service has never been seen ready
+    recurs: bool = False  # the service had an incident a short while ago
+    verified_at: Micros = 0  # when a watch last succeeded with every replica ready
+    needs: tuple[str, ...] = ()  # the dependencies, also indirect ones
+    outage: str = ""  # names a dependency that is down
+
+    # Repairs
+    block: Block | None = None  # as of the reconciler's last pass
+    denial: Block | None = None  # the freeze or rate limit that would deny a person's restart
+    approvals: tuple[ActionApproval, ...] = ()  # the pending ones
+    running: ActionRequest | None = None  # the action that is being executed
+    changing: bool = False  # an action may make the service look failed for a moment
+    escalation: Escalation | None = None  # a new one, since the last assessment
+    undeployed: bool = False  # a deploy of the declared version has ended without running that version
+    scale_failed_at: Micros = 0  # if the last action was a scale that failed
+
+    # Releases
+    rollout: RolloutStatus = RolloutStatus()
+    watched: str | None = None  # the version of a release that awaits its verdict
+    release: Release | None = None  # the last release that failed
+    latest: Release | None = None  # the last release or rollback whose rollout has ended
+    remedy: Target | NoRollback | None = None  # the rollback for `release`
+    accepted: bool = False  # a person has accepted the state that `release` has left
+
+    # Releases of several services, which are the members of an application
+    application: str = ""  # the id of such a release that is being rolled out or watched
+    shared: ActionApproval | None = None  # the pending approval of another member's rollback, which covers this one
+    split: str = ""  # another member, which is left on a different release
+    beside_job: bool = False  # another member of `release` still runs a job, whose end decides what is left
+
+    @property
+    def seen(self) -> ObservedService:
+        """The observation, or one with an unknown status if there is none."""
+        if self.observed is not None:
+            return self.observed
+        return ObservedService(name=self.service.name, observed_at=self.now, source="", status=ServiceStatus.UNKNOWN)
+
+    @property
+    def is_unobserved(self) -> bool:
+        """Whether the reconciler could not observe the service, so that `observed` may be out of date."""
+        return is_unobserved(self.service, self.observed, self.block)
+
+    def is_running(self, kind: Kind) -> bool:
+        """Whether an action of this kind is being executed."""
+        return self.running is not None and self.running.kind == kind
+
+    @property
+    def obstacle(self) -> Block | None:
+        """The block of the repair, if a person can end that block and it is not out of date."""
+        block = self.block
+        if block is None or not block.info.needs_person:
+            return None
+        if block.cause in APPROVAL_CAUSES and not self.approvals:  # the approval has been answered since
+            return None
+        if self.running is not None and block.cause is not Cause.UNKNOWN_OUTCOME:
+            return None
+        return block
+
+    @property
+    def is_frozen(self) -> bool:
+        """Whether a freeze blocks the repair."""
+        return self.block is not None and self.block.cause in _FREEZES
+
+    @property
+    def useful_approvals(self) -> list[ActionApproval]:
+        """The pending approvals that would repair the service: rollbacks first, then the one that blocks the repair."""
+        blocking = "" if self.block is None else self.block.ref
+        repairs = (each for each in self.approvals if each.request.kind in REPAIRS or each.id == blocking)
+        useful = (each for each in repairs if not self._is_obsolete(each.request))
+        return sorted(useful, key=lambda each: (each.request.kind != Kind.ROLLBACK, each.id != blocking))
+
+    def _is_obsolete(self, request: ActionRequest) -> bool:
+        """Whether a request is no longer needed, so that its approval would not help."""
+        if judge(None, self.observed).is_known and still_needed(request, self.service, self.observed):
+            return True  # `still_needed` has returned the reason why it is not
+        if request.kind != Kind.ROLLBACK or request.is_manual:
+            return False
+        replaced = isinstance(self.remedy, NoRollback) and self.remedy.outlook in (Outlook.DONE, Outlook.SUPERSEDED)
+        return replaced or self.is_running(Kind.DEPLOY)
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether no action is running, and no repair awaits approval."""
+        return self.running is None and not self.useful_approvals
+
+    @property
+    def waits_for_person(self) -> bool:
+        """Whether the repair waits for an approval, a spent budget or an unknown outcome."""
+        if any(not each.request.is_manual for each in self.useful_approvals):
+            return True
+        return self.obstacle is not None and self.obstacle.cause in _FOR_A_PERSON
+
+    @property
+    def is_routine_start(self) -> bool:
+        """Whether the service only has to be started: for the first time, or without waiting for a person."""
+        if self.seen.presence is Presence.NEVER_STARTED:
+            return True
+        return self.seen.presence is not Presence.STARTED and not self.waits_for_person
+
+    @property
+    def rollback(self) -> Release | None:
+        """The latest release, if that is a rollback."""
+        return self.latest if self.latest is not None and self.latest.is_rollback else None
+
+    @property
+    def is_superseded(self) -> bool:
+        """Whether a newer release, other than a rollback, has followed the failed one."""
+        if self.release is None or self.latest is None:
+            return False
+        return self.latest.number > self.release.number and not self.latest.is_rollback
+
+    @property
+    def unresolved_release(self) -> Release | None:
+        """The failed release, if it still runs and nobody has decided to keep it."""
+        release = self.release
+        if release is None or not release.runs or release.phase is Phase.KEPT:
+            return None
+        if release.undecided or any(each.request.kind == Kind.ROLLBACK for each in self.approvals):
+            return release
+        has_quarantine = release.origin is not Origin.EXTERNAL and bool(release.revision.version)
+        tolerated = release.accepted or not (has_quarantine or release.relapsed)
+        return None if tolerated and self._is_at_rest else release
+
+    @property
+    def _is_at_rest(self) -> bool:
+        """Whether the service is up on one revision, and no action is changing it."""
+        if self.running is not None or self.seen.stepping:
+            return False
+        return self.seen.status is ServiceStatus.UP and len(running_revisions(self.seen)) <= 1
+
+    @property
+    def awaits_restored_revision(self) -> bool:
+        """Whether a rollback has been made, and the revision that it restored has not been ready yet."""
+        rollback = self.rollback
+        return rollback is not None and rollback.phase is Phase.WATCHING and rollback.ready_at is None
+
+    @property
+    def unrestored(self) -> str:
+        """The part that the last rollback could not restore, or "" once that part has proved harmless."""
+        rollback = self.rollback
+        if rollback is None:
+            return ""
+        if rollback.stopped_at:  # the part is data, about which a start proves nothing
+            return rollback.unrestored
+        if self.service.capabilities.stepped:  # the rollback itself has seen each replica start
+            return ""
+        new = (each for each in self.seen.instances if (each.started_at or 0) > rollback.at)
+        return "" if any(each.status is InstanceStatus.UP for each in new) else rollback.unrestored
+
+    @property
+    def is_on_migrated_data(self) -> bool:
+        """Whether a failed deploy has left the old revision on data that a job or an unfinished restore has changed.
+
+        The service may then be broken although its health check passes.
+        """
+        if self.release is None or not self.release.unrestored:
+            return False
+        if self.is_superseded or self.rollback is not None:
+            return False
+        return self.service.rollout.reversible is not True
+
+    def release_behind(self, fault: Fault) -> Release | None:
+        """Return the failed release that explains a fault: one that still runs, or one that failed during the fault."""
+        if self.release is None or self.unresolved_release is not None:
+            return self.release
+        began_at = max(fault.since - SHOWN_MIN, fault.unrelated_until)
+        return self.release if failed_at(self.release) >= began_at else None
+
+    def is_back_from_release(self, fault: Fault) -> bool:
+        """Whether a release caused the fault, and the earlier revision is coming back or runs without a failure."""
+        if fault.failed_version is None:
+            return False
+        if self.seen.rolling_out or self.is_running(Kind.ROLLBACK):
+            return True
+        platform_rolls_back = self.awaits_restored_revision and bool(self.seen.template) and not self.seen.stepping
+        return platform_rolls_back or not has_failed(self.seen)
+
+    def failing_change(self, fault: Fault) -> Kind | None:
+        """Return DEPLOY or SCALE if that action has failed repeatedly and is still being retried."""
+        if fault.escalation != REPEATED_FAILURE:
+            return None
+        retried = self.undeployed and not (self.service.quarantined or self.service.rolled_back)
+        if retried and versions.differing(self.service, self.seen) is not None:
+            return Kind.DEPLOY
+        if self.scale_failed_at and self.now - self.scale_failed_at < RETRY_MAX:
+            return Kind.SCALE
+        return None
+
+
+def failed_at(release: Release) -> Micros:
+    """Return when a release failed, or 0."""
+    return 0 if release.failure is None else release.failure.at
+
+
+def is_repair(request: ActionRequest) -> bool:
+    """Whether the plane has requested this action as a repair. A person's own request is never approved in bulk."""
+    return request.kind in REPAIRS and not request.is_manual
+
+
+def is_unobserved(service: Service, observed: ObservedService | None, block: Block | None) -> bool:
+    """Whether the reconciler's block shows that it could not observe a service, so that `observed` may be outdated."""
+    if block is None:
+        return False
+    if block.cause is Cause.NOT_READY:
+        return observed is None
+    if service.spec is None:  # only alerts report on this service, and none fires while it is healthy
+        return False
+    return block.cause is Cause.UNOBSERVED and judge(service, observed) is not Availability.EXITED

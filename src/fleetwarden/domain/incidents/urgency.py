@@ -1,0 +1,138 @@
+"""Decide when a fault is worth a notification, and whether that notification is a page.
+
+For a failing service, the first rule of `REASONS` that applies decides.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from msgspec.structs import replace
+
+from fleetwarden.domain.fleet import ServiceStatus
+from fleetwarden.domain.identifiers import SECOND, Micros
+from fleetwarden.domain.incidents.model import Fault, Reason
+from fleetwarden.domain.incidents.situation import RELAPSE, Delays, Situation, failed_at
+from fleetwarden.domain.incidents.states import Finding, Transition, outage_delay
+from fleetwarden.domain.records import Record
+
+__all__ = ["REASONS", "Urgency", "urgency"]
+
+FOLLOW_UP_MAX: Micros = 20 * SECOND  # a failed release waits this long for its rollback to be decided
+VERDICT_MAX: Micros = 45 * SECOND  # a failing release waits at least this long for the verdict of its watch
+
+
+class Urgency(Record):
+    """Why and when a fault is notified, and whether as a page. The default is never."""
+
+    reason: Reason | None = None
+    at: Micros | None = None
+    critical: bool = False
+
+
+def urgency(transition: Transition, situation: Situation, delays: Delays) -> Urgency:
+    """Return the urgency of a fault after a transition. An overdue shortage is notified now, whatever was found."""
+    fault, overdue = transition.fault, transition.overdue
+    found = _of_finding(transition, situation, delays)
+    if overdue is None:
+        return found
+    if overdue.outage:
+        return Urgency(reason=Reason.OVERDUE_OUTAGE, at=fault.since, critical=True)
+    return Urgency(reason=Reason.MISSING_REPLICA, at=fault.since, critical=found.critical)
+
+
+def _of_finding(transition: Transition, situation: Situation, delays: Delays) -> Urgency:
+    """Return the urgency that follows from the finding alone."""
+    fault = transition.fault
+    match transition.finding:
+        case Finding.FAILED:
+            return _of_failure(fault, situation, delays)
+        case Finding.UNOBSERVED:
+            return _of_gap(fault, situation)
+        case Finding.RECOVERED:
+            return _of_recovery(fault, situation)
+        case Finding.EXEMPT:
+            return Urgency()
+        case Finding.STARTING | Finding.STILL_HEALTHY | Finding.NO_NEWS:
+            reason = Reason.OUTAGE if fault.is_overdue else fault.reason  # only `urgency` keeps an outage overdue
+            return Urgency(reason=reason, at=fault.notify_at, critical=fault.critical)
+
+
+def _of_gap(fault: Fault, situation: Situation) -> Urgency:
+    """Notify a lost observation once it opens an incident. An unknown status without a shortage is only an error."""
+    unknown_status = situation.observed is not None and situation.observed.status is ServiceStatus.UNKNOWN
+    critical = situation.shortage is not None or not unknown_status
+    return Urgency(reason=Reason.UNOBSERVED, at=fault.notify_at or fault.opens_at, critical=critical)
+
+
+def _of_recovery(fault: Fault, situation: Situation) -> Urgency:
+    """Notify a recovered fault only if it was escalated. A failed action other than a release pages."""
+    if fault.escalated_at is None:
+        return Urgency()
+    action_failed = situation.escalation is not None and situation.escalation.code != RELAPSE
+    critical = action_failed and fault.failed_version is None
+    return Urgency(reason=Reason.ESCALATED, at=fault.escalated_at, critical=critical)
+
+
+def _of_failure(fault: Fault, situation: Situation, delays: Delays) -> Urgency:
+    """Return the urgency from the first of `REASONS` that applies, or else the usual one."""
+    usual = _usual(fault, situation, delays)
+    for rule in REASONS:
+        found = rule(fault, situation)
+        if found is not None:
+            return replace(found, at=min(found.at or 0, usual.at or 0))  # a rule never postpones the usual time
+    return usual
+
+
+def _rollback_undecided(_: Fault, situation: Situation) -> Urgency | None:
+    """Wait a moment after a release has failed, so that the notification can say whether a person is needed."""
+    release = situation.unresolved_release
+    if release is None or not release.undecided:
+        return None
+    critical = situation.is_frozen and not _is_release_handled(situation)
+    return Urgency(reason=Reason.ROLLBACK_UNDECIDED, at=failed_at(release) + FOLLOW_UP_MAX, critical=critical)
+
+
+def _failed_release(_: Fault, situation: Situation) -> Urgency | None:
+    """Notify a failed release at once, and page unless the plane deals with that release."""
+    release = situation.unresolved_release
+    if release is None:
+        return None
+    return Urgency(reason=Reason.FAILED_RELEASE, at=failed_at(release), critical=not _is_release_handled(situation))
+
+
+def _is_release_handled(situation: Situation) -> bool:
+    """Whether an action is dealing with the failed release, or its next failure would roll it back."""
+    if situation.running is not None and not situation.useful_approvals:
+        return True
+    release = situation.unresolved_release
+    return release is not None and release.rollback is not None and release.rollback.provisional
+
+
+def _escalated(fault: Fault, situation: Situation) -> Urgency | None:
+    """Notify an escalation at once, and page unless the earlier revision is back or on its way."""
+    if fault.escalated_at is None:
+        return None
+    return Urgency(reason=Reason.ESCALATED, at=fault.escalated_at, critical=not situation.is_back_from_release(fault))
+
+
+REASONS: tuple[Callable[[Fault, Situation], Urgency | None], ...] = (_rollback_undecided, _failed_release, _escalated)
+
+
+def _usual(fault: Fault, situation: Situation, delays: Delays) -> Urgency:
+    """Notify after the configured delay for the kind of failure, and page if no replica is ready."""
+    ready = situation.seen.ready
+    if situation.is_frozen and situation.running is None:
+        reason, delay = Reason.FROZEN, delays.other
+    elif situation.is_routine_start:
+        reason, delay = Reason.ROUTINE_START, delays.other
+    elif situation.waits_for_person:
+        reason, delay = Reason.NEEDS_PERSON, delays.person
+    elif ready:
+        reason, delay = Reason.DEGRADED, delays.other
+    else:
+        reason, delay = Reason.OUTAGE, outage_delay(fault, fault.since, delays)
+    if situation.watched is not None and not situation.waits_for_person:
+        delay = max(delay, VERDICT_MAX)
+    critical = not (ready or situation.is_back_from_release(fault))
+    return Urgency(reason=reason, at=fault.since + delay, critical=critical)
