@@ -96,7 +96,7 @@ def a_presumed_job_is_up(patch):
 
 
 def an_incident_never_resolves(patch):
-    patch(states, "_still_healthy", lambda fault, *_: fault)
+    patch(states, "_is_over", lambda *_: False)
 
 
 def an_incident_resolves_by_age(patch):
