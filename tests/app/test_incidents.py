@@ -9,7 +9,7 @@ from fleetwarden.app.auth.identity import local_admin
 from fleetwarden.controllers.admission.gate import withdraw
 from fleetwarden.controllers.incidents import controller
 from fleetwarden.domain.errors import FleetError, Retryable
-from fleetwarden.domain.fleet import ServiceStatus
+from fleetwarden.domain.fleet import ObservedService, ServiceStatus
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.incidents.notifying import REMIND_AFTER
 from fleetwarden.ports.stores import Page
@@ -641,3 +641,100 @@ def test_a_page_quotes_a_full_disk_and_not_the_shutdown_after_it(fleet):
     fleet.substrate.crash("db", 0)
     fleet.run(10)
     assert fleet.notices()[0].detail["output"].endswith("No space left on device")
+
+
+def with_container(fleet, **fields):
+    fleet.substrate = FakeSubstrate(fleet.clock, "docker")
+    fleet.services(web={"docker": {"container": "web"}, **fields})
+    fleet.substrate.boot("web", 1)
+    fleet.restart(actuators={"docker": fleet.substrate})
+
+
+@pytest.mark.parametrize("lost", ["no response", "unknown status"])
+def test_a_lost_observation_does_not_resolve_the_outage_of_a_service_that_was_stopped_by_hand(fleet, lost):
+    def unknown(service, at):
+        if lost == "no response":
+            raise Retryable("the API server does not respond")
+        return ObservedService(name=service.name, observed_at=at, source="docker", status=ServiceStatus.UNKNOWN)
+
+    with_container(fleet, replicas=1)
+    fleet.substrate.stopped("web")
+    fleet.run(340, step=20)
+    page = ("critical", "web is not started. Adopt or revert the change made outside fleetwarden")
+    fleet.substrate._seen = unknown
+    fleet.run(110, step=10)
+    del fleet.substrate._seen
+    fleet.run(400, step=20)
+    assert ([each["state"] for each in fleet.incidents()], fleet.messages()) == (["open"], [page])
+
+
+def test_a_start_by_hand_ends_an_adopted_stop_so_that_the_container_is_healed_again(fleet):
+    fleet.policy(stop="approval_required")
+    with_container(fleet)
+    fleet.substrate.stopped("web")
+    fleet.run(10)
+    fleet.plane.wishes.adopt(ADMIN, "web", reason="not needed")
+    fleet.run(10)
+    fleet.substrate.boot("web", 1)
+    fleet.run(10)
+    fleet.substrate.sicken("web", 0)
+    fleet.run(20)
+    assert (fleet.pending(), fleet.calls()) == ([], ["restart"])
+
+
+def test_a_start_by_hand_never_ends_an_override(fleet):
+    with_container(fleet)
+    fleet.propose("stop")
+    fleet.run(20)
+    fleet.substrate.boot("web", 1)
+    fleet.run(20)
+    assert fleet.calls() == ["stop", "stop"]
+
+
+def test_a_container_that_fails_while_its_stop_waits_for_approval_pages(fleet):
+    fleet.policy(stop="approval_required")
+    with_container(fleet, desired="stopped")
+    fleet.run(100, step=10)
+    assert fleet.messages() == []
+    fleet.substrate.sicken("web", 0)
+    fleet.run(20)
+    fleet.approve()
+    fleet.run(20)
+    assert fleet.messages() == [
+        ("critical", "web is down, 0 of 1 ready. Approve the stop"),
+        ("info", "Resolved: web is now meant to be stopped"),
+    ]
+
+
+@pytest.mark.parametrize(("start_s", "severities"), [(10, []), (200, ["critical"])])
+def test_a_repair_that_a_lifted_freeze_releases_gets_its_time_before_the_page(fleet, start_s, severities):
+    fleet.start(web={"watch": {"window_s": 300}})
+    fleet.plane.administration.freeze(ADMIN, reason="audit", for_s=None, scope="service", value="web")
+    fleet.substrate.crash("web", 0)
+    fleet.substrate.start_s = start_s
+    fleet.run(70, step=10)
+    fleet.plane.administration.thaw(ADMIN, scope="service", value="web", reason="done")
+    fleet.run(56)
+    assert (fleet.calls(), fleet.messages()) == (["restart"], [])
+    fleet.run(10)
+    assert [severity for severity, _ in fleet.messages()] == severities
+
+
+def test_unrelated_projects_in_one_incident_each_keep_their_own_cause(fleet):
+    fleet.environment["FLEET_STORM_MIN"] = "50"
+    fleet.policy(restart="approval_required")
+    names, observe = ["blog-db", "blog-web", "shop-db", "shop-web"], fleet.substrate._seen
+    fleet.substrate._seen = lambda service, at: replace(observe(service, at), detail=f"{service.name} has exited")
+    fleet.start(**{name: {} for name in names})
+    for name in names:
+        fleet.substrate.said[name, 0] = [f"{name} cannot start"]
+        fleet.substrate.crash(name, 0)
+    fleet.run(10)
+    for recovered, failing in ((names[:2], "shop-db"), (names[2:3], "shop-web")):
+        for name in recovered:
+            fleet.substrate.revive(name, 0)
+        fleet.run(10)
+        [incident] = fleet.incidents()
+        assert (failing in incident["title"], "blog" in incident["title"]) == (True, False)
+        assert incident["cause"] == f"{failing}: {failing} has exited"
+        assert incident["output"]["lines"] == [f"{failing} cannot start"]

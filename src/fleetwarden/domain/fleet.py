@@ -30,6 +30,7 @@ __all__ = [
     "INJECTED",
     "Capabilities",
     "DesiredState",
+    "Drift",
     "Fleet",
     "FleetIndex",
     "HealthCheck",
@@ -240,11 +241,19 @@ class ScalingError(Record):
     file: str = ""
 
 
+class Drift(StrEnum):
+    """How an external change has become a service's desired value."""
+
+    HELD = "held"  # until a person decides
+    ADOPTED = "adopted"
+
+
 class Wish(Record):
     """The origin of a value that is not from the files, such as `override O-3 of ada`, and its author."""
 
     words: str
     person: str = ""
+    drift: Drift | None = None  # None for an override
 
 
 class Service(Record):
@@ -501,6 +510,7 @@ class ObservedInstance(Record, gc=False):  # 10,000 per pass, and never in a ref
     unchecked: bool = False  # no health check of it is known, so it may be up as soon as it runs
     left_exited: bool = False  # it is no job, has exited, and is restarted only on request
     disconnected: bool = False  # down for a lost network, which says nothing about its revision
+    node_lost: bool = False  # down only because its node is not ready, which says nothing about its revision
     lacks_data: bool = False  # down, and its next start would be without its data folder
     version_label: str = ""  # of its image
     # What follows is set by the plane, never by an observer: see `domain.availability.allowance`.

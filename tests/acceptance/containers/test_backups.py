@@ -168,3 +168,26 @@ def test_a_service_that_is_down_takes_its_fix_without_a_backup_once_a_person_agr
     assert world.run("rollout", "promote", "shop-web").code == 0
     eventually(lambda: finished(world, "deploy_service") == ["succeeded"])
     assert rig.version("shop-web-1") == "2"
+
+
+def test_old_code_on_migrated_data_pages_and_names_the_backup(world, rig, registry, tmp_path):  # noqa: F811
+    registry.push("shop", "latest", "1")
+    rollout = json.dumps({"jobs": "run", "before": {"command": ["true"]}})
+    labels = {"fleetwarden.follow": "digest", "fleetwarden.rollout": rollout}
+    awaits = {"migrate": {"condition": "service_completed_successfully"}}
+    services = {
+        "migrate": SERVICE | {"image": registry.shop, "command": ["true"]},
+        "web": SERVICE | {"image": registry.shop, "labels": labels, "depends_on": awaits},
+    }
+    (tmp_path / "compose.yml").write_text(json.dumps({"services": services, "volumes": {"data": {}}}))
+    rig.docker("compose", "-p", "shop", "-f", str(tmp_path / "compose.yml"), "up", "-d")
+    manage(world, hooks=True)
+    update(world, registry, "2", command="exit 3")
+
+    def pages():
+        return [each for each in world.ask("/journal?kind=notice")["items"] if each["severity"] == "critical"]
+
+    wait_for(pages, lambda: world.run("incidents").out)
+    [deploy] = world.ask("/actions")["items"]
+    assert pages()[0]["summary"].endswith(f"restore the backup that its deploy made after {deploy['started_at']}")
+    assert pages()[0]["detail"]["command"] == f"fleetwarden executions show {deploy['id']}"

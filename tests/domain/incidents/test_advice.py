@@ -96,7 +96,7 @@ ROWS = [
         "It was rolled back in part",
         "rollout accept",
     ),
-    ("runs_on_migrated_data", case(seen(UP), **MIGRATED), "person", "Its health check may pass", "rollout accept"),
+    ("runs_on_migrated_data", case(seen(UP), **MIGRATED), "person", "Its health check may pass", "executions show X-7"),
     (
         "split_application",
         case(seen(UP), split="worker", **failed_release(runs=False)),
@@ -112,6 +112,7 @@ ROWS = [
         "rollout status",
     ),
     ("lost_network", case(seen(DOWN, replica={"disconnected": True}), watched="1"), "person", "", "explain"),
+    ("lost_node", case(seen(DOWN, replica={"node_lost": True}), watched="1"), "person", "", "explain"),
     ("shared_approval", case(NEW, shared=approval(Kind.ROLLBACK), **failed_release()), "person", "", "approvals grant"),
     (
         "risky_rollback",
@@ -147,6 +148,13 @@ ROWS = [
         "person",
         "Its rollback requires",
         "approvals grant",
+    ),
+    (
+        "ending_rollout",
+        case(SLOW, running=DEPLOY, rollout=rollout(RolloutState.ENDING)),
+        "plane",
+        "The deploy of 2 has halted",
+        "rollout status",
     ),
     ("left_alone", case(EXITED), "person", "Nothing shows why", "action propose restart_service"),
     ("left_alone", case(SLOW), "person", "It has not been seen ready", "action propose restart_service"),
@@ -194,3 +202,9 @@ def test_the_first_rule_that_applies_gives_the_advice(rule, given, handler, text
 
 def test_every_rule_has_a_row():
     assert list(dict.fromkeys(f"_{row[0]}" for row in ROWS)) == [each.__name__ for each in ADVICE]
+
+
+def test_old_code_on_migrated_data_names_the_backup_and_closes_the_incident_only_second():
+    first, second, *_ = after(case(seen(UP), backup_at=at(0), **MIGRATED)).steps
+    assert first.label.endswith("restore the backup that its deploy made after 1970-01-01T00:16:40.000000Z")
+    assert second.command == "fleetwarden rollout accept web"

@@ -9,7 +9,9 @@ from fleetwarden.domain.lifecycles import FaultState
 APPROVAL = NextStep(action=Remedy.APPROVE, label="Approve the rollback", command="", ref="A-1")
 
 
-@pytest.mark.parametrize("advice", [remedies.confirm("a"), remedies.fix_forward("a"), remedies.reunite("a")[0]])
+@pytest.mark.parametrize(
+    "advice", [remedies.try_it("a", "X-1", None), remedies.fix_forward("a"), remedies.reunite("a")[0]]
+)
 @pytest.mark.parametrize("order", [1, -1])
 def test_the_approval_of_one_member_comes_before_advice_on_another(advice, order):
     faults = tuple(

@@ -55,6 +55,12 @@ URGENCIES = {
         ERROR,
     ),
     "a failed release that is gone": ([situation(0, seen(UP), **failed_release(runs=False))], "escalated", 0, ERROR),
+    "old code on migrated data": (
+        [situation(0, seen(UP), **failed_release(runs=False, unrestored="its data"))],
+        "migrated_data",
+        0,
+        PAGE,
+    ),
     "a failed action": ([situation(0, seen(UP, DOWN), escalation=FAILED_ACTION)], "escalated", 0, PAGE),
     "a failed action on a healthy service": ([situation(0, seen(UP), escalation=FAILED_ACTION)], "escalated", 0, PAGE),
     "a lost observation": (

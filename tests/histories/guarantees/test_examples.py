@@ -721,14 +721,15 @@ def test_a_revert_after_a_job_keeps_its_incident_until_a_newer_release():
     result = outcome(replace(story, shapes=(db, replace(web, replicas=2), migrate)))
     [told, resolved] = [each["text"] for each in result.messages if "of 2 ready" in each["text"]]
     assert "runs on data that its job may have changed" in told
-    assert "fleetwarden rollout accept web" in told
+    assert ("fleetwarden executions show X-" in told, "rollout accept" in told) == (True, False)
+    assert [told] == result.pages
     assert "has replaced it" in resolved
 
 
 @pytest.mark.parametrize("member", ["web", "queue"])
 def test_an_abort_during_a_job_reports_the_old_code_on_the_migrated_data(member):
     result = outcome(application((3, "release", "web", 0, "migrates"), (70, "rollout", member, 0, "abort"), job=True))
-    assert [each["severity"] for each in result.messages if "its job may have changed" in each["text"]] == ["error"]
+    assert [each["severity"] for each in result.messages if "its job may have changed" in each["text"]] == ["critical"]
     assert not [each["text"] for each in result.messages if each["text"].startswith("Resolved")]
 
 
@@ -757,7 +758,8 @@ def test_old_code_that_fails_only_later_on_migrated_data_takes_its_fix_at_once()
         world.wait(100)
         world.begin(Event(0, "failing_starts", "web", FOREVER), None)
         world.wait(70)
-        [page] = [each["text"] for _, each in world.messages if each["severity"] == "critical"]
+        [at_once, page] = [each["text"] for _, each in world.messages if each["severity"] == "critical"]
+        assert ("Try it" in at_once, "This is a new outage" in page) == (True, True)
         assert ("its job may have changed" in page, "Release a fix, or restore the backup" in page) == (True, True), (
             page
         )

@@ -57,7 +57,7 @@ def test_a_release_does_not_run_while_its_job_does():
 
 def test_an_incident_that_only_a_person_can_close_has_its_button():
     with released(application(job=True), "crash") as (world, user):
-        incident = message(world, "close this incident")["incident"]
+        incident = message(world, "Try it")["incident"]
         user.open(f"/incidents/{incident}")
         user.press("Accept the current state")
         until(world, lambda: world.get(f"/incidents/{incident}")["state"] == "resolved")
@@ -286,7 +286,7 @@ def test_the_output_of_a_late_crash_outlasts_its_rollback(monkeypatch):
 
 def test_a_failure_after_an_accepted_release_does_not_name_it():
     with released(application(job=True), "crash") as (world, _):
-        path = f"/incidents/{message(world, 'close this incident')['incident']}"
+        path = f"/incidents/{message(world, 'Try it')['incident']}"
         world.command("rollout", "accept", "web")
         until(world, lambda: world.get(path)["state"] == "recovering")
         world.begin(Event(0, "failing_starts", "web", 100, "crash"))

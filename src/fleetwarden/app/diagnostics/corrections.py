@@ -527,6 +527,36 @@ CORRECTIONS = (
         affects=_takes_snapshots,
     ),
     Correction(
+        code="adopted_stop",
+        release="0.5.0",
+        wrong="a service that was started by hand after an adopted stop was neither healed nor paged",
+        right="that start ends the adopted stop, unless a file declares replicas",
+        affects=lambda subject: _is_live(subject) and subject.service.count_as_found,
+    ),
+    Correction(
+        code="migrated_data",
+        release="0.5.0",
+        wrong="the old version on data that a failed release had migrated was notified only as an error",
+        right="it pages",
+        affects=lambda subject: subject.service.rollout.runs_jobs or _takes_snapshots(subject),
+    ),
+    Correction(
+        code="lost_node",
+        release="0.5.0",
+        wrong="a node that was not ready failed the releases on it, which could be rolled back",
+        right="their watches go on, or end as unobserved",
+        affects=lambda subject: (
+            subject.service.capabilities.async_rollout and subject.service.capabilities.replica_restart
+        ),
+    ),
+    Correction(
+        code="resolved_unobserved",
+        release="0.5.0",
+        wrong="the incident of a stop by hand was resolved when the service could no longer be observed",
+        right="it stays open",
+        affects=lambda subject: subject.service.capabilities.adopts and not subject.service.count_as_found,
+    ),
+    Correction(
         code="shipped_database",
         release="0.5.0",
         wrong="an update waited for a person if the container had changed only the owner of its image's database file",

@@ -18,6 +18,7 @@ from fleetwarden.controllers.state.desired import effective_configuration, end_d
 from fleetwarden.controllers.state.handovers import drop_outdated, outdated
 from fleetwarden.domain.actions import Kind, LeaseFence, OutboxRecord, Outcome
 from fleetwarden.domain.autoscaling.parser import NATIVE
+from fleetwarden.domain.availability.judgement import is_stopping
 from fleetwarden.domain.fleet import Mode, ObservedService, Presence, Service, ServiceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros, rfc3339
 from fleetwarden.domain.lifecycles import OutboxState
@@ -106,7 +107,8 @@ class DriftDetector:
             removed, restored = self._block_edits(tx, configuration, seen)
             names = [finding.service.name for finding in self._find(tx, configuration, seen)]
             names += [service.name for service, _ in removed]
-            names += [hold.service for hold in (*restored, *_undone(tx, configuration, seen))]
+            outdated_drift = (*restored, *_undone(tx, configuration, seen), *_restarted_stops(tx, configuration, seen))
+            names += [drift.service for drift in outdated_drift]
             return names if names or outdated(tx, configuration.fleet, covered_by(fence)) else None
 
         def write(names: Sequence[str], tx: Tx) -> int:
@@ -142,6 +144,9 @@ class DriftDetector:
         undone = _undone(tx, configuration, seen)
         for drift in undone:
             _end(tx, drift, ForeignState.REPLACED, "the earlier version runs again")
+        stops = _restarted_stops(tx, configuration, seen)
+        for drift in stops:
+            _end(tx, drift, ForeignState.REPLACED, "started again outside fleetwarden")
         found = self._find(tx, effective_configuration(tx, configuration, list(seen)), seen)
         for finding in found:
             tx.baselines.put(finding.baseline)
@@ -150,7 +155,7 @@ class DriftDetector:
             if finding.changes:
                 self._record(tx, finding)
         changed = sum(len(finding.changes) + finding.resumed for finding in found)
-        return changed + len(undone) + self._hold_counts(tx, configuration, seen)
+        return changed + len(undone) + len(stops) + self._hold_counts(tx, configuration, seen)
 
     def _block_edits(
         self, tx: Tx, configuration: Configuration, seen: Mapping[str, ObservedService]
@@ -262,6 +267,25 @@ def _undone(tx: Tx, files: Configuration, seen: Mapping[str, ObservedService]) -
         and observed.version not in ("", drift.after)
         and observed.version == adopted.get(drift.service, service.version)
     ]
+
+
+def _restarted_stops(tx: Tx, files: Configuration, seen: Mapping[str, ObservedService]) -> list[ForeignChange]:
+    """Return the adopted stops of services that have been started since, and for which no file declares a count."""
+    stops = (drift for drift in tx.foreign.standing() if drift.field is ForeignField.STATE)
+    services = files.fleet.services
+    return [
+        stop
+        for stop in stops
+        if stop.status is ForeignState.ADOPTED and stop.service in seen and stop.service in services
+        if services[stop.service].count_as_found and _has_run_since(seen[stop.service], stop.at)
+    ]
+
+
+def _has_run_since(observed: ObservedService, at: Micros) -> bool:
+    """Whether a later observation shows a replica that runs, or one that was started after that time."""
+    if observed.observed_at <= at or observed.presence is not Presence.STARTED or is_stopping(observed):
+        return False
+    return observed.existing > 0 or any((each.started_at or 0) > at for each in observed.instances)
 
 
 def is_settled(tx: Tx, name: str) -> bool:

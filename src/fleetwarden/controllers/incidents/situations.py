@@ -19,7 +19,13 @@ from fleetwarden.domain.blocks import Block, Cause
 from fleetwarden.domain.fleet import Mode, ObservedService, Presence, Service, ServiceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.incidents.model import Fault
-from fleetwarden.domain.incidents.rollout_status import RolloutStatus, has_begun_job, idle_since, status_of
+from fleetwarden.domain.incidents.rollout_status import (
+    RolloutStatus,
+    has_begun_job,
+    has_made_backup,
+    idle_since,
+    status_of,
+)
 from fleetwarden.domain.incidents.situation import REPAIRS, Escalation, Situation, failed_at
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState, Phase
 from fleetwarden.domain.reconciliation.planner import with_evidence
@@ -230,6 +236,7 @@ def _with_failed_release(
         situation,
         release=release,
         remedy=remedy_of(tx, history, release, service, observed),
+        backup_at=_backup_at(tx, release) if release.unrestored else None,
         beside_job=_has_member_with_job(release, records),
     )
     if not (release.runs and release.undecided):
@@ -250,6 +257,16 @@ def _failed_release(history: History, service: Service, observed: ObservedServic
     running = running_revisions(observed)
     was_replaced = bool(running) and not any(map(release.revision.matches, running))
     return replace(release, runs=False) if was_replaced else release
+
+
+def _backup_at(tx: Tx, release: Release) -> Micros | None:
+    """Return the start of the deploy that made a backup for this release, which may be another member's, or None."""
+    members = parts_of(tx, release.application, release.members).values() if release.application else ()
+    for seq in filter(None, (each.action_seq for each in (release, *members))):
+        for record in tx.outbox.list(Page(before=seq + 1, limit=1)):  # an old record may have been pruned
+            if record.seq == seq and record.rollout is not None and has_made_backup(record.rollout):
+                return record.started_at
+    return None
 
 
 def _has_member_with_job(release: Release, records: Mapping[str, OutboxRecord]) -> bool:

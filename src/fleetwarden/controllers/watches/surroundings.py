@@ -30,11 +30,14 @@ OBSERVED_WITHIN: Micros = 120 * SECOND
 
 
 class Surroundings:
+    """Judges releases by their `watch.http` and their dependants, where those worked before."""
+
     def __init__(self, observations: ObservationCollector, request: Request) -> None:
         self._observations, self._request = observations, request
         self._changes: dict[str, deque[tuple[Micros, bool]]] = {}  # by URL or dependant: when it began to work or fail
 
     def sample(self, fleet: Fleet, now: Micros) -> None:
+        """Note which URLs and dependants work now."""
         responses = self._request({url for name in fleet.index.watched if (url := _url(fleet.services[name]))})
         works = {url: bool(response.ok) for url, response in responses.items()}
         for name in {name for names in fleet.index.dependants.values() for name in names}:
@@ -47,11 +50,12 @@ class Surroundings:
                 changes.append((now, works[key]))
 
     def _worked(self, key: str, at: Micros) -> bool:
+        """Whether a URL or dependant was working steadily at that time."""
         earlier = [change for change in self._changes.get(key, ()) if change[0] <= at]
         return bool(earlier) and earlier[-1][1] and (len(earlier) == 1 or at - earlier[-1][0] >= STEADY)
 
     def responses(self, watches: Sequence[DeployWatch], fleet: Fleet) -> Mapping[str, Response]:
-        """By URL."""
+        """Request the URLs of these watches, and return the responses by URL."""
         asking = (each.service for each in watches if each.changes_version or each.findings.http)
         return self._request({url for name in asking if (url := _url(fleet.services.get(name)))})
 
@@ -84,7 +88,7 @@ class Surroundings:
         seen: Mapping[str, ObservedService],
         responses: Mapping[str, Response],
     ) -> tuple[DeployWatch, WatchVerdict | None]:
-        """The watch, which has its latest probe, with this evidence too; and its verdict, if that is decisive."""
+        """Add the evidence of the URL and the dependants to a probed watch. Return it, with a verdict if one fails."""
         findings, now = watch.findings, tx.now()
         counts = watch.last is Sight.HEALTHY and now >= watch.grace_until
         http, failures = None, {}

@@ -24,6 +24,7 @@ __all__ = [
     "Availability",
     "failed_replicas",
     "has_failed",
+    "is_failing_with_node",
     "is_healthy",
     "is_stop_tolerated",
     "is_stopped_by_hand",
@@ -99,6 +100,12 @@ def failed_replicas(seen: ObservedService) -> list[ObservedInstance]:
 def has_failed(seen: ObservedService) -> bool:
     """Whether the substrate reports a failure. An outage needs none."""
     return seen.status is ServiceStatus.DOWN or (seen.status is ServiceStatus.DEGRADED and bool(failed_replicas(seen)))
+
+
+def is_failing_with_node(seen: ObservedService) -> bool:
+    """Whether replicas have failed, and each only because its node is not ready."""
+    failed = failed_replicas(seen)
+    return bool(failed) and all(each.node_lost for each in failed)
 
 
 def is_healthy(seen: ObservedService) -> bool:

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from msgspec.structs import replace
 
 from fleetwarden.domain.actions import Kind
-from fleetwarden.domain.availability.judgement import failed_replicas, has_failed
+from fleetwarden.domain.availability.judgement import failed_replicas, has_failed, is_failing_with_node
 from fleetwarden.domain.availability.outages import OUTAGE_MIN
 from fleetwarden.domain.blocks import Block, Cause
 from fleetwarden.domain.fleet import Inactive, Mode, ObservedInstance, ObservedService, Presence, ServiceStatus
@@ -109,7 +109,7 @@ def _fails_on_migrated_data(fault: Fault, situation: Situation) -> Advice | None
     """Ask for a fix or the backup if the old revision keeps failing on migrated data, which no restart can cure."""
     if not situation.is_on_migrated_data or situation.useful_approvals or not _keeps_failing(situation):
         return None
-    return _person("", remedies.fix_forward(fault.service), remedies.inspect(fault.service))
+    return _person("", remedies.fix_forward(fault.service, situation.backup_at), remedies.inspect(fault.service))
 
 
 def _keeps_failing(situation: Situation) -> bool:
@@ -133,7 +133,8 @@ def _runs_on_migrated_data(fault: Fault, situation: Situation) -> Advice | None:
     name, release = fault.service, situation.release
     if release is None or not (situation.is_idle and situation.is_on_migrated_data):
         return None
-    steps = [remedies.confirm(name)]
+    action = show_id("X", release.action_seq) if release.action_seq else ""
+    steps = [remedies.try_it(name, action, situation.backup_at), remedies.confirm(name)]
     if situation.service.aside:
         steps.append(remedies.clear_quarantine(name, release.revision.version))
     state_of_data = release.unrestored if release.stopped_at else ""
@@ -165,6 +166,13 @@ def _lost_network(fault: Fault, situation: Situation) -> Advice | None:
     if not disconnected or situation.unresolved_release is not None:
         return None
     return _person("", remedies.explained(fault.service, "Reconnect its network"))
+
+
+def _lost_node(fault: Fault, situation: Situation) -> Advice | None:
+    """Point to a node that is not ready, which is no reason to roll back a release that has not failed."""
+    if not is_failing_with_node(situation.seen) or situation.unresolved_release is not None:
+        return None
+    return _person("", remedies.explained(fault.service, "Check its node"))
 
 
 def _shared_approval(fault: Fault, situation: Situation) -> Advice | None:
@@ -227,6 +235,17 @@ def _approval_reason(situation: Situation) -> str:
     if not approvals or approvals[0].request.kind != Kind.ROLLBACK:
         return ""
     return str(approvals[0].request.evidence.facts.get(APPROVAL) or "")
+
+
+def _ending_rollout(fault: Fault, situation: Situation) -> Advice | None:
+    """Report a deploy or rollback that has halted or was aborted. Another abort would be refused."""
+    running = situation.running
+    if running is None or situation.rollout.state is not RolloutState.ENDING or situation.obstacle is not None:
+        return None
+    if situation.useful_approvals:
+        return None
+    text = f"The {action_phrase(running.kind, running.params)} has halted, and is ending"
+    return _plane(text, remedies.follow_rollout(fault.service))
 
 
 def _left_alone(fault: Fault, situation: Situation) -> Advice | None:
@@ -339,8 +358,10 @@ ADVICE: tuple[Callable[[Fault, Situation], Advice | None], ...] = (
     _split_application,
     _rollback_by_platform,
     _lost_network,
+    _lost_node,
     _shared_approval,
     _risky_rollback,
+    _ending_rollout,
     _left_alone,
     _running_action,
     _awaited_verdict,

@@ -92,6 +92,8 @@ def _with_escalation(fault: Fault, situation: Situation) -> Fault:
 
 def _exemption(situation: Situation) -> str:
     """Return why the service need not serve, as words that follow its name."""
+    if situation.seen.missing:
+        return Availability.REMOVED.exemption
     if is_stop_tolerated(situation.service):
         return Availability.STOPPED_BY_HAND.exemption
     return judge(situation.service, situation.observed).exemption

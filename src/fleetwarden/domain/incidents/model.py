@@ -66,6 +66,7 @@ class Reason(StrEnum):
     MISSING_REPLICA = auto()
     ROLLBACK_UNDECIDED = auto()
     FAILED_RELEASE = auto()
+    MIGRATED_DATA = auto()
     ESCALATED = auto()
     FROZEN = auto()
     ROUTINE_START = auto()

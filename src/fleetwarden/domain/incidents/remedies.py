@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from fleetwarden.domain.actions import ActionApproval, Kind
 from fleetwarden.domain.blocks import Block, Cause
+from fleetwarden.domain.identifiers import Micros, rfc3339
 from fleetwarden.domain.images import abbreviated, with_image_id
 from fleetwarden.domain.incidents.model import NextStep, Remedy
 from fleetwarden.domain.incidents.wording import action_phrase
@@ -25,6 +26,7 @@ __all__ = [
     "explained",
     "fix_forward",
     "follow_rollback",
+    "follow_rollout",
     "for_block",
     "inspect",
     "news_key",
@@ -38,6 +40,7 @@ __all__ = [
     "roll_back",
     "roll_back_if_stuck",
     "start_anyway",
+    "try_it",
     "unblock",
 ]
 
@@ -153,16 +156,26 @@ def restore_rest(service: str) -> NextStep:
     return NextStep(action=Remedy.INSPECT, label=label, command=command, service=service)
 
 
+def try_it(service: str, action: str, backup_at: Micros | None) -> NextStep:
+    """Return the step that asks whether the old revision works on migrated data. `action` is the failed deploy."""
+    step = read_outcome(service, action) if action else inspect(service)
+    return replace(step, label=f"Try it. If it fails, release a fix or restore {_backup(backup_at)}", ref="migrated")
+
+
 def confirm(service: str) -> NextStep:
     """Return the step that closes the incident if the old revision works on migrated data."""
-    label = "Try it. If it fails, release a fix or restore the backup; if it works, close this incident"
-    return replace(restore_rest(service), label=label, ref="migrated")
+    return replace(restore_rest(service), label="If it works, close this incident")
 
 
-def fix_forward(service: str) -> NextStep:
+def fix_forward(service: str, backup_at: Micros | None = None) -> NextStep:
     """Return the step that is left when the old revision fails on migrated data."""
-    step = inspect(service, "Release a fix, or restore the backup")
+    step = inspect(service, f"Release a fix, or restore {_backup(backup_at)}")
     return replace(step, command="fleetwarden updates", ref="migrated")
+
+
+def _backup(at: Micros | None) -> str:
+    """Return the words for the backup that the failed deploy made after its start at that time, if it made one."""
+    return "the backup" if at is None else f"the backup that its deploy made after {rfc3339(at)}"
 
 
 def reunite(service: str) -> list[NextStep]:
@@ -237,6 +250,11 @@ def explained(service: str, label: str) -> NextStep:
 def follow_rollback(service: str) -> NextStep:
     """Return the step that shows the progress of a rollback."""
     return replace(inspect(service, "Follow the rollback"), command=f"fleetwarden rollout status {service}")
+
+
+def follow_rollout(service: str) -> NextStep:
+    """Return the step that shows the progress of a rollout."""
+    return replace(follow_rollback(service), label="Follow the rollout")
 
 
 def inspect(service: str, label: str = "Read its logs") -> NextStep:

@@ -7,9 +7,10 @@ from enum import Enum, auto
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollout_state import Rollout
+from fleetwarden.domain.rollouts.backup import EXECS
 from fleetwarden.domain.rollouts.snapshots import stall_report
 
-__all__ = ["RolloutState", "RolloutStatus", "has_begun_job", "idle_since", "status_of"]
+__all__ = ["RolloutState", "RolloutStatus", "has_begun_job", "has_made_backup", "idle_since", "status_of"]
 
 
 class RolloutState(Enum):
@@ -56,6 +57,11 @@ def idle_since(rollout: Rollout) -> Micros | None:
     if rollout.waiting and not (rollout.replica or rollout.restoring):
         return rollout.replaced_at
     return None
+
+
+def has_made_backup(rollout: Rollout) -> bool:
+    """Whether a rollout has run the service's backup."""
+    return bool(rollout.evidence.get(EXECS))
 
 
 def has_begun_job(rollout: Rollout) -> bool:

@@ -90,6 +90,7 @@ class Situation(Record):
     release: Release | None = None  # the last release that failed
     latest: Release | None = None  # the last release or rollback whose rollout has ended
     remedy: Target | NoRollback | None = None  # the rollback for `release`
+    backup_at: Micros | None = None  # the start of the deploy of `release`, if that made a backup
     accepted: bool = False  # a person has accepted the state that `release` has left
 
     # Releases of several services, which are the members of an application

@@ -10,10 +10,11 @@ from enum import Enum, auto
 
 from msgspec.structs import replace
 
+from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.availability.judgement import Availability, has_failed, is_healthy, judge
 from fleetwarden.domain.availability.outages import OUTAGE_MIN, Shortage, is_overdue
 from fleetwarden.domain.blocks import Cause
-from fleetwarden.domain.fleet import InstanceStatus, Mode, Presence, ServiceStatus
+from fleetwarden.domain.fleet import Drift, InstanceStatus, Mode, Presence, ServiceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.incidents.model import Fault, IncidentKind, Reason, ReleaseState
 from fleetwarden.domain.incidents.rollout_status import RolloutState
@@ -119,13 +120,25 @@ def _is_exempt(situation: Situation) -> bool:
         return False
     if situation.escalation is not None and service.wanted:
         return False
-    return not _contradicts_files(situation)
+    return not (_contradicts_files(situation) or _fails_before_its_stop(situation))
 
 
 def _contradicts_files(situation: Situation) -> bool:
     """Whether the files declare a replica count, and the service is stopped by drift that nobody has adopted."""
-    drifted = situation.block is not None and situation.block.cause is Cause.DRIFT
-    return drifted and not situation.service.count_as_found
+    service = situation.service
+    if service.count_as_found or situation.seen.missing:
+        return False
+    # The drift record decides, and not the reconciler's block, which a lost observation replaces.
+    wishes = (service.state_wish, service.count_wish)
+    return not service.wanted and any(wish is not None and wish.drift is Drift.HELD for wish in wishes)
+
+
+def _fails_before_its_stop(situation: Situation) -> bool:
+    """Whether a service that is meant to be stopped still runs and fails, and its stop waits for a person."""
+    block = situation.block
+    if block is None or block.kind != Kind.STOP or not block.info.needs_person:
+        return False
+    return situation.seen.existing > 0 and has_failed(situation.seen)
 
 
 def withdrawn(known: Fault | None, now: Micros) -> Fault | None:

@@ -109,6 +109,13 @@ def _is_release_handled(situation: Situation) -> bool:
     return release is not None and release.rollback is not None and release.rollback.provisional
 
 
+def _migrated_data(fault: Fault, situation: Situation) -> Urgency | None:
+    """Page at once if the old revision runs on migrated data, since it may be broken although it looks healthy."""
+    if not situation.is_on_migrated_data:
+        return None
+    return Urgency(reason=Reason.MIGRATED_DATA, at=fault.escalated_at or fault.since, critical=True)
+
+
 def _escalated(fault: Fault, situation: Situation) -> Urgency | None:
     """Notify an escalation at once, and page unless the earlier revision is back or on its way."""
     if fault.escalated_at is None:
@@ -116,7 +123,12 @@ def _escalated(fault: Fault, situation: Situation) -> Urgency | None:
     return Urgency(reason=Reason.ESCALATED, at=fault.escalated_at, critical=not situation.is_back_from_release(fault))
 
 
-REASONS: tuple[Callable[[Fault, Situation], Urgency | None], ...] = (_rollback_undecided, _failed_release, _escalated)
+REASONS: tuple[Callable[[Fault, Situation], Urgency | None], ...] = (
+    _rollback_undecided,
+    _failed_release,
+    _migrated_data,
+    _escalated,
+)
 
 
 def _usual(fault: Fault, situation: Situation, delays: Delays) -> Urgency:

@@ -15,7 +15,7 @@ from typing import Any
 import msgspec
 
 from fleetwarden.domain.actions import Kind
-from fleetwarden.domain.fleet import DesiredState, ObservedService, Presence, Service, ServiceStatus, Wish
+from fleetwarden.domain.fleet import DesiredState, Drift, ObservedService, Presence, Service, ServiceStatus, Wish
 from fleetwarden.domain.identifiers import JsonValue, Micros, rfc3339, show_id
 from fleetwarden.domain.records import Record
 
@@ -164,7 +164,7 @@ def _set_by(change: ForeignChange, *, follows_load: bool) -> Mapping[str, Any]:
     """
     kept = change.status is ForeignState.ADOPTED
     label = f"{change.id}, adopted by {change.ended_by}," if kept else f"{change.id}, held,"
-    origin = Wish(words=label, person=change.ended_by if kept else "")
+    origin = Wish(words=label, person=change.ended_by if kept else "", drift=Drift.ADOPTED if kept else Drift.HELD)
     if change.field is ForeignField.STATE:
         return {"desired": DesiredState.STOPPED, "state_wish": origin}
     if change.field is ForeignField.VERSION:

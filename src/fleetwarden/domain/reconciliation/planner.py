@@ -17,6 +17,7 @@ from fleetwarden.domain.availability.allowance import EXCEEDED
 from fleetwarden.domain.availability.judgement import Availability, is_stopped_by_hand, judge
 from fleetwarden.domain.fleet import (
     DesiredState,
+    Drift,
     InstanceStatus,
     Mode,
     ObservedInstance,
@@ -141,8 +142,7 @@ def _have_failed(service: Service, observed: ObservedService, bad: list[Observed
 
 def _towards_stopped(service: Service, observed: ObservedService) -> PlannedAction | NoAction:
     origin = service.state_wish
-    drift = bool(service.held) and origin is not None and not origin.person  # tolerated, but not enforced until adopted
-    if observed.existing > 0 and not drift:
+    if observed.existing > 0 and _is_stop_enforced(service):
         if (reason := not_ours(service, Kind.STOP)) is not None:
             return NoAction(code="count_not_ours", reason=reason)
         description = "declared stopped" if origin is None else f"stopped by {origin.words}"
@@ -154,6 +154,15 @@ def _towards_stopped(service: Service, observed: ObservedService) -> PlannedActi
             by="" if origin is None else origin.person,
         )
     return _settled(service, "stopped", "stopped", origin)
+
+
+def _is_stop_enforced(service: Service) -> bool:
+    """Whether a service that is meant to be stopped is stopped again after a start by hand.
+
+    A stop by hand is enforced only once it is adopted, and only where the files declare a count.
+    """
+    drift = None if service.state_wish is None else service.state_wish.drift
+    return drift is None or (drift is Drift.ADOPTED and not service.count_as_found)
 
 
 def _towards_started(service: Service, observed: ObservedService) -> PlannedAction | NoAction:

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 
 from msgspec.structs import replace
 
-from fleetwarden.domain.availability.judgement import Availability, judge
+from fleetwarden.domain.availability.judgement import Availability, is_failing_with_node, judge
 from fleetwarden.domain.availability.outages import RECONNECT, outage_among
 from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, Micros
@@ -55,22 +55,28 @@ class Streak(Record, omit_defaults=True):
 
 
 def after_response(streak: Streak | None, response: Response, at: Micros, *, counts: bool) -> Streak | None:
-    """None until the URL is known to have worked."""
+    """Return the URL's streak of failures after a response, or None until the URL is known to have worked."""
     if streak is None:
         return Streak(worked_at=at) if response.ok else None
     return streak.failed(at) if counts and response.ok is False else streak.ended
 
 
 def request_failure(streak: Streak | None, response: Response) -> str:
+    """Return why the URL fails the release, or "" while its failures are tolerated."""
     if streak is None or streak.failures <= REQUESTS_TOLERATED:
         return ""
     return f"watch.http failed {streak.failures} times in a row, and worked before: {response.detail}"
 
 
 def after_observation(streak: Streak, dependant: Service, seen: Mapping[str, ObservedService], at: Micros) -> Streak:
-    """A restart continues a streak. A stop, a missing observation or another explanation ends it."""
+    """Return a dependant's streak of failures after an observation.
+
+    A restart continues the streak. A stop, a missing observation or another explanation ends it.
+    """
     observed = seen.get(dependant.name)
-    if observed is None or observed.follows_dependency or outage_among(dependant, seen):
+    if observed is None:
+        return streak.ended
+    if observed.follows_dependency or is_failing_with_node(observed) or outage_among(dependant, seen):
         return streak.ended
     availability = judge(dependant, observed)
     if availability is Availability.DOWN and not any(each.check_unproven for each in observed.instances):
@@ -86,9 +92,10 @@ def is_changed(history: History, since: Micros) -> bool:
 
 
 def dependant_failure(streak: Streak, observed: ObservedService | None, at: Micros) -> str:
+    """Return why a dependant fails the release, or "" while its failures are tolerated."""
     overdue = streak.since and at - streak.since >= DEPENDANT_TOLERATED
     if observed is None or not overdue or judge(None, observed) is not Availability.DOWN:
         return ""
-    detail = f": {observed.detail}" * bool(observed.detail)
+    detail = f": {observed.detail}" if observed.detail else ""
     lasted = f"has been failing for {(at - streak.since) // SECOND} s"
     return f"its dependant {observed.name} was healthy before the release, and {lasted}{detail}"

@@ -13,7 +13,7 @@ from enum import StrEnum
 from msgspec.structs import replace
 
 from fleetwarden.domain.actions import Kind, Revision
-from fleetwarden.domain.availability.judgement import Availability, is_healthy, judge
+from fleetwarden.domain.availability.judgement import Availability, is_failing_with_node, is_healthy, judge
 from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService
 from fleetwarden.domain.identifiers import SECOND, Micros, describe_replicas, show_id, show_replica
 from fleetwarden.domain.records import Record
@@ -262,6 +262,8 @@ def _classify(watch: DeployWatch, observed: ObservedService) -> tuple[Sight, str
         return Sight.BLIND, observed.detail or "its state is unknown"
     if any(each.disconnected for each in observed.instances):
         return Sight.BLIND, "it has lost its network"
+    if is_failing_with_node(observed):
+        return Sight.AWAY, "its node is not ready"
     if availability is Availability.NOT_STARTED:
         return Sight.AWAY, "it is not running"
     if watch.changes_version and observed.rollout_paused:

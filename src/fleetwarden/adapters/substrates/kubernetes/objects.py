@@ -480,6 +480,15 @@ class Pod(Object):
         return not self.ready and (since := self.running_since) is not None and since < self.readiness_since
 
     @property
+    def node_lost(self) -> bool:
+        """Whether the node controller has marked the pod as not ready, since its kubelet no longer reports.
+
+        The containers then keep their last status. A kubelet would give a reason, such as a readiness gate.
+        """
+        containers_ready = all(each.ready for each in self.status.container_statuses)
+        return self.lost_readiness and containers_ready and self.condition("Ready").reason in ("", "NodeNotReady")
+
+    @property
     def unschedulable(self) -> bool:
         return self.condition("PodScheduled").status == "False"
 

@@ -50,9 +50,12 @@ def why_not_evict(spec: KubernetesSpec, workload: Workload, pod: Pod, pods: Sequ
 
 def why_not_automatically(workload: Workload, pod: Pod, pods: Sequence[Pod]) -> str:
     """Why only an operator may evict this pod, which has lost readiness, or "". `pods` are oldest first."""
-    if all(container.ready for container in pod.status.container_statuses):  # a readiness gate, or a lost node
+    if pod.node_lost:
+        return f"its node {pod.spec.node_name} is not ready"
+    if all(container.ready for container in pod.status.container_statuses):  # as when a readiness gate fails
         ready = pod.condition("Ready")
-        return f"its containers are ready ({ready.reason}: {ready.message[:150]})"
+        detail = ": ".join(filter(None, (ready.reason, ready.message[:150])))
+        return f"its containers are ready ({detail})"
     for other in pods:
         if other.unschedulable and not _NEEDS_ROOM.search(other.condition("PodScheduled").message):
             return f"{other.metadata.name} finds no node, so a replacement might not either"

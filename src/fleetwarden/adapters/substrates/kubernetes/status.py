@@ -198,6 +198,7 @@ def replica(pod: Pod, workload: Workload, container: str, stalled: str = "") -> 
         started_at=micros(pod.status.start_time) or None,
         identity=pod.metadata.uid,
         unready=pod.lost_readiness,
+        node_lost=pod.node_lost,
         restarts=sum(found.restart_count for found in pod.status.container_statuses),
         crashed_after_s=None if pod.ready else _crashed_after_s(pod),
         starting_since=_starting_since(pod),

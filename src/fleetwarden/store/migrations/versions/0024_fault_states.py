@@ -22,7 +22,11 @@ def upgrade() -> None:
     connection = op.get_bind()
     update = sa.text("UPDATE service_faults SET document = :document WHERE service = :service")
     for service, document in connection.execute(sa.text("SELECT service, document FROM service_faults")).all():
-        connection.execute(update, {"service": service, "document": json.dumps(_converted(json.loads(document)))})
+        try:
+            fault = _converted(json.loads(document))
+        except (ValueError, TypeError, KeyError, AttributeError):
+            continue  # a damaged row must not stop the upgrade; it is reported when it is read
+        connection.execute(update, {"service": service, "document": json.dumps(fault, ensure_ascii=False)})
 
 
 def _converted(fault: Json) -> Json:
