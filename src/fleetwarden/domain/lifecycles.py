@@ -15,8 +15,11 @@ from fleetwarden.domain.errors import IllegalMove
 __all__ = [
     "APPROVAL",
     "FAULT",
+    "DATA",
+    "DIRECTION",
     "INTENT",
     "LIVE_INTENTS",
+    "OLD_COPY",
     "OPEN_APPROVALS",
     "OPEN_RECORDS",
     "OUTBOX",
@@ -25,8 +28,10 @@ __all__ = [
     "ApprovalState",
     "DataState",
     "FaultState",
+    "Direction",
     "IntentState",
     "Lifecycle",
+    "OldCopy",
     "OutboxState",
     "Phase",
     "WorkState",
@@ -100,12 +105,32 @@ class Phase(StrEnum):
 class DataState(StrEnum):
     """What a release or its rollback has done to an application's data."""
 
-    UNCHANGED = "unchanged"  # nothing of the release has run on it
-    COPIED = "copied"  # a snapshot has it, and nothing of the release has run on it
-    CHANGED = "changed"  # a job or a new replica has started, and has not served
-    IN_USE = "in_use"  # a new replica may have served, so only an approved rollback restores it
-    RESTORING = "restoring"  # it may be half restored
+    UNCHANGED = "unchanged"  # nothing of the release has run on the data
+    COPIED = "copied"  # a snapshot has the data, and nothing of the release has run on it
+    CHANGED = "changed"  # a job or the first replacement has begun, and no new replica has served
+    RESUMED = "resumed"  # somebody has started an old replica, whose writes the snapshot lacks
+    IN_USE = "in_use"  # a new replica may have served, so only an approved rollback restores the snapshot
+    AWAITING_RESTORE = "awaiting_restore"  # another member of the application has begun the rollback's restore
+    RESTORING = "restoring"  # the data may be half restored
     RESTORED = "restored"
+    NOT_RESTORED = "not_restored"  # the snapshot is gone, and the restore has changed nothing
+    ACCEPTED = "accepted"  # a person has ended a stalled restore, and the data counts as restored
+    OVERRULED = "overruled"  # a person lets the stopped replicas start on the data of another revision
+
+
+class Direction(StrEnum):
+    """Which copy of a replica its replacement is to leave running."""
+
+    FORWARD = "forward"  # the new copy
+    REVERTING = "reverting"  # the old copy
+
+
+class OldCopy(StrEnum):
+    """How far the steps of a replacement may have taken the old copy out of service."""
+
+    SERVING = "serving"
+    DRAINED = "drained"
+    STOPPED = "stopped"
 
 
 class FaultState(StrEnum):
@@ -129,6 +154,10 @@ class Lifecycle(Generic[S]):
         if to not in self.moves.get(current, frozenset()):
             raise IllegalMove(f"{self.name}: no transition from {current.value} to {to.value}")
         return to
+
+    def reach(self, current: S, to: S) -> S:
+        """Like `advance`, but staying in the same state is allowed too."""
+        return to if current is to else self.advance(current, to)
 
     def is_end(self, state: S) -> bool:
         """Whether `state` is terminal."""
@@ -193,6 +222,32 @@ FAULT: Lifecycle[FaultState] = Lifecycle(
         _F.UNOBSERVED: frozenset({_F.FAILING, _F.RECOVERING, _F.WITHDRAWN}),
         _F.RECOVERING: frozenset({_F.FAILING, _F.WITHDRAWN}),
         _F.WITHDRAWN: frozenset({_F.FAILING, _F.RECOVERING}),
+_D = DataState
+DATA: Lifecycle[DataState] = Lifecycle(
+    "data",
+    {
+        # A deploy starts here. It skips COPIED if its service has no snapshot of its own.
+        _D.UNCHANGED: frozenset({_D.COPIED, _D.CHANGED, _D.RESUMED, _D.IN_USE}),
+        _D.COPIED: frozenset({_D.CHANGED, _D.RESUMED, _D.IN_USE}),
+        _D.CHANGED: frozenset({_D.RESUMED, _D.IN_USE, _D.RESTORING, _D.ACCEPTED}),
+        _D.RESUMED: frozenset({_D.IN_USE}),
+        # A rollback starts here. It skips RESTORING if its service has no data of its own.
+        _D.IN_USE: frozenset({_D.AWAITING_RESTORE, _D.RESTORING, _D.RESTORED, _D.OVERRULED}),
+        # Back to IN_USE if the other member finds that its snapshot is gone.
+        _D.AWAITING_RESTORE: frozenset({_D.IN_USE, _D.RESTORING, _D.RESTORED, _D.ACCEPTED}),
+        _D.RESTORING: frozenset({_D.RESTORED, _D.NOT_RESTORED, _D.ACCEPTED}),
+        _D.RESTORED: frozenset({_D.OVERRULED}),
+        _D.ACCEPTED: frozenset({_D.OVERRULED}),
+    },
+)
+DIRECTION: Lifecycle[Direction] = Lifecycle("replacement", {Direction.FORWARD: frozenset({Direction.REVERTING})})
+OLD_COPY: Lifecycle[OldCopy] = Lifecycle(
+    "old copy",
+    {
+        OldCopy.SERVING: frozenset({OldCopy.DRAINED, OldCopy.STOPPED}),
+        # A step is assumed to have its effect once it is fenced. The state goes back if the step had none.
+        OldCopy.DRAINED: frozenset({OldCopy.STOPPED, OldCopy.SERVING}),
+        OldCopy.STOPPED: frozenset({OldCopy.DRAINED, OldCopy.SERVING}),
     },
 )
 LIVE_INTENTS = (_I.PROPOSED, _I.INTENT_ACCEPTED, _I.RECOVERY_PENDING)  # their action has not finished

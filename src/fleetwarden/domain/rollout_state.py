@@ -6,14 +6,20 @@ from collections.abc import Mapping
 from enum import IntEnum, StrEnum, auto
 
 from fleetwarden.domain.identifiers import JsonValue, Micros
+from fleetwarden.domain.lifecycles import DataState, Direction, OldCopy
 from fleetwarden.domain.records import Record
+from fleetwarden.domain.rollout_waits import Wait, WaitReason, WayOut
 
 __all__ = [
     "SNAPSHOT_VERBS",
     "CheckState",
+    "Failed",
     "Halt",
     "JobProgress",
+    "Order",
     "Rejection",
+    "Replacement",
+    "Restore",
     "Rollout",
     "Stage",
     "Step",
@@ -23,23 +29,23 @@ __all__ = [
 
 
 class Verb(StrEnum):
-    """What a step does. Each is quick, and leaves the waiting to the controller."""
+    """What a step does. Every step is quick, and leaves the waiting to the controller."""
 
     PREPARE = auto()  # begin to fetch what the revision needs, such as its image
     BACK_UP = auto()  # create the backup's run, or start it
-    STOP_ALL = auto()  # every replica that it has not replaced
+    STOP_ALL = auto()  # stop every replica that is not replaced yet
     RUN_TASK = auto()
-    TIDY = auto()  # after a task
-    START_ALL = auto()  # those replicas again
+    TIDY = auto()  # remove what a task has left
+    START_ALL = auto()  # start the stopped replicas again
     CREATE_JOB = auto()
     START_JOB = auto()
-    END_JOB = auto()  # clean up after it
-    RESET_JOBS = auto()  # give them the image of the revision that serves, without running them
+    END_JOB = auto()  # clean up after a job
+    RESET_JOBS = auto()  # give the jobs the image of the revision that serves, without running them
     CREATE = auto()  # create the new copy without starting it
     START = auto()
     DRAIN = auto()  # take a copy out of its proxy, or begin its pre-stop hook
-    STOP = auto()  # ask it to exit
-    SWEEP = auto()  # ask the children that have outlived it
+    STOP = auto()  # ask a copy to exit
+    SWEEP = auto()  # ask the children of an exited copy to exit
     KILL = auto()
     COMMIT = auto()  # the new copy takes the old one's place
     RESTORE = auto()  # the old copy takes its place again
@@ -49,15 +55,15 @@ SNAPSHOT_VERBS = frozenset({Verb.STOP_ALL, Verb.RUN_TASK, Verb.TIDY, Verb.START_
 
 
 class Task(StrEnum):
-    """On the data of a snapshot."""
+    """The work that a helper container does on the data of a snapshot."""
 
-    CHECK = auto()  # of its size and the free space
+    CHECK = auto()  # that the data can be copied and restored, and that there is room
     COPY = auto()
     RESTORE = auto()
 
 
 class Stage(IntEnum):
-    """The parts of a deploy, in their order. The last two take back one that has stopped every replica."""
+    """The parts of a deploy, in order. The last two undo a deploy that has stopped every replica for a snapshot."""
 
     PULL = 0
     BACKUP = 10
@@ -71,17 +77,19 @@ class Stage(IntEnum):
 
 
 class JobProgress(StrEnum):
+    """How far a job of the release has got."""
+
     STARTED = auto()  # or may have been
     DONE = auto()
     FAILED = auto()
 
 
 class Step(Record):
-    """One change to one replica, job or task. `new` selects the copy that a DRAIN, STOP, SWEEP or KILL is for."""
+    """One change to one replica, job or task."""
 
     verb: Verb
-    new: bool = False
-    job: str = ""  # or task
+    new: bool = False  # a DRAIN, STOP, SWEEP or KILL is for the new copy instead of the old one
+    job: str = ""  # the name of the job or task
 
     @property
     def name(self) -> str:
@@ -96,7 +104,7 @@ class Halt(Record):
 
 
 class Rejection(Record):
-    """The failures in a row of one step. `at` and `reason` are those of the last."""
+    """Counts the consecutive failures of one step. `at` and `reason` describe the last failure."""
 
     step: Step
     count: int
@@ -105,7 +113,7 @@ class Rejection(Record):
 
 
 class CheckState(Record):
-    """What one signal check has found. Its times are those of samples."""
+    """What one signal check has found so far. The times are those of the samples."""
 
     before: float | None = None  # its value before the release
     judged: bool = False  # it has been within bounds, or clearly worse than before
@@ -117,104 +125,139 @@ class CheckState(Record):
     compared: bool = False  # it has passed beside stable replicas
 
 
-class Rollout(Record):
-    """The progress of a deploy, rollback or rolling restart. A replica is named by its id."""
+class Order(StrEnum):
+    """Whether the new copy of a replica starts before or after the old copy stops."""
 
-    release: bool = False  # it brings a new revision, which checks and `steps` apply to
-    returns: bool = False  # to the stable revision, so it never pauses
-    waives: tuple[str, ...] = ()  # checks of the policy that have begun to require approval, and were approved since
-    approvers: Mapping[str, tuple[str, ...]] = {}  # of its next promotion so far, with their teams
-    skippers: tuple[str, ...] = ()  # those of them who have voted to skip all its pauses
-    restarts: tuple[str, ...] = ()  # to be replaced even if they run the revision
-    ready_before: tuple[str, ...] = ()
-    unconfirmed: tuple[str, ...] = ()  # the risks to its data that it waits for a person to accept
-    confirmed: tuple[str, ...] = ()
-    stage: Stage = Stage.PULL  # that it works on, or waits to begin
-    jobs: Mapping[str, JobProgress] = {}  # by name, with those that other members of its application have run
-    ran_job: bool = False  # itself
-    untidy: tuple[str, ...] = ()  # the jobs that could not be cleaned up, and "" for its tasks
-    tried_job_reset: bool = False
-    tasks: tuple[Task, ...] = ()  # that it has completed
-    paths: tuple[str, ...] = ()  # of their data
-    uncovered: bool = False  # see `Data`
-    stopped: tuple[str, ...] = ()  # the replicas that it has stopped for a snapshot, and has to leave running
-    stopped_at: Micros = 0
-    quiet_until: Micros = 0  # that stop is no outage until then
-    watched_at: Micros = 0  # roughly when its replicas were last viewed since then
-    resumed: bool = False  # a replica has run since the copy, and may have served without having been ready
-    spared: tuple[str, ...] = ()  # the snapshots that a rollback still needs, which count towards no limit
-    refused: str = ""  # why its last task or stop could not begin
-    restoring: bool = False  # its data may be half restored
-    restored: bool = False  # by its task, or by a person
-    replacing: bool = False  # it has begun its first replica
-    replica: str = ""  # the one that is being replaced
-    start_first: bool = False  # of that replica
-    persists: bool = False  # it is a rollback, or a job has run, so a halt leaves replicas that may not work
-    one_way: bool = False  # its stopped replicas no longer fit its data, so even a halt replaces them
-    overruled: bool = False  # a person lets them start anyway
-    done_at: Mapping[str, Micros] = {}  # its steps, by name
-    drained_old: bool = False  # a step may have drained its old copy
-    stopped_old: bool = False  # a step may have stopped its old copy
-    reverting: bool = False  # a step may have begun to retire its new copy
+    START_FIRST = auto()
+    STOP_FIRST = auto()
+
+
+class Replacement(Record):
+    """The progress of the one replica that is being replaced."""
+
+    replica: str
+    order: Order = Order.STOP_FIRST
+    direction: Direction = Direction.FORWARD
+    old: OldCopy = OldCopy.SERVING
+    done_at: Mapping[str, Micros] = {}  # when each of its steps was done, by the step's name
+    unreachable: bool = False  # no health check reached the new copy when it was last judged
+    protected: bool = False  # the new copy is within its start allowance
+
+
+class Failed(StrEnum):
+    """How a task has failed."""
+
+    INTERRUPTED = auto()  # as by a reboot
+    NO_SOURCE = auto()  # the snapshot to restore is gone, and the data is untouched
+    UNTOUCHED = auto()  # a restore could not set the data aside, so it has not changed the data
+    DIFFERS = auto()  # something else has changed the data during a restore
+    OTHERWISE = auto()
+
+
+class Restore(Record):
+    """What has gone wrong so far in the restore of a snapshot. Empty once the restore has succeeded."""
+
+    retries: int = 0
+    failure: str = ""  # why its last run failed
+    how: Failed | None = None
+    refusal: str = ""  # why its last run, or the stop before it, could not begin
+
+
+_RESTORE_BEGUN = (DataState.RESTORING, DataState.RESTORED, DataState.ACCEPTED)
+_WRITTEN_SINCE_COPY = (DataState.RESUMED, DataState.IN_USE, DataState.OVERRULED)
+
+
+class Rollout(Record):
+    """The progress of a deploy, rollback or rolling restart. Replicas are named by their ids."""
+
+    # What it is for
+    kind: str = ""  # of its action
+    release: bool = False  # it brings a new revision, so the service's checks and `steps` apply
+    returns: bool = False  # it goes back to the stable revision, so it never pauses
+    restarts: tuple[str, ...] = ()  # the replicas to replace even if they run the revision
+    ready_before: tuple[str, ...] = ()  # the replicas that were ready when it began
+
+    # Where it stands
+    stage: Stage = Stage.PULL  # the one that it works on, or waits to begin
+    halt: Halt | None = None
+    wait: Wait | None = None  # a stalled wait also lasts through the retry of its step
+    waiting_since: Mapping[WaitReason, Micros] = {}  # for waits with a time limit, until a replacement ends
+    notified: tuple[int, WaitReason] | None = None  # `steps` and the reason when people were last told of a stall
+
+    # Its steps
     step: Step | None = None  # fenced, and not settled yet
     steps: int = 0  # how many were fenced
     unanswered: int = 0  # consecutive steps with an unknown outcome
     rejection: Rejection | None = None  # of its last step, which is retried
-    replaced: Mapping[str, str] = {}  # the identity of each new copy that was seen ready, else ""
+    begun_at: Mapping[Verb, Micros] = {}  # when its backup, job, task, stop or start of all replicas last began
+
+    # Its jobs
+    jobs: Mapping[str, JobProgress] = {}  # by name, including those that other members of its application have run
+    ran_job: bool = False  # this member has run a job itself
+    untidy: tuple[str, ...] = ()  # the jobs that could not be cleaned up; "" stands for its tasks
+    tried_job_reset: bool = False
+
+    # Its data
+    data: DataState = DataState.UNCHANGED
+    tasks: tuple[Task, ...] = ()  # those that have ended
+    paths: tuple[str, ...] = ()  # that its snapshot covers
+    uncovered: bool = False  # the service may also keep data that no snapshot has
+    stopped: tuple[str, ...] = ()  # the replicas that it has stopped for a snapshot, and has to leave running
+    stopped_at: Micros = 0
+    quiet_until: Micros = 0  # until then, that stop does not count as an outage
+    watched_at: Micros = 0  # roughly when its replicas were last viewed since that stop
+    spared: tuple[str, ...] = ()  # the snapshots that a rollback still needs, which are never pruned
+    restore: Restore = Restore()
+
+    # Its replicas
+    replacing: bool = False  # it has begun its first replacement
+    replacement: Replacement | None = None
+    replaced: Mapping[str, str] = {}  # by replica: the identity of its new copy if that was seen ready, else ""
     replaced_at: Micros = 0
     updated: int = 0
     total: int = 0
+    checks: Mapping[str, CheckState] = {}
+    excused_at: Micros = 0  # when new replicas last failed in an outage that they share, or were restarted on request
+    excused: tuple[str, ...] = ()  # the identities of the new copies in that outage
+    retries: int = 0  # replacements that were reverted because of such an outage
+
+    # What people have decided
     promoted: int = 0  # it does not pause until more replicas than this are updated
     paused: bool = False  # it has reached one of its timed pauses
     paused_by: str = ""  # an operator
-    excused_at: Micros = 0  # when new replicas last failed in an outage that they share, or were restarted on request
-    excused: tuple[str, ...] = ()  # the identities of the new copies in that outage
-    unapproved: bool = False  # its next replica waits for an approval
-    retries: int = 0  # replacements that were taken back because of such an outage
-    checks: Mapping[str, CheckState] = {}
-    halt: Halt | None = None
-    waiting: str = ""  # for what
-    until: Micros | None = None  # the end of a timed pause
-    needs_person: bool = False  # the wait has no end of its own
-    notified: tuple[int, str] | None = None  # `steps` and `waiting` when such a wait was last notified
-    protected: bool = False  # its new copy is within its start allowance
-    blind: bool = False  # no health check reaches its new copy
+    confirmed: tuple[str, ...] = ()  # the risks to its data that a person has accepted
+    waives: tuple[str, ...] = ()  # checks of the policy that have begun to require approval, and were approved since
+    approvers: Mapping[str, tuple[str, ...]] = {}  # who has approved its next promotion so far, with their teams
+    skippers: tuple[str, ...] = ()  # those approvers who have voted to skip all its pauses
+
+    # For its report
     log: tuple[str, ...] = ()  # routine steps, which only its outcome lists
     notes: tuple[str, ...] = ()  # for a person to read
     evidence: Mapping[str, JsonValue] = {}
 
     @property
-    def has_served(self) -> bool:
-        """Whether a replica may have written to its data since its snapshot."""
-        return bool(self.replaced) or self.resumed
+    def replica(self) -> str:
+        """The id of the replica that is being replaced, or ""."""
+        return "" if self.replacement is None else self.replacement.replica
+
+    @property
+    def start_first(self) -> bool:
+        """Whether the new copy of that replica starts beside the old one."""
+        return self.replacement is not None and self.replacement.order is Order.START_FIRST
+
+    @property
+    def stopped_old(self) -> bool:
+        """Whether a step may have stopped the old copy of that replica."""
+        return self.replacement is not None and self.replacement.old is OldCopy.STOPPED
 
     @property
     def has_new_copy(self) -> bool:
-        return bool(self.replica) and not self.reverting
+        """Whether a replacement is in progress, and is not being reverted."""
+        return self.replacement is not None and self.replacement.direction is Direction.FORWARD
 
     @property
-    def owns_data(self) -> bool:
-        """Whether the data now belongs to its revision, so that only another action can take it back."""
-        if self.release:
-            return bool(self.replaced) or (self.resumed and self.has_new_copy)
-        return bool(self.stopped_at) and (self.restoring or self.restored or self.replacing)
-
-    @property
-    def is_stuck_one_way(self) -> bool:
-        """Whether it has halted, and can neither replace its stopped replicas nor start them."""
-        starts = self.rejection is not None and self.rejection.step.verb is Verb.START  # which a repair takes over
-        unreplaced = self.replica not in ("", *self.replaced) and not starts
-        return self.one_way and self.halt is not None and self.needs_person and unreplaced
-
-    @property
-    def restore_stalled(self) -> bool:
-        """Whether its restore, or the stop before it, waits for a person."""
-        return self.needs_person and (self.restoring or bool(self.refused))
-
-    @property
-    def stalled_by(self) -> Rejection | None:
-        """The rejection whose retries have lasted long enough to need a person."""
-        return self.rejection if self.needs_person else None
+    def has_started_new_copy(self) -> bool:
+        return self.replacement is not None and Verb.START in self.replacement.done_at
 
     @property
     def runs_job(self) -> bool:
@@ -224,3 +267,83 @@ class Rollout(Record):
     def is_at_work(self) -> bool:
         """Whether it is in the middle of a replica, a job or a snapshot."""
         return bool(self.replica or self.stopped) or self.runs_job
+
+    @property
+    def keeps_writes(self) -> bool:
+        """Whether a replica may have written to the data during this rollout, so that a halt does not undo it all."""
+        return self.data in _WRITTEN_SINCE_COPY if self.release else bool(self.replaced)
+
+    @property
+    def has_begun_restore(self) -> bool:
+        """Whether it is a rollback that has begun to put the earlier data back."""
+        return not self.release and self.data in _RESTORE_BEGUN
+
+    @property
+    def is_one_way(self) -> bool:
+        """Whether its stopped replicas no longer fit the data, so that even a halt has to replace them."""
+        if not self.stopped:
+            return False
+        if self.release:
+            return self.data is DataState.IN_USE
+        return self.data is DataState.AWAITING_RESTORE or self.has_begun_restore
+
+    @property
+    def leaves_migrated_data(self) -> bool:
+        """Whether a halt leaves every old replica on data that one of its jobs may have changed."""
+        if not self.jobs or self.replaced:
+            return False
+        if not self.stopped_at or self.uncovered:
+            return True
+        return self.data is DataState.NOT_RESTORED or self.keeps_writes
+
+    @property
+    def needs_person(self) -> bool:
+        """Whether it is stalled: its wait has no end of its own."""
+        return self.wait is not None and self.wait.way_out is not None
+
+    @property
+    def until(self) -> Micros | None:
+        """The end of the timed pause that it is in, if any."""
+        return None if self.wait is None else self.wait.until
+
+    @property
+    def unconfirmed(self) -> tuple[str, ...]:
+        """The risks to its data that it waits for a person to accept."""
+        return self.wait.detail if self.wait is not None and self.wait.reason is WaitReason.RISKS else ()
+
+    @property
+    def awaits_approval(self) -> bool:
+        """Whether its next replica waits for a person's approval."""
+        return self.wait is not None and self.wait.way_out is WayOut.APPROVE
+
+    @property
+    def restore_stalled(self) -> bool:
+        """Whether its restore, or the stop before the restore, waits for a person."""
+        return self.wait is not None and self.wait.way_out is WayOut.ACCEPT
+
+    @property
+    def stalled_by(self) -> Rejection | None:
+        """The rejection whose retries have lasted long enough to need a person."""
+        return self.rejection if self.needs_person else None
+
+    @property
+    def is_stuck_one_way(self) -> bool:
+        """Whether it has halted, and can neither replace its stopped replicas nor start them."""
+        if not (self.is_one_way and self.halt is not None and self.needs_person):
+            return False
+        if self.rejection is not None and self.rejection.step.verb is Verb.START:
+            return False  # a repair takes the start over
+        return self.replacement is not None and self.replica not in self.replaced
+
+    @property
+    def may_be_aborted(self) -> bool:
+        """Whether an abort would change its course.
+
+        A rollback that has begun its restore is completed in any case. If it stalls after the restore, an abort is the
+        first step towards starting the stopped replicas anyway.
+        """
+        if self.halt is not None:
+            return False
+        if self.release or not self.is_one_way:
+            return True
+        return self.needs_person and not self.restore_stalled

@@ -14,7 +14,7 @@ import msgspec
 from fleetwarden.domain.actions import ActionRequest, Outcome
 from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.domain.rollout_state import Rollout
-from fleetwarden.domain.rollouts.steps import View
+from fleetwarden.domain.rollouts.views import View
 
 __all__ = ["ActuationCall", "FleetActuator", "Stepper"]
 

@@ -6,7 +6,8 @@ from msgspec.structs import replace
 from fleetwarden.app.auth.identity import Caller, Forbidden
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.rollout_state import Rollout
-from fleetwarden.domain.rollouts.steps import Copy, Life, Replica, Situation, View, next_step
+from fleetwarden.domain.rollouts.steps import next_step
+from fleetwarden.domain.rollouts.views import Copy, Life, Replica, Situation, View
 from tests.histories.protocol.stepped_site import POLICY, PROCESS
 
 CANARY = {"steps": [1], "pause_s": 120}
@@ -108,8 +109,8 @@ def test_no_next_replica_is_replaced_while_the_latest_probe_of_the_canary_has_fa
     ready = Copy(life=Life.READY, identity="a")
     replicas = Replica(id="0", old=replace(ready, failing=True), current=True), Replica(id="1", old=ready)
     rollout = Rollout(release=True, total=2, replaced={"0": "a"})
-    after, step = next_step("deploy_service", rollout, View(replicas=replicas), Situation(now=10**9))
-    assert (step, after.waiting) == (None, "the latest probe of #0 has failed")
+    after, step = next_step(rollout, View(replicas=replicas), Situation(now=10**9))
+    assert (step, after.wait.text) == (None, "the latest probe of #0 has failed")
 
 
 def test_a_crash_of_the_stable_replicas_does_not_end_a_pause(site):

@@ -309,7 +309,9 @@ def test_a_repair_does_not_wait_for_fifty_slow_rollouts(tmp_path, record_propert
 
         def all_wait():
             running = site.store.read(lambda tx: tx.outbox.rollouts())
-            return sum(each.rollout.waiting.endswith("to exit") for each in running) == len(names)
+            return sum(each.rollout.wait.text.endswith("to exit") for each in running if each.rollout.wait) == len(
+                names
+            )
 
         eventually(all_wait)
         began = time.monotonic()

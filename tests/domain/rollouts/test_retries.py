@@ -1,11 +1,11 @@
 import pytest
 from msgspec.structs import replace
 
-from fleetwarden.domain.actions import Outcome
+from fleetwarden.domain.actions import Kind, Outcome
 from fleetwarden.domain.rollout_state import Rollout, Step, Verb
 from fleetwarden.domain.rollouts.retries import A_MINUTE, TEN_MINUTES, rejection_to_retry
 
-PLAIN, ROLLBACK = Rollout(release=True), Rollout(persists=True)
+PLAIN, ROLLBACK = Rollout(release=True), Rollout(kind=Kind.ROLLBACK)
 STOPPED = replace(PLAIN, stopped=("web-1",))
 
 

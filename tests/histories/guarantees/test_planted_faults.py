@@ -29,7 +29,7 @@ from fleetwarden.controllers.updates import planner
 from fleetwarden.controllers.watches import rollback, watcher
 from fleetwarden.domain.fleet import Inactive
 from fleetwarden.domain.incidents import advice, lifecycle, notifying, remedies, situation, states, summary
-from fleetwarden.domain.rollouts import steps
+from fleetwarden.domain.rollouts import views
 from fleetwarden.domain.rollouts.releases import History
 from tests.histories.guarantees.simulated.world import play
 from tests.histories.guarantees.story import (
@@ -71,7 +71,7 @@ def a_recovery_has_no_allowance(patch):
 
 
 def a_migration_has_no_allowance(patch):
-    patch(steps, "allowance_s", lambda *_, **__: 0)
+    patch(views, "allowance_s", lambda *_, **__: 0)
 
 
 def a_pause_counts_as_a_failed_probe(patch):

@@ -19,7 +19,7 @@ from structlog.testing import capture_logs
 from fleetwarden.controllers.execution.recovery import take_over_from
 from fleetwarden.domain.actions import Kind, Outcome
 from fleetwarden.domain.errors import Conflict, NotCalled, OutcomeUnknown, Refused, Retryable, StoreUnavailable
-from fleetwarden.domain.lifecycles import OPEN_RECORDS, OutboxState
+from fleetwarden.domain.lifecycles import OPEN_RECORDS, OldCopy, OutboxState
 from fleetwarden.domain.rollout_state import Verb
 from tests.histories.protocol.stepped_site import PASSES, SteppedSite
 from tests.histories.protocol.stepped_substrate import Behaviour
@@ -66,7 +66,8 @@ class Connection:
         if self._history.happens("unobservable", 0.01):
             raise Retryable("no response")
         view = self._history.substrate.view(call, rollout)
-        if not (rollout.drained_old or rollout.reverting):  # after that, a crash of the other copy comes too late
+        # Once a copy is being retired, a crash of the other copy comes too late.
+        if rollout.has_new_copy and rollout.replacement.old is OldCopy.SERVING:
             self._history.crashed.clear()
         self._history.preempt("after the view")
         return view

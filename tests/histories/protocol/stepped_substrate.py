@@ -12,8 +12,8 @@ from fleetwarden.domain.actions import Kind, Outcome, Revision
 from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService, Presence, ServiceStatus
 from fleetwarden.domain.reconciliation.recovery import judge
 from fleetwarden.domain.rollout_state import Halt, Verb
-from fleetwarden.domain.rollouts import steps
-from fleetwarden.domain.rollouts.steps import Life
+from fleetwarden.domain.rollouts import steps, views
+from fleetwarden.domain.rollouts.views import Life
 from fleetwarden.domain.specs.rollout import START_FIRST
 from fleetwarden.testing.substrate import KINDS
 
@@ -207,7 +207,7 @@ class SteppedSubstrate:
             replicas = tuple(self._replica(call, rollout, str(index), slot) for index, slot in slots)
         pulls = self.creates and request.kind == Kind.DEPLOY
         prepared = not pulls or self._prepared.get(call.key, math.inf) <= self.clock.monotonic()
-        return steps.View(
+        return views.View(
             replicas=replicas,
             failure=None if replicas else Halt(code="not_started", reason=f"{service.name} is not started"),
             prepared=prepared,
@@ -223,9 +223,9 @@ class SteppedSubstrate:
         wanted = call.request.revision
 
         def shown(copy):
-            return copy and steps.Copy(life=self._life(copy), identity=copy.identity, checked=True, drains=True)
+            return copy and views.Copy(life=self._life(copy), identity=copy.identity, checked=True, drains=True)
 
-        return steps.Replica(
+        return views.Replica(
             id=name,
             old=shown(old),
             new=shown(new),

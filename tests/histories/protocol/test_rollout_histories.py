@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from fleetwarden.controllers.execution import rollout_policy, rollouts
-from fleetwarden.domain.rollouts import steps
+from fleetwarden.domain.rollouts import new_copy, replacement, steps
 from tests.histories.protocol.rollout_histories import play
 
 BLOCK = 50
@@ -21,12 +21,12 @@ def test_the_invariants_hold_in_every_history(seeds):
 
 
 def no_wait_for_readiness(patch):
-    patch.setattr(steps._Replacement, "_is_ready", lambda _: True)
+    patch.setattr(new_copy.Turn, "is_ready", True)
 
 
 def halt_is_forgotten(patch):
     decide = steps.next_step
-    patch.setattr(steps, "next_step", lambda kind, rollout, *more: decide(kind, replace(rollout, halt=None), *more))
+    patch.setattr(steps, "next_step", lambda rollout, *more: decide(replace(rollout, halt=None), *more))
 
 
 def freeze_is_ignored(patch):
@@ -46,7 +46,7 @@ def fence_is_not_stored(patch):
 
 
 def no_wait_for_the_exit(patch):
-    patch.setattr(steps._Replacement, "_first", lambda *_, then: steps.Step(verb=then))
+    patch.setattr(replacement, "retire", lambda *_, **__: None)
 
 
 @pytest.mark.parametrize(

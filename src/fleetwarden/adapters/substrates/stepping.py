@@ -8,7 +8,10 @@ from msgspec.structs import replace
 
 from fleetwarden.domain.actions import Outcome
 from fleetwarden.domain.errors import NotCalled, Retryable
-from fleetwarden.domain.rollouts import steps
+from fleetwarden.domain.rollouts import settling, steps
+from fleetwarden.domain.rollouts.decisions import halted
+from fleetwarden.domain.rollouts.outcomes import outcome_of
+from fleetwarden.domain.rollouts.views import Situation
 from fleetwarden.ports.actuation import ActuationCall, Stepper
 from fleetwarden.ports.system import Clock
 
@@ -23,25 +26,26 @@ def run_to_end(stepper: Stepper, call: ActuationCall, clock: Clock, *, reserve_s
     while True:
         left_s = call.deadline - clock.monotonic()
         if left_s <= reserve_s and rollout.steps:
-            rollout = steps.halted(rollout, "timed_out", "the deadline of the action passed")
+            rollout = halted(rollout, "timed_out", "the deadline of the action passed")
         try:
             view = replace(
                 stepper.view(call, rollout), has_volume=False, needs_volume=False
             )  # no allowance fits a call
-            situation = steps.Situation(now=clock.now(), block=call.service.rollout)
-            rollout, step = steps.next_step(call.request.kind, rollout, view, situation)
-            if step is None and not rollout.waiting:
-                return steps.outcome_of(call.request, rollout, view.caveat)
+            situation = Situation(now=clock.now(), block=call.service.rollout)
+            rollout, step = steps.next_step(rollout, view, situation)
+            if step is None and rollout.wait is None:
+                return outcome_of(call.request, rollout, view.caveat)
             if left_s <= 0:
-                raise NotCalled(f"the deadline passed while {rollout.waiting or 'a replica was being replaced'}")
+                doing = "a replica was being replaced" if rollout.wait is None else rollout.wait.text
+                raise NotCalled(f"the deadline passed while {doing}")
             if step is None:
                 clock.wait(Event(), POLL_S)
                 continue
-            outcome = stepper.perform(call, fenced := steps.fenced(rollout, step, clock.now()))
+            outcome = stepper.perform(call, fenced := settling.fenced(rollout, step, clock.now()))
         except (NotCalled, Retryable) as error:
             if not rollout.steps:
                 raise NotCalled(str(error)) from error
             return Outcome(ok=False, unknown_outcome=True, code="no_response", detail=str(error))
         if outcome.unknown_outcome:
             return outcome
-        rollout = steps.settled(fenced, outcome, clock.now())
+        rollout = settling.settled(fenced, outcome, clock.now())

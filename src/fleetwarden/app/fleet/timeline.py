@@ -8,12 +8,11 @@ from typing import NamedTuple
 from fleetwarden.controllers.state.applications import record_of
 from fleetwarden.domain.identifiers import rfc3339, show_id
 from fleetwarden.domain.images import with_image_id
-from fleetwarden.domain.lifecycles import Phase
+from fleetwarden.domain.lifecycles import DataState, Phase
 from fleetwarden.domain.rollout_state import JobProgress, Rollout, Stage, Task
 from fleetwarden.domain.rollouts.backup import EXECS
 from fleetwarden.domain.rollouts.releases import Origin, Release
 from fleetwarden.domain.rollouts.report import failure_report
-from fleetwarden.domain.rollouts.snapshots import FAILURE
 from fleetwarden.ports.stores import Tx
 
 __all__ = ["Milestone", "TimelineEntry", "timeline"]
@@ -92,7 +91,7 @@ def _of_rollout(rollout: Rollout, release: Release) -> Iterator[Milestone]:
     for name, progress in rollout.jobs.items():
         yield Milestone(f"job {name}", unfinished if progress is JobProgress.STARTED else _JOBS[progress])
     if Task.RESTORE in rollout.tasks:
-        compared = rollout.restored and FAILURE not in rollout.evidence
+        compared = rollout.data is DataState.RESTORED
         yield Milestone("data restored", "succeeded") if compared else Milestone("restore", "failed")
     if rollout.replacing:
         done = release.phase not in (Phase.ROLLING, Phase.CANCELLED) and not release.partial

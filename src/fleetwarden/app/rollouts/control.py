@@ -28,10 +28,11 @@ from fleetwarden.domain.policy.commands import (
     Command,
 )
 from fleetwarden.domain.rollout_state import Rollout
+from fleetwarden.domain.rollout_waits import WaitReason, wait_for
 from fleetwarden.domain.rollouts import steps
 from fleetwarden.domain.rollouts.applications import application_of
 from fleetwarden.domain.rollouts.releases import FailureCause
-from fleetwarden.domain.rollouts.snapshots import data_state, stall_accepted
+from fleetwarden.domain.rollouts.stalls import describe_data, stall_accepted
 from fleetwarden.domain.rollouts.watch import OnFail, WatchStatus, WatchVerdict
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
@@ -83,7 +84,7 @@ class RolloutControl:
             if command == "accept" and (stuck := _stalled_on_data(tx, name)) and stuck.rollout:
                 tx.outbox.roll(replace(stuck, rollout=stall_accepted(stuck.rollout, why)))
                 tx.after_commit(self._wakes.waker(EXECUTOR))
-                message = f"goes on with the data as it is: {data_state(stuck.rollout)}"
+                message = f"goes on with the data as it is: {describe_data(stuck.rollout)}"
             elif command == "accept":
                 message = _accept_rollback(tx, name)
             elif (running := tx.outbox.rollout_of(name)) is None:
@@ -93,6 +94,9 @@ class RolloutControl:
                 record = tx.outbox.get((_to_abort(tx, running) if command == "abort" else running).seq)
                 if record.rollout is None or record.rollout.halt is not None or record.finished_at is not None:
                     raise Conflict(f"the rollout of {name} is already ending", code="no_rollout")
+                if command == "abort" and not record.rollout.may_be_aborted:
+                    message = f"the rollback of {name} cannot be aborted, since it has begun to restore the data"
+                    raise Conflict(message, code="no_rollout", hint=f"fleetwarden rollout status {name}")
                 rollout, message = _commanded(name, record.rollout, command, why, caller.person, full=full)
                 if command == "promote" and inputs is not None:
                     rollout, message = _approved(inputs.open(tx, [name]), record, service, caller, rollout, message)
@@ -113,34 +117,39 @@ class RolloutControl:
 
 
 def _commanded(name: str, rollout: Rollout, command: str, why: str, person: str, *, full: bool) -> tuple[Rollout, str]:
+    """Apply a command to a running rollout. Also return the words that say what the rollout now does."""
     if command == "pause":  # it outlasts a step's pause, which the controller works out again after a resume
-        paused = replace(rollout, paused_by=person, until=None, needs_person=False)
-        return paused, "is paused" + " after the current replica" * bool(rollout.replica)
+        wait = rollout.wait if rollout.is_at_work else wait_for(WaitReason.PAUSED, person)
+        paused = replace(rollout, paused_by=person, wait=wait)
+        return paused, "is paused after the current replica" if rollout.replica else "is paused"
     if command == "abort":
         aborted = steps.aborted(rollout, f"aborted by {why}")
         return aborted, f"is aborted{_after_abort(name, aborted)}"
     if command == "resume":
         if not rollout.paused_by:
             raise Conflict("no operator has paused this rollout", code="not_paused", hint="promote ends a step's pause")
-        return replace(rollout, paused_by="", waiting=""), "goes on"
+        return replace(rollout, paused_by="", wait=rollout.wait if rollout.is_at_work else None), "goes on"
     if rollout.paused_by and not full:
         message = f"the rollout was paused by {rollout.paused_by}, not by a step"
         raise Conflict(message, code="not_paused", hint=f"fleetwarden rollout resume {name}")
     if not (full or rollout.until or (rollout.needs_person and not rollout.replica)):
         raise Conflict("the rollout is not in a step's pause", code="not_paused", hint="--full skips all later pauses")
     count = _EVERY_REPLICA if full else rollout.updated
-    promoted = replace(rollout, promoted=count, paused_by="", waiting="", until=None, needs_person=False)
-    promoted = replace(promoted, confirmed=(*rollout.confirmed, *rollout.unconfirmed), unconfirmed=())
+    confirmed, wait = (*rollout.confirmed, *rollout.unconfirmed), rollout.wait if rollout.is_at_work else None
+    promoted = replace(rollout, promoted=count, paused_by="", confirmed=confirmed, wait=wait)
     return promoted, "goes on without further pauses" if full else "goes on to its next step"
 
 
 def _after_abort(name: str, rollout: Rollout) -> str:
+    """Say what an aborted rollout still does."""
     unfit = ", but its stopped replicas no longer fit its data, so they are still replaced"
     if rollout.is_stuck_one_way:
         return f"{unfit}; to start them as they are: fleetwarden rollout accept {name}"
-    left = (rollout.one_way or rollout.owns_data) and set(rollout.stopped) - {rollout.replica, *rollout.replaced}
-    proposed = rollout.release and (rollout.replaced or rollout.stopped_old)
-    return unfit * bool(left) + "; its rollback is proposed" * bool(proposed)
+    left = set(rollout.stopped) - {rollout.replica, *rollout.replaced}
+    words = unfit if rollout.is_one_way and left else ""
+    if rollout.release and (rollout.replaced or rollout.stopped_old):
+        words += "; its rollback is proposed"
+    return words
 
 
 def _approved(
@@ -149,7 +158,7 @@ def _approved(
     """Count a promotion as a vote if the policy names the rollout's approvers, or has begun to require one."""
     before, needed = record.rollout, approvers_of(context, record, service)
     assert before is not None
-    if needed is None or (needed == Needed() and not before.unapproved):
+    if needed is None or (needed == Needed() and not before.awaits_approval):
         require(caller, Role.OPERATOR, service.group)
         return promoted, message
     require(caller, Role.APPROVER, service.group)
@@ -164,7 +173,7 @@ def _approved(
     if not (votes := progress(needed, [approvers[each] for each in (skippers if full else approvers)])).met:
         return replace(before, approvers=approvers, skippers=skippers), f"waits to be promoted, with {votes}"
     waives = {*before.waives, *ruling_on(context, record).queued_by}
-    return replace(promoted, approvers={}, skippers=(), waives=tuple(sorted(waives)), unapproved=False), message
+    return replace(promoted, approvers={}, skippers=(), waives=tuple(sorted(waives))), message
 
 
 def _to_abort(tx: Tx, record: OutboxRecord) -> OutboxRecord:

@@ -267,7 +267,7 @@ def _commands(found: _Found) -> list[str]:
         return []
     if found.record is not None and found.record.state is OutboxState.RUNNING and (rollout := found.record.rollout):
         promote = ["promote"] if rollout.until or rollout.needs_person else []
-        return [] if rollout.halt else ["resume" if rollout.paused_by else "pause", *promote, "abort"]
+        return ["resume" if rollout.paused_by else "pause", *promote, "abort"] if rollout.may_be_aborted else []
     running = found.watch is not None and found.watch.status is WatchStatus.RUNNING
     return ["abort"] if running and found.watch is not None and found.watch.on_fail is OnFail.ROLLBACK else []
 

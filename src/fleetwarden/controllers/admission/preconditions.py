@@ -234,7 +234,8 @@ def busy_with(record: OutboxRecord, kind: str) -> Block:
     state = {"recovery_pending": "outcome unknown", "prepared": "about to begin"}.get(record.state, record.state.value)
     note = record.note
     if record.rollout is not None and not unknown:
-        note = "; ".join(filter(None, (record.rollout.waiting, f"see fleetwarden rollout status {target}")))
+        waiting = "" if record.rollout.wait is None else f"{record.rollout.wait.text}; "
+        note = f"{waiting}see fleetwarden rollout status {target}"
     return Block(
         cause=Cause.UNKNOWN_OUTCOME if unknown else Cause.BUSY,
         reason=f"{record.id} ({record.request.kind}) of {target} is {state}" + (f" ({note})" if note else ""),

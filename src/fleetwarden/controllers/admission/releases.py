@@ -189,7 +189,9 @@ def _recovers_beside_fix(tx: Tx, history: History, observed: ObservedService) ->
     if history.released is None or not _recovers(tx, history.service, history.released, observed):
         return False
     rollout = None if (record := tx.outbox.rollout_of(history.service)) is None else record.rollout
-    return rollout is not None and rollout.unapproved and not (rollout.replacing or rollout.jobs or rollout.stopped)
+    if rollout is None or not rollout.awaits_approval:
+        return False
+    return not (rollout.replacing or rollout.jobs or rollout.stopped)
 
 
 def _has_lost_rollback(tx: Tx, name: str, release: Release) -> bool:

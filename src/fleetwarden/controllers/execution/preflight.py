@@ -55,6 +55,7 @@ from fleetwarden.domain.reconciliation.planner import with_evidence
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts import steps
 from fleetwarden.domain.rollouts.coexistence import supersedes
+from fleetwarden.domain.rollouts.decisions import halted
 from fleetwarden.domain.rollouts.rollback import Target, stable
 from fleetwarden.domain.rollouts.versions import DATA_STAYS, SUPERSEDED
 from fleetwarden.ports.stores import Tx
@@ -234,7 +235,7 @@ def _end_running_rollout(tx: Tx, by: OutboxRecord, service: Service) -> None:
     if (running := tx.outbox.rollout_of(service.name)) is not None and running.rollout is not None:
         if by.request.kind == Kind.ROLLBACK and by.request.is_manual:
             releases.recalled(tx, service.name)
-        rollout = steps.halted(running.rollout, SUPERSEDED, f"superseded by {by.id}, {noun(by.request.kind)}")
+        rollout = halted(running.rollout, SUPERSEDED, f"superseded by {by.id}, {noun(by.request.kind)}")
         end_rollout(tx, running, rollout, service, watch_window_s=0.0)
 
 

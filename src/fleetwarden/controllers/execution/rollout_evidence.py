@@ -17,10 +17,12 @@ from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.reconciliation.dependencies import dependencies_of
 from fleetwarden.domain.rollout_state import CheckState, Rollout
-from fleetwarden.domain.rollouts import checks, steps
+from fleetwarden.domain.rollouts import checks, relapses
 from fleetwarden.domain.rollouts.database_errors import shows_database_outage
+from fleetwarden.domain.rollouts.decisions import halted
 from fleetwarden.domain.rollouts.revisions import known_from
 from fleetwarden.domain.rollouts.versions import CHECK_FAILED
+from fleetwarden.domain.rollouts.views import Copy, Life, View
 from fleetwarden.domain.signals.model import Pair, Reading, Sample
 from fleetwarden.domain.specs.watch import WatchBlock
 from fleetwarden.ports.configuration import ConfigurationSource
@@ -63,7 +65,7 @@ class RolloutEvidence:
         return self._observations.allowances.needs_volume(service)
 
     def gather(
-        self, record: OutboxRecord, service: Service, view: steps.View, at: Micros
+        self, record: OutboxRecord, service: Service, view: View, at: Micros
     ) -> tuple[Callable[[Rollout], Rollout], str]:
         """A function that applies the checks to a rollout, and the outage of a dependency, or ""."""
         assert record.rollout is not None
@@ -97,7 +99,7 @@ class RolloutEvidence:
             excused = bool(outage or rollout.replica) or oldest < rollout.replaced_at + grace
             states = checks.polled(rollout.checks, block.checks, readings, replace(poll, excused=excused))
             rollout, problem = replace(rollout, checks=states), checks.violation(states, block.checks)
-            return steps.halted(rollout, CHECK_FAILED, f"a check failed: {problem}") if problem else rollout
+            return halted(rollout, CHECK_FAILED, f"a check failed: {problem}") if problem else rollout
 
         return judge, outage
 
@@ -109,10 +111,10 @@ class RolloutEvidence:
             return {}
         return {pair.signal: reading for pair, reading in found.items()}
 
-    def _outage(self, record: OutboxRecord, service: Service, view: steps.View, at: Micros) -> str:
+    def _outage(self, record: OutboxRecord, service: Service, view: View, at: Micros) -> str:
         assert record.rollout is not None
         read_at, outage = self._outages.get(record.seq, (0, ""))
-        suspects = steps.suspects(record.rollout, view)
+        suspects = relapses.suspects(record.rollout, view)
         if at - read_at >= DEPENDENCIES_EVERY or (suspects and not outage):
             released_at = record.started_at if record.rollout.release else None
             outage = self._among_dependencies(service, released_at, read_at) if service.depends_on else ""
@@ -128,9 +130,9 @@ class RolloutEvidence:
         restarted = released_at is not None and restarted_at(service, seen) > max(released_at, read_at)
         return outage_among(service, seen, released_at=released_at) or "its dependency has restarted" * restarted
 
-    def _in_output(self, service: Service, view: steps.View, suspects: Mapping[str, steps.Copy]) -> str:
+    def _in_output(self, service: Service, view: View, suspects: Mapping[str, Copy]) -> str:
         """Only where taking the release back could harm data."""
-        failing = frozenset(name for name, copy in suspects.items() if copy.life is not steps.Life.READY)
+        failing = frozenset(name for name, copy in suspects.items() if copy.life is not Life.READY)
         needs_volume = view.needs_volume or self.needs_volume(service)
         at_risk = allowance_s(service.rollout, has_volume=view.has_volume, needs_volume=needs_volume, release=True)
         shown = at_risk and shows_database_outage(self._captures.lines_of(service, failing))

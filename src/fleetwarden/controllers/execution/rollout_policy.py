@@ -11,8 +11,9 @@ from fleetwarden.domain.images import abbreviated, digest_in
 from fleetwarden.domain.policy.approvers import needed_for
 from fleetwarden.domain.policy.difference import restated
 from fleetwarden.domain.policy.engine import Ruling
-from fleetwarden.domain.rollout_state import Halt, Rollout, Verb
-from fleetwarden.domain.rollouts import steps, versions
+from fleetwarden.domain.rollout_state import Halt, Rollout
+from fleetwarden.domain.rollouts import versions
+from fleetwarden.domain.rollouts.decisions import halted
 from fleetwarden.domain.rollouts.members import Others
 from fleetwarden.domain.rollouts.versions import FORBIDDEN, INCOMPLETE, MEMBER_FAILED, SUPERSEDED
 from fleetwarden.domain.updates.model import UpdateState
@@ -31,7 +32,7 @@ def ruling_on(context: PolicyContext, record: OutboxRecord) -> Ruling:
 
 
 def approvers_of(context: PolicyContext, record: OutboxRecord, service: Service) -> Needed | None:
-    """Who would have to approve the rollout if it were requested now, or None if nobody."""
+    """Return who would have to approve the rollout if it were requested now, or None if nobody."""
     ruling = context.unapproved(record.request, exclude=record.decision_seq)
     return needed_for(ruling.approvers, service.owner) if ruling.verdict is Verdict.QUEUE_APPROVAL else None
 
@@ -39,28 +40,29 @@ def approvers_of(context: PolicyContext, record: OutboxRecord, service: Service)
 def under_policy(
     context: PolicyContext, record: OutboxRecord, rollout: Rollout, others: Others
 ) -> tuple[Rollout, str, str]:
-    """The rollout, halted if it is forbidden or withdrawn; why it is held; and why its next replica needs approval."""
+    """Apply the declaration and the policy to a rollout.
+
+    Return the rollout, halted if it is forbidden or withdrawn; why it is held; and why its next replica needs approval.
+    """
     if (service := context.configuration.fleet.services.get(record.request.target)) is None:
         return rollout, "the registry cannot be read", ""
     if halt := _with_others(context.tx, record, rollout, others):
-        return steps.halted(rollout, halt.code, halt.reason), "", ""
-    changed = rollout.jobs or rollout.stopped or others.changed or others.stopped  # so old replicas may no longer work
-    paused = rollout.replaced and (rollout.until or rollout.paused_by or rollout.needs_person)
-    stuck = rollout.replica and rollout.needs_person and not rollout.blind
-    owed = changed and not (paused or stuck)
-    if reason := _withdrawn(record, rollout, service) or (not owed and _no_longer_offered(context.tx, record, rollout)):
-        return steps.halted(rollout, SUPERSEDED, reason), "", ""
+        return halted(rollout, halt.code, halt.reason), "", ""
+    if reason := _withdrawn(record, rollout, service):
+        return halted(rollout, SUPERSEDED, reason), "", ""
+    if not _has_to_go_on(rollout, others) and (reason := _no_longer_offered(context.tx, record, rollout)):
+        return halted(rollout, SUPERSEDED, reason), "", ""
     if service.mode is not Mode.LIVE:
         return rollout, f"its mode is now {service.mode}", ""
     ruling = ruling_on(context, record)
     if (block := ruling.block) is None:
         return rollout, "", ""
     if block.cause is Cause.FORBIDDEN:
-        return steps.halted(rollout, FORBIDDEN, block.reason), "", ""
+        return halted(rollout, FORBIDDEN, block.reason), "", ""
     if block.cause in _HOLDS:
         return rollout, block.reason.removeprefix("denied, ").partition("; retry")[0], ""
     new = ruling.verdict is Verdict.QUEUE_APPROVAL and _RECHECKED.intersection(ruling.queued_by) - set(rollout.waives)
-    return rollout, "", f"it now requires approval ({ruling.reason})" if new and rollout.release else ""
+    return rollout, "", ruling.reason if new and rollout.release else ""
 
 
 def is_forbidden(context: PolicyContext, record: OutboxRecord) -> bool:
@@ -75,9 +77,9 @@ def forbids_rollback(context: PolicyContext, record: OutboxRecord) -> bool:
 
 
 def _with_others(tx: Tx, record: OutboxRecord, rollout: Rollout, others: Others) -> Halt | None:
-    """Why its application does not go on, if it does not."""
-    if (rollout.stopped or others.stopped) and (rollout.replaced or others.served):  # only a rollback undoes that
-        joined = others.stranded and rollout.release and Verb.START in rollout.done_at
+    """Return the halt that another member's failure, end or absence causes, if any."""
+    if (rollout.stopped or others.stopped) and (rollout.replaced or others.are_one_way):  # only a rollback undoes that
+        joined = others.stranded and rollout.release and rollout.has_started_new_copy
         reason = f"the update of {others.stranded}, which it moves with, has ended before it was ready"
         return Halt(code=MEMBER_FAILED, reason=reason) if joined else None
     if others.failed or others.recalled:
@@ -92,8 +94,18 @@ def _with_others(tx: Tx, record: OutboxRecord, rollout: Rollout, others: Others)
     return None
 
 
+def _has_to_go_on(rollout: Rollout, others: Others) -> bool:
+    """Whether the old replicas may no longer work, and the rollout is on its way to replacing them."""
+    if not (rollout.jobs or rollout.stopped or others.have_begun):
+        return False
+    if rollout.replaced and (rollout.until or rollout.paused_by or rollout.needs_person):
+        return False
+    is_stuck = rollout.replacement is not None and rollout.needs_person and not rollout.replacement.unreachable
+    return not is_stuck
+
+
 def _no_longer_offered(tx: Tx, record: OutboxRecord, rollout: Rollout) -> str:
-    """Why an update that has to wait is out of date, by a poll since it began, or ""."""
+    """Say why a waiting update is out of date, if a poll of its registry since it began shows that. Else ""."""
     request = record.request
     if request.source != Source.FOLLOW or (rollout.replica and not rollout.needs_person):
         return ""
@@ -108,6 +120,7 @@ def _no_longer_offered(tx: Tx, record: OutboxRecord, rollout: Rollout) -> str:
 
 
 def _withdrawn(record: OutboxRecord, rollout: Rollout, service: Service) -> str:
+    """Say how the service's declaration has changed so that it no longer wants this rollout. Else ""."""
     request = record.request
     if service.desired is DesiredState.STOPPED and not request.is_manual:
         return "its desired state is now stopped"

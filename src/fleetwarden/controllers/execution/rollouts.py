@@ -33,10 +33,12 @@ from fleetwarden.domain.reconciliation.planner import identity
 from fleetwarden.domain.reconciliation.priority import is_urgent
 from fleetwarden.domain.reconciliation.recovery import after_horizon, may_still_land
 from fleetwarden.domain.rollout_state import Rollout
-from fleetwarden.domain.rollouts import steps
-from fleetwarden.domain.rollouts.snapshots import data_state
+from fleetwarden.domain.rollout_waits import Wait, WaitReason, wait_for
+from fleetwarden.domain.rollouts import settling, steps
+from fleetwarden.domain.rollouts.decisions import halted
+from fleetwarden.domain.rollouts.stalls import stall_notice
 from fleetwarden.domain.rollouts.versions import SUPERSEDED
-from fleetwarden.domain.sentences import prose
+from fleetwarden.domain.rollouts.views import Situation, View
 from fleetwarden.ports.actuation import STEP_S, ActuationCall, Stepper
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
@@ -58,7 +60,7 @@ class _Turn:
     record: OutboxRecord
     service: Service
     at: Micros
-    view: steps.View
+    view: View
     judge: Callable[[Rollout], Rollout]
     outage: str
     inputs: PolicyInputs
@@ -149,7 +151,7 @@ class RolloutController:
         try:
             stepped_at = self._clock.monotonic() - LINGER_S
             while (rollout := self._turn(seq, fence)) is not None:
-                if not rollout.waiting:
+                if rollout.wait is None:
                     stepped_at = self._clock.monotonic()
                     continue
                 soon = self._clock.monotonic() - stepped_at < LINGER_S and not self._has_backlog(seq)
@@ -182,7 +184,7 @@ class RolloutController:
         if record.rollout.step is not None:
             return self._settle(record, fence, _UNKNOWN) if after_horizon(record, at) else None
         if service is None and invalid:
-            return self._wait(record, fence, "its entry in the registry is invalid")
+            return self._wait(record, fence, wait_for(WaitReason.HELD, "its entry in the registry is invalid"))
         if service is None or not self.serves(service) or _moved(record, service):
             return self._give_up(record, fence, service)
         try:
@@ -190,7 +192,7 @@ class RolloutController:
         except StoreUnavailable:
             raise
         except Retryable as error:
-            return self._wait(record, fence, f"it cannot be observed: {error}"[:300])
+            return self._wait(record, fence, wait_for(WaitReason.UNOBSERVED, str(error)[:300]))
         judge, outage = self._evidence.gather(record, service, view, at)
         view = replace(view, needs_volume=view.needs_volume or self._evidence.needs_volume(service))
         turn = _Turn(record, service, at, view, judge, outage, inputs)
@@ -207,7 +209,7 @@ class RolloutController:
         """The stored state and the next one, which are equal for most polls and then need no write."""
         record = tx.outbox.get(turn.record.seq)
         after = self._decide(turn.inputs.open(tx, [turn.service.name]), record, turn)
-        return None if after is not None and not after.waiting else record.rollout, after
+        return None if after is not None and after.wait is None else record.rollout, after
 
     def _decide(self, context: PolicyContext, record: OutboxRecord, turn: _Turn) -> Rollout | None:
         """The next state, with its step fenced. None if another action has made the view out of date."""
@@ -230,25 +232,26 @@ class RolloutController:
         judged = turn.judge(rollout)
         others = applications.others(tx, record.request)
         rollout, held, unapproved = under_policy(context, record, judged, others)
-        situation = steps.Situation(
+        situation = Situation(
             now=tx.now(),
             block=turn.service.rollout,
             held=held,
             outage=turn.outage,
             unapproved=unapproved,
             forbidden=bool(rollout.stopped and rollout.halt) and is_forbidden(context, record),
-            rollback_forbidden=rollout.release and rollout.stopped_old and forbids_rollback(context, record),
+            revert_needs_approval=rollout.release and rollout.stopped_old and forbids_rollback(context, record),
             others=others,
         )
         if self._closing and not rollout.replica:
             situation = replace(situation, held=held or "the plane is stopping")
-        stays = rollout.stopped and others.served  # its new copy, whatever halts it
+        stays = rollout.stopped and others.are_one_way  # its new copy, whatever halts it
         if rollout.halt != judged.halt and turn.service.desired is DesiredState.RUNNING and not stays:
-            waiting, step = steps.next_step(record.request.kind, judged, turn.view, situation)
-            if waiting.protected and step is None:  # the halt would stop its new copy, so it follows that start
+            waiting, step = steps.next_step(judged, turn.view, situation)
+            is_protected = waiting.replacement is not None and waiting.replacement.protected
+            if is_protected and step is None:  # the halt would stop its new copy, so the halt follows that start
                 return waiting
-        rollout, step = steps.next_step(record.request.kind, rollout, turn.view, situation)
-        return rollout if step is None else steps.fenced(rollout, step, tx.now())
+        rollout, step = steps.next_step(rollout, turn.view, situation)
+        return rollout if step is None else settling.fenced(rollout, step, tx.now())
 
     def _fence(self, turn: _Turn, fence: LeaseFence, tx: Tx) -> OutboxRecord | None:
         context = turn.inputs.open(tx, [turn.service.name], lock=AdmissionLock.EXCLUSIVE)
@@ -257,21 +260,17 @@ class RolloutController:
         record = tx.outbox.get(turn.record.seq)
         if (rollout := self._decide(context, record, turn)) is None:
             return None
-        ends = not (rollout.step or rollout.waiting)
+        ends = rollout.step is None and rollout.wait is None
         if record.request.application and (ends or (record.rollout and record.rollout.stage != rollout.stage)):
             tx.after_commit(self._wakes.waker("action_executor"))  # for the turn of the next member
         if rollout.step is not None:
             horizon_at = tx.now() + self._plan.gap_us + self._plan.deadline_us + (self._plan.lateness_us or 0)
             return tx.outbox.roll(replace(record, rollout=rollout, idle=False, fence=fence, horizon_at=horizon_at))
-        if not rollout.waiting:
+        if ends:
             end_rollout(tx, record, rollout, turn.service, self._watch_window_s, turn.view.caveat)
             tx.after_commit(self._wakes.reconciler(turn.service.name))
             return None
-        stalls = rollout.needs_person and not (record.rollout and record.rollout.needs_person)
-        if stalls and rollout.notified != (wait := (rollout.steps, rollout.waiting)):  # a pause only interrupts a wait
-            _notify_stalled(tx, record, rollout)
-            rollout = replace(rollout, notified=wait)
-        return tx.outbox.roll(replace(record, rollout=rollout))
+        return tx.outbox.roll(replace(record, rollout=_with_stall_notified(tx, record, rollout)))
 
     def _call(self, record: OutboxRecord, service: Service) -> ActuationCall:
         deadline = self._clock.monotonic() + STEP_S
@@ -309,7 +308,7 @@ class RolloutController:
                 return None
             if outcome is not None and outcome.unknown_outcome and not after_horizon(record, tx.now()):
                 return None
-            rollout = steps.settled(rollout, outcome, tx.now())
+            rollout = settling.settled(rollout, outcome, tx.now())
             tx.outbox.roll(replace(record, rollout=rollout, idle=True))
             if not rollout.replica:  # a repair may have found the target busy
                 tx.after_commit(self._wakes.reconciler(record.request.target))
@@ -317,14 +316,19 @@ class RolloutController:
 
         return self._store.transact("step_settle", run)
 
-    def _wait(self, record: OutboxRecord, fence: LeaseFence, reason: str) -> Rollout | None:
+    def _wait(self, record: OutboxRecord, fence: LeaseFence, wait: Wait) -> Rollout | None:
+        """Record why no decision is possible. A stall or a timed pause stays, since nothing has ended it."""
+
+        def replaces(rollout: Rollout) -> bool:
+            return rollout.wait != wait and not rollout.needs_person and rollout.until is None
+
         def run(tx: Tx) -> None:
             tx.leases.check(fence)
             stored = tx.outbox.get(record.seq)
-            if stored.state is OutboxState.RUNNING and stored.rollout is not None:
-                tx.outbox.roll(replace(stored, rollout=replace(stored.rollout, waiting=reason)))
+            if stored.state is OutboxState.RUNNING and stored.rollout is not None and replaces(stored.rollout):
+                tx.outbox.roll(replace(stored, rollout=replace(stored.rollout, wait=wait)))
 
-        if record.rollout is not None and record.rollout.waiting != reason:
+        if record.rollout is not None and replaces(record.rollout):
             self._store.transact("step_wait", run)
         return None
 
@@ -335,7 +339,7 @@ class RolloutController:
             tx.leases.check(fence)
             stored = tx.outbox.get(record.seq)
             if stored.state is OutboxState.RUNNING and stored.rollout is not None and stored.idle:
-                end_rollout(tx, stored, steps.halted(stored.rollout, SUPERSEDED, reason), service, self._watch_window_s)
+                end_rollout(tx, stored, halted(stored.rollout, SUPERSEDED, reason), service, self._watch_window_s)
 
         self._store.transact("step_give_up", run)
         return None
@@ -348,33 +352,21 @@ def _moved(record: OutboxRecord, service: Service) -> bool:
     return not same or service.substrate != record.request.substrate
 
 
-def _notify_stalled(tx: Tx, record: OutboxRecord, rollout: Rollout) -> None:
-    name = record.request.target
-    go_on = (
-        ""
-        if rollout.is_at_work
-        else f"to {'approve' if rollout.unapproved else 'go on'}: fleetwarden rollout promote {name}; "
-    )
-    way_out = f"{go_on}to go back: fleetwarden rollout abort {name}"
-    busy = rollout.is_at_work or rollout.stalled_by
-    held_after_job = rollout.jobs and not (busy or rollout.unapproved or rollout.replaced)
-    if held_after_job:
-        way_out = f"to see what holds it: fleetwarden explain {name}"
-    elif rollout.restore_stalled:
-        accept = f"to go on, remove the cause; to start it on that data anyway: fleetwarden rollout accept {name}"
-        way_out = prose(data_state(rollout), accept)
-    elif rollout.is_stuck_one_way:
-        way_out = f"to go on, remove the cause; to start it on that data anyway: fleetwarden rollout accept {name}"
-    elif rollout.stalled_by is not None:
-        way_out = "to go on, remove the cause; until then, do not start its containers by hand or with Compose"
-    action = "restart" if record.request.kind == Kind.RESTART and not rollout.release else "rollout"
+def _with_stall_notified(tx: Tx, record: OutboxRecord, rollout: Rollout) -> Rollout:
+    """Write a notice if the rollout has just stalled. A stall that a pause has only interrupted gets no second one."""
+    was_stalled = record.rollout is not None and record.rollout.needs_person
+    if rollout.wait is None or not rollout.needs_person or was_stalled:
+        return rollout
+    stall = (rollout.steps, rollout.wait.reason)
+    if stall == rollout.notified:
+        return rollout
+    severity, text = stall_notice(record.request.target, rollout)
     tx.journal.write(
         topic="notice",
         actor=record.request.asked_by,
-        subject=name,
-        severity="critical" if held_after_job else "error" if rollout.unconfirmed else "warning",
-        summary=prose(
-            f"{name}: the {action} waits with {rollout.updated} of {rollout.total} updated", rollout.waiting, way_out
-        ),
+        subject=record.request.target,
+        severity=severity,
+        summary=text,
         detail={**NoticeKind.ROLLOUT.detail(), "action": record.id},
     )
+    return replace(rollout, notified=stall)

@@ -28,11 +28,11 @@ from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
 from fleetwarden.domain.notifications.kinds import REPORTS, RETRY, UNCOVERED, NoticeKind
 from fleetwarden.domain.notifications.wording import headline
 from fleetwarden.domain.rollout_state import Rollout
-from fleetwarden.domain.rollouts.progression import is_behind_job
+from fleetwarden.domain.rollouts.decisions import noted
+from fleetwarden.domain.rollouts.outcomes import outcome_of
 from fleetwarden.domain.rollouts.report import failure_cause, failure_report, has_caveat, success_report
 from fleetwarden.domain.rollouts.revisions import releases_edit
-from fleetwarden.domain.rollouts.snapshots import left_removed
-from fleetwarden.domain.rollouts.steps import noted, outcome_of
+from fleetwarden.domain.rollouts.stalls import left_removed
 from fleetwarden.domain.rollouts.versions import (
     ABORTED,
     BACKUP_LATER,
@@ -133,7 +133,7 @@ def _judge(tx: Tx, record: OutboxRecord, to: OutboxState, outcome: Outcome, wind
     if request.kind == Kind.DEPLOY or releases_edit(request):
         halfway = outcome.code == "partial" and failed_by(outcome, FORBIDDEN, MEMBER_FAILED)
         rollout = record.rollout
-        migrated = rollout is not None and (rollout.ran_job or rollout.runs_job) and is_behind_job(rollout)
+        migrated = rollout is not None and (rollout.ran_job or rollout.runs_job) and rollout.leaves_migrated_data
         halfway = halfway or (migrated and to is OutboxState.FAILED)
         failed = halfway or failed_by(outcome, NOT_UP, CHECK_FAILED, ABORTED, JOB_FAILED)
     else:
@@ -155,7 +155,7 @@ def end_rollout(
 ) -> None:
     """End an idle rollout in this final state."""
     outcome, rollout = outcome_of(record.request, rollout, caveat), noted(rollout, caveat)
-    record = tx.outbox.roll(replace(record, rollout=replace(rollout, waiting="", until=None, needs_person=False)))
+    record = tx.outbox.roll(replace(record, rollout=replace(rollout, wait=None)))
     sole_writer = service is not None and service.capabilities.sole_writer
     end_record(tx, record, outbox_end(outcome), outcome, watch_window_s=watch_window_s, sole_writer=sole_writer)
 

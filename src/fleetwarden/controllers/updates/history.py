@@ -68,8 +68,9 @@ def change_in_progress(tx: Tx, name: str) -> tuple[str, str]:
     record = tx.outbox.rollout_of(name) or tx.outbox.open_of(name)
     if record is not None:
         version = str(record.request.params.get("version", ""))
-        if version and record.rollout is not None and record.rollout.needs_person:
-            return version, f"its rollout waits: {record.rollout.waiting}"
+        wait = None if record.rollout is None else record.rollout.wait
+        if version and wait is not None and wait.way_out is not None:
+            return version, f"its rollout waits: {wait.text}"
         return version, "it is rolling out" if version else "an action is in progress"
     release = next((history.watched for history in tx.releases.open([name]).values()), None)
     return ("", "") if release is None else (release.revision.version, "it is being watched")

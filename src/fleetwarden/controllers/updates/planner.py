@@ -90,7 +90,7 @@ class UpdatePlanner:
     def _rolling_out(self) -> set[str]:
         """An orchestrator goes on after the action has ended. An application counts once."""
         records = self._tx.outbox.in_state(*OPEN_RECORDS)
-        requests = (each.request for each in records if not (each.rollout and each.rollout.unapproved))
+        requests = (each.request for each in records if not (each.rollout and each.rollout.awaits_approval))
         own = ((each.target, application_of(each)) for each in requests if each.source == Source.FOLLOW)
         watched = ((name, each.watched) for name, each in self._open.items())
         unready = (
@@ -183,9 +183,8 @@ class UpdatePlanner:
                 others = applications.others(self._tx, replace(record.request, target=part.name))
                 if not (others.failed or others.recalled or others.cancelled):
                     joining.add(part.name)
-                    self._join(
-                        application, part, "" if part.stepped else others.holds.get(rollout_state.Stage.REPLACE, "")
-                    )
+                    hold = None if part.stepped else others.holds.get(rollout_state.Stage.REPLACE)
+                    self._join(application, part, "" if hold is None else hold.text)
                     fresh = self._tx.now() < release.at + GATHERING
                     self._gathering = self._gathering or part.name * (fresh and part.stepped)
         return joining

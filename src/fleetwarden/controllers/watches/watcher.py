@@ -429,7 +429,7 @@ class _Batch:
             return False
         if (
             record.rollout is not None
-            and record.rollout.waiting
+            and record.rollout.wait is not None
             and not record.rollout.replica
             and not watch.changes_version
         ):

@@ -5,10 +5,11 @@ from __future__ import annotations
 from enum import Enum, auto
 
 from fleetwarden.domain.identifiers import Micros
+from fleetwarden.domain.lifecycles import DataState
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollout_state import Rollout
 from fleetwarden.domain.rollouts.backup import EXECS
-from fleetwarden.domain.rollouts.snapshots import stall_report
+from fleetwarden.domain.rollouts.stalls import stall_report
 
 __all__ = ["RolloutState", "RolloutStatus", "has_begun_job", "has_made_backup", "idle_since", "status_of"]
 
@@ -34,19 +35,19 @@ class RolloutStatus(Record):
 
 def status_of(rollout: Rollout) -> RolloutStatus:
     """Return the most serious obstacle of a rollout."""
-    rejection = rollout.stalled_by
+    rejection, waiting = rollout.stalled_by, "" if rollout.wait is None else rollout.wait.text
     if rollout.restore_stalled:
         state, detail = RolloutState.RESTORE_STALLED, stall_report(rollout)
     elif rollout.is_stuck_one_way:
-        state, detail = RolloutState.STUCK, rollout.waiting if rejection is None else rejection.reason
+        state, detail = RolloutState.STUCK, waiting if rejection is None else rejection.reason
     elif rejection is not None:
         state, detail = RolloutState.RETRYING, rejection.reason
     elif rollout.unconfirmed:
         state, detail = RolloutState.UNCONFIRMED, rollout.unconfirmed[0]
     elif rollout.halt is not None:
         state, detail = RolloutState.ENDING, ""
-    elif rollout.release and rollout.stopped and rollout.waiting:
-        state, detail = RolloutState.STOPPED, rollout.waiting
+    elif rollout.release and rollout.stopped and rollout.wait is not None:
+        state, detail = RolloutState.STOPPED, waiting
     else:
         return RolloutStatus()
     return RolloutStatus(state=state, detail=detail)
@@ -54,7 +55,7 @@ def status_of(rollout: Rollout) -> RolloutStatus:
 
 def idle_since(rollout: Rollout) -> Micros | None:
     """Return when a rollout that waits between two replicas replaced the last one, or None if it is at work."""
-    if rollout.waiting and not (rollout.replica or rollout.restoring):
+    if rollout.wait is not None and rollout.replacement is None and rollout.data is not DataState.RESTORING:
         return rollout.replaced_at
     return None
 

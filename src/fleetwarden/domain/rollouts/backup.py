@@ -1,4 +1,4 @@
-"""The backup between the pull of a release and its first replica: its next step, from the substrate's view. Pure."""
+"""Choose the next step of the backup that runs between the pull of a release and its first replica. Pure."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from enum import StrEnum, auto
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollout_state import Halt, Rollout, Step, Verb
+from fleetwarden.domain.rollout_waits import Wait, WaitReason, wait_for
 from fleetwarden.domain.rollouts.versions import BACKUP_FAILED, BACKUP_LATER
 
 __all__ = ["EXECS", "WITHOUT_BACKUP", "Backup", "BackupState", "next_of_backup"]
@@ -19,6 +20,8 @@ FRESH_FOR: Micros = 300 * SECOND  # beyond its timeout; a rollout that was held 
 
 
 class BackupState(StrEnum):
+    """The state of a run of the backup command."""
+
     ABSENT = auto()  # none was created, or the substrate has forgotten it
     CREATED = auto()
     RUNNING = auto()
@@ -27,20 +30,20 @@ class BackupState(StrEnum):
 
 
 class Backup(Record):
-    """`exit_code` is None if it could not be started. `detail` has its last output, or the cause."""
+    """What the substrate shows of the latest run of the backup command."""
 
     state: BackupState
     timeout_s: float
-    exit_code: int | None = None
-    detail: str = ""
+    exit_code: int | None = None  # None if the command could not be started
+    detail: str = ""  # its last output, or why it could not be started
 
 
-def next_of_backup(rollout: Rollout, backup: Backup, now: Micros) -> Step | Halt | str | None:
-    """A step, a halt, what the rollout waits for, or None once it has a fresh backup."""
-    overrun = now - rollout.done_at.get(Verb.BACK_UP, now) - int(backup.timeout_s * SECOND)
+def next_of_backup(rollout: Rollout, backup: Backup, now: Micros) -> Step | Halt | Wait | None:
+    """Return a step, a halt or a wait, or None once the rollout has a fresh backup."""
+    overrun = now - rollout.begun_at.get(Verb.BACK_UP, now) - int(backup.timeout_s * SECOND)
     if backup.state is BackupState.RUNNING:
         late = f"its backup has not ended after {backup.timeout_s:g} s, and may still be running"
-        return Halt(code=BACKUP_FAILED, reason=late) if overrun >= 0 else "waiting for its backup"
+        return Halt(code=BACKUP_FAILED, reason=late) if overrun >= 0 else wait_for(WaitReason.BACKUP)
     if backup.state is BackupState.LOST:
         return Halt(code=BACKUP_LATER, reason="the plane stopped during its backup, whose result is unknown")
     if backup.state is BackupState.ENDED and backup.exit_code != 0:

@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from fleetwarden.domain.actions import ActionRequest, Kind, OutboxRecord
 from fleetwarden.domain.fleet import Inactive, InstanceStatus, ObservedInstance, ObservedService, ServiceStatus
+from fleetwarden.domain.identifiers import show_replica
 from fleetwarden.domain.rollout_state import Rollout
 
 __all__ = ["in_rollout", "may_proceed", "supersedes"]
@@ -19,31 +20,39 @@ def supersedes(request: ActionRequest) -> bool:
 
 
 def may_proceed(request: ActionRequest, running: OutboxRecord) -> bool:
-    """Whether the request may go ahead between two steps of the rollout."""
+    """Whether the request may go ahead between two steps of the running rollout."""
     rollout = running.rollout
     assert rollout is not None
     if rollout.stopped and str(request.params.get("replica")) not in rollout.replaced:  # its data may be incomplete
         return False
     if request.kind == Kind.RESTART:
-        replica = request.params.get("replica")
-        touched = rollout.replica if replica is None else str(replica) == rollout.replica
-        fresh = (request.evidence.observed_at or 0) > rollout.replaced_at or (
-            replica is not None and str(replica) not in rollout.replaced
-        )
-        # A plain restart takes failed replicas next, so a repair of one that it has yet to reach would be a second one.
-        plain = running.request.kind == Kind.RESTART and not (rollout.release or rollout.paused_by or rollout.until)
-        # If it is a repair itself, it is one attempt at all of them, and the next attempt follows its backoff.
-        repeats = plain and (replica is None or str(replica) not in rollout.replaced or not rollout.ready_before)
-        # Its end is due, and with it the verdict on the release. That decides between a rollback and a repair.
-        ends = rollout.release and rollout.halt is not None and not (rollout.replica or rollout.waiting)
-        return not (touched or repeats or ends) and fresh and (replica is not None or supersedes(request))
+        return _may_restart(request, rollout)
     if request.kind == Kind.ROLLBACK:  # only the rollout can judge its job
         return request.digest() != running.request_digest and not rollout.runs_job
     return supersedes(request) or (request.kind == Kind.SCALE and request.direction == "up")
 
 
+def _may_restart(request: ActionRequest, rollout: Rollout) -> bool:
+    """Whether a restart of one replica, or a repair of all replicas, may go ahead during the rollout."""
+    is_about_to_end = rollout.halt is not None and rollout.replacement is None and rollout.wait is None
+    if rollout.release and is_about_to_end:  # the verdict on the release decides between a rollback and a repair
+        return False
+    # A plain restart takes failed replicas next, so a repair would restart them twice.
+    restarts_next = rollout.kind == Kind.RESTART and not (rollout.release or rollout.paused_by or rollout.until)
+    is_fresh = (request.evidence.observed_at or 0) > rollout.replaced_at
+    if request.params.get("replica") is None:
+        return supersedes(request) and is_fresh and rollout.replacement is None and not restarts_next
+    replica = str(request.params["replica"])
+    if replica == rollout.replica:
+        return False
+    if replica not in rollout.replaced:
+        return not restarts_next
+    # A restart of a service without a ready replica is itself a repair, whose next attempt follows its backoff.
+    return is_fresh and not (restarts_next and not rollout.ready_before)
+
+
 def in_rollout(observed: ObservedService, running: OutboxRecord) -> ObservedService:
-    """The observation without the failures that are only the intermediate states of a replacement."""
+    """Return the observation without the failures that are only the intermediate states of a replacement."""
     assert running.rollout is not None
     name, observed = running.rollout.replica, replace(observed, stepping=running.rollout.release)
     if running.rollout.stopped:
@@ -60,12 +69,12 @@ def in_rollout(observed: ObservedService, running: OutboxRecord) -> ObservedServ
         observed,
         instances=tuple(replaced(each) if each.id == name else each for each in observed.instances),
         status=ServiceStatus.DEGRADED if observed.status is ServiceStatus.DOWN else observed.status,
-        detail=f"{running.id} is replacing {'#' * name.isdecimal()}{name}",
+        detail=f"{running.id} is replacing {show_replica(name)}",
     )
 
 
 def _in_snapshot(observed: ObservedService, rollout: Rollout, action: str) -> ObservedService:
-    """Its replicas count as starting, and are expected to until the copy is over."""
+    """Show the replicas that are stopped for a snapshot as starting, so that the stop counts as no outage."""
     detail = f"stopped for the snapshot of {action}"
 
     def stopped(replica: ObservedInstance) -> ObservedInstance:
@@ -77,5 +86,6 @@ def _in_snapshot(observed: ObservedService, rollout: Rollout, action: str) -> Ob
         return replace(replica, starting_since=since, quiet_until=rollout.quiet_until)
 
     status = ServiceStatus.UP if observed.status is ServiceStatus.UP else ServiceStatus.DEGRADED
-    detail = "; ".join(filter(None, (detail, rollout.waiting)))
+    if rollout.wait is not None:
+        detail = f"{detail}; {rollout.wait.text}"
     return replace(observed, instances=tuple(map(stopped, observed.instances)), status=status, detail=detail)

@@ -1,4 +1,4 @@
-"""The jobs between the backup of a release and its first replica: their next step, from the substrate's view. Pure.
+"""Choose the next step of a job, such as a migration, that runs between a release's backup and its replicas. Pure.
 
 A job is created, which can be repeated, and then started only while it has never run. It is never stopped for being
 slow, and never run again: an unknown result fails the release.
@@ -13,13 +13,17 @@ from msgspec.structs import replace
 
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.rollout_state import Halt, JobProgress, Rollout, Step, Verb
+from fleetwarden.domain.rollout_state import Halt, JobProgress, Rollout, Verb
+from fleetwarden.domain.rollout_waits import WaitReason
+from fleetwarden.domain.rollouts.decisions import Decision, halted, step_by, wait_by
 from fleetwarden.domain.rollouts.versions import JOB_FAILED, JOB_UNAVAILABLE
 
 __all__ = ["Job", "JobState", "next_of_job", "open_job"]
 
 
 class JobState(StrEnum):
+    """The state of the container of a job or task."""
+
     ABSENT = auto()
     CREATED = auto()
     RUNNING = auto()
@@ -29,48 +33,50 @@ class JobState(StrEnum):
 
 
 class Job(Record):
-    """`failure` says how it has ended, unless it has succeeded. `tidy`: nothing of this run is left to clean up."""
+    """What the substrate shows of one job."""
 
     name: str
     state: JobState
-    failure: str = ""
-    tidy: bool = False
+    failure: str = ""  # how the job has ended, unless it has succeeded
+    tidy: bool = False  # nothing of this run is left to clean up
 
 
 def open_job(rollout: Rollout, jobs: Sequence[Job]) -> Job | None:
-    """The one that this rollout has begun, and has yet to judge or to clean up."""
+    """Return the job that this rollout has begun, and has yet to judge or to clean up."""
     begun = (each for each in jobs if not each.tidy or rollout.jobs.get(each.name) is JobProgress.STARTED)
     return next((each for each in begun if each.name not in rollout.untidy), None)
 
 
-def next_of_job(rollout: Rollout, job: Job, now: Micros, overdue_s: float) -> tuple[Rollout, Step | None]:
-    """Its result is stored with the fence of the step that removes the evidence."""
-    progress, name = rollout.jobs.get(job.name), job.name
+def next_of_job(rollout: Rollout, job: Job, now: Micros, overdue_s: float) -> Decision:
+    """Create the job, start it, wait for it, or judge it and clean up."""
+    progress = rollout.jobs.get(job.name)
     if job.state in (JobState.RUNNING, JobState.BUSY):
-        late = now - rollout.done_at.get(Verb.START_JOB, now) > overdue_s * SECOND
-        waiting = f"its job {name} has run for more than {overdue_s:g} s" if late else f"waiting for its job {name}"
-        return replace(rollout, waiting=waiting, needs_person=late), None
-    if progress is None and job.state is JobState.ENDED:  # another tool has started it
-        progress = JobProgress.STARTED
-    if progress is JobProgress.STARTED and job.state is not JobState.CREATED:
-        failure = job.failure if job.state is JobState.ENDED else "was removed, so its result is unknown"
-        rollout = replace(rollout, jobs={**rollout.jobs, name: JobProgress.FAILED if failure else JobProgress.DONE})
-        if failure:
-            return _ended(rollout, name, JOB_FAILED, f"nothing was replaced, since its job {name} {failure}")
-        rollout = replace(rollout, ran_job=True, log=(*rollout.log, f"ran its job {name}"))
-        return rollout, Step(verb=Verb.END_JOB, job=name)
+        if now - rollout.begun_at.get(Verb.START_JOB, now) > overdue_s * SECOND:
+            return wait_by(rollout, WaitReason.JOB_OVERDUE, job.name, f"{overdue_s:g}")
+        return wait_by(rollout, WaitReason.JOB, job.name)
     if progress in (JobProgress.DONE, JobProgress.FAILED):
-        return rollout, Step(verb=Verb.END_JOB, job=name)
+        return step_by(rollout, Verb.END_JOB, job.name)
+    is_lost = progress is JobProgress.STARTED and job.state is not JobState.CREATED
+    if job.state is JobState.ENDED or is_lost:  # also if another tool has started the job
+        return step_by(_judged(rollout, job), Verb.END_JOB, job.name)
     if job.state is JobState.UNAVAILABLE or rollout.halt is not None:
-        rollout = replace(rollout, jobs={each: state for each, state in rollout.jobs.items() if each != name})
-        return _ended(rollout, name, JOB_UNAVAILABLE, f"its job {name} cannot be created; {job.failure}")
+        others = {name: state for name, state in rollout.jobs.items() if name != job.name}  # this one has not run
+        reason = f"its job {job.name} cannot be created; {job.failure}"
+        return step_by(halted(replace(rollout, jobs=others), JOB_UNAVAILABLE, reason), Verb.END_JOB, job.name)
     if job.state is JobState.ABSENT:
-        return rollout, Step(verb=Verb.CREATE_JOB, job=name)
-    rollout = replace(rollout, jobs={**rollout.jobs, name: JobProgress.STARTED})
-    return replace(rollout, done_at={**rollout.done_at, Verb.START_JOB: now}), Step(verb=Verb.START_JOB, job=name)
+        return step_by(rollout, Verb.CREATE_JOB, job.name)
+    jobs, begun_at = {**rollout.jobs, job.name: JobProgress.STARTED}, {**rollout.begun_at, Verb.START_JOB: now}
+    return step_by(replace(rollout, jobs=jobs, begun_at=begun_at), Verb.START_JOB, job.name)
 
 
-def _ended(rollout: Rollout, name: str, code: str, reason: str) -> tuple[Rollout, Step]:
-    """A failed job counts against its release, also if the rollout was about to end for another cause."""
-    halt = rollout.halt if rollout.halt is not None and code != JOB_FAILED else Halt(code=code, reason=reason[:1000])
-    return replace(rollout, halt=halt), Step(verb=Verb.END_JOB, job=name)
+def _judged(rollout: Rollout, job: Job) -> Rollout:
+    """Record a job's result, which is stored before the cleanup removes the evidence.
+
+    A failed job counts against its release, so it replaces any earlier cause of a halt.
+    """
+    failure = job.failure if job.state is JobState.ENDED else "was removed, so its result is unknown"
+    if not failure:
+        jobs = {**rollout.jobs, job.name: JobProgress.DONE}
+        return replace(rollout, jobs=jobs, ran_job=True, log=(*rollout.log, f"ran its job {job.name}"))
+    halt = Halt(code=JOB_FAILED, reason=f"nothing was replaced, since its job {job.name} {failure}"[:1000])
+    return replace(rollout, jobs={**rollout.jobs, job.name: JobProgress.FAILED}, halt=halt)

@@ -6,37 +6,45 @@ of the dependencies.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 
-from fleetwarden.domain.lifecycles import Phase
+from fleetwarden.domain.lifecycles import DataState, Phase
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollout_state import JobProgress, Rollout, Stage
+from fleetwarden.domain.rollout_waits import Wait, WaitReason, wait_for
 from fleetwarden.domain.rollouts.applications import Application, Member
 from fleetwarden.domain.rollouts.releases import History, Release
 from fleetwarden.domain.rollouts.versions import SUPERSEDED
 
 __all__ = ["Others", "Progress", "left_job", "missed_release", "others_of", "split_from"]
 
-_TASKS = {Stage.PULL: "pull its image", Stage.BACKUP: "back up", Stage.JOBS: "run its jobs"}
-_TASKS |= {
+_TASKS = {
+    Stage.PULL: "pull its image",
+    Stage.BACKUP: "back up",
     Stage.CHECK: "check its data",
     Stage.STOP: "stop",
     Stage.COPY: "copy its data",
+    Stage.JOBS: "run its jobs",
+    Stage.REPLACE: "stop its new replica",
     Stage.UNDO: "restore its data",
 }
-_TASKS |= {Stage.REPLACE: "stop its new replica"}
-_IN_TURN = (Stage.BACKUP, Stage.CHECK, Stage.COPY, Stage.JOBS, Stage.UNDO)
+_IN_TURN = (Stage.BACKUP, Stage.CHECK, Stage.COPY, Stage.JOBS, Stage.UNDO)  # one member at a time
+_D = DataState
+_SHARED = (_D.UNCHANGED, _D.CHANGED, _D.RESUMED, _D.IN_USE, _D.RESTORING)  # what members tell each other, least first
+_ONE_WAY = (_D.IN_USE, _D.RESTORING)
 
 
 class Progress(Record):
-    """One member's part of a release. `release` is None until it has begun."""
+    """One member's part of a release."""
 
-    release: Release | None = None
-    rollout: Rollout | None = None
+    release: Release | None = None  # None until the member has begun
+    rollout: Rollout | None = None  # None if its platform replaces the replicas
 
     @property
     def stage(self) -> Stage:
-        return Stage.PULL if self.release is None else Stage.REPLACE if self.rollout is None else self.rollout.stage
+        if self.release is None:
+            return Stage.PULL
+        return Stage.REPLACE if self.rollout is None else self.rollout.stage
 
     @property
     def is_rolling(self) -> bool:
@@ -47,13 +55,24 @@ class Progress(Record):
         return self.release is not None and (not self.is_rolling or self.stage is Stage.RESUME)
 
     @property
-    def owns_data(self) -> bool:
-        """Also if its deploy has lost its replicas before it could restore their data, and no action took over."""
-        if (rollout := self.rollout) is None:
-            return False
-        changed = rollout.paths and rollout.replacing and not (rollout.restoring or rollout.restored)
-        lost = rollout.stopped and rollout.halt is not None and rollout.halt.code != SUPERSEDED and not self.is_rolling
-        return rollout.owns_data or bool(rollout.release and changed and lost)
+    def shared_data(self) -> DataState:
+        """What this member has done to the application's data, as far as that binds the other members."""
+        rollout = self.rollout
+        if rollout is None:
+            return _D.UNCHANGED
+        if not rollout.release:
+            return _D.RESTORING if rollout.has_begun_restore or rollout.data is _D.OVERRULED else _D.UNCHANGED
+        if rollout.data in (_D.UNCHANGED, _D.COPIED):
+            return _D.UNCHANGED
+        if rollout.data in (_D.IN_USE, _D.OVERRULED) or self._has_lost_its_restore(rollout):
+            return _D.IN_USE
+        return _D.RESUMED if rollout.data is _D.RESUMED else _D.CHANGED
+
+    def _has_lost_its_restore(self, rollout: Rollout) -> bool:
+        """Whether its deploy has ended on changed data because its replicas were removed, and no action took over."""
+        has_ended = not self.is_rolling and rollout.halt is not None and rollout.halt.code != SUPERSEDED
+        has_changed_own_data = rollout.data is _D.CHANGED and bool(rollout.paths) and rollout.replacing
+        return has_ended and has_changed_own_data and bool(rollout.stopped)
 
     @property
     def is_complete(self) -> bool:
@@ -68,8 +87,17 @@ class Progress(Record):
         return self.is_complete or (self.rollout is not None and any(self.rollout.replaced.values()))
 
     @property
+    def has_halted(self) -> bool:
+        return self.rollout is not None and self.rollout.halt is not None
+
+    @property
+    def has_ended_early(self) -> bool:
+        return self.release is not None and not self.is_rolling and not self.is_complete
+
+    @property
     def is_stranded(self) -> bool:
-        return self.rollout is not None and bool(self.rollout.halt and self.rollout.replaced) and not self.has_passed
+        """Whether its rollout has halted on new replicas, of which none has been ready."""
+        return self.rollout is not None and self.has_halted and bool(self.rollout.replaced) and not self.has_passed
 
     @property
     def has_failed(self) -> bool:
@@ -77,71 +105,100 @@ class Progress(Record):
 
 
 class Others(Record):
-    """The other members, as one sees them. `holds` says why it may not begin a stage yet."""
+    """The other members of an application, as one member sees them. Each text is a member's name, or ""."""
 
-    holds: Mapping[Stage, str] = {}
-    jobs: tuple[str, ...] = ()  # that they have run
-    changed: bool = False  # one has begun a job or a replica
-    stopped: bool = False  # one has stopped for a snapshot
-    served: bool = False  # see `Rollout.has_served`
-    one_way: bool = False  # see `Progress.owns_data`
-    unproven: str = ""  # after a job, one whose health check has yet to pass for this one, which has none
-    failed: str = ""  # the name of one
-    recalled: str = ""  # one that a rollback has taken back before its verdict
-    cancelled: str = ""
-    stranded: str = ""  # one whose rollout has halted on new replicas, of which none has been ready
-    absent: str = ""  # one that should have begun
+    holds: Mapping[Stage, Wait] = {}  # why this member may not begin a stage yet
+    jobs: tuple[str, ...] = ()  # those that the others have run
+    data: DataState = DataState.UNCHANGED  # the furthest `Progress.shared_data` among them
+    stopped: bool = False  # another member has stopped for a snapshot
+    unproven: str = ""  # after a job, its health check has yet to pass, and stands in for this member's
+    failed: str = ""
+    recalled: str = ""  # a rollback has taken it back before its verdict
+    cancelled: str = ""  # its rollout has ended early, or is about to
+    stranded: str = ""  # see `Progress.is_stranded`
+    absent: str = ""  # it should have begun
+
+    @property
+    def have_begun(self) -> bool:
+        """Whether another member has stopped for a snapshot, or has begun a job or a replica."""
+        return self.stopped or self.data is not DataState.UNCHANGED
+
+    @property
+    def are_one_way(self) -> bool:
+        """Whether another member has given the data to the revision that they all move to."""
+        return self.data in _ONE_WAY
 
 
 def others_of(application: Application, name: str, progress: Mapping[str, Progress]) -> Others:
-    own = application.member(name)
+    """Sum up the other members for the member of this name."""
+    own, mine = application.member(name), progress[name].rollout
     assert own is not None
     others = {each: progress[each.name] for each in application.members if each is not own}
     rollouts = [each.rollout for each in others.values() if each.rollout is not None]
     jobs = tuple(job for each in rollouts for job, state in each.jobs.items() if state is JobProgress.DONE)
-    mine = progress[name].rollout
-    migrated = bool(jobs or (mine is not None and mine.jobs))
-    stopped, served = any(each.stopped_at for each in rollouts), any(each.has_served for each in rollouts)
-    earlier = application.members[: application.members.index(own)]
-    beside = own.behind if migrated and not application.stops_for_s else ()  # its old code may fail on the new schema
-
-    def hold(stage: Stage) -> str:
-        for member, its in others.items():
-            if (
-                stage is Stage.RESUME
-                and (served or (mine and mine.has_served))
-                and not (its.rollout and its.rollout.restoring)
-            ):
-                continue
-            in_turn = its.stage == stage and stage in _IN_TURN and member in earlier
-            awaited = its.is_rolling or (its.release is None and stage < Stage.UNDO)
-            idle = stage > Stage.REPLACE and its.rollout is not None and not its.rollout.stopped
-            if member.stepped and awaited and not idle and (its.stage < stage or in_turn):
-                return f"waiting for {member.name} to {_TASKS[its.stage]}"
-        first = {*own.after, *(() if beside else own.behind)} if stage is Stage.REPLACE else set()
-        goes_on = stopped and (served or (mine is not None and mine.one_way))
-        left = {each: its for each, its in others.items() if not (goes_on and its.replaces_no_more)}
-        waiting = (each.name for each, its in left.items() if each.name in first and not _is_ready(each, its))
-        return next((f"waiting for {each} to be updated first" for each in waiting), "")
-
-    ended = (each.name for each, its in others.items() if its.release and not (its.is_rolling or its.is_complete))
-    halting = (
-        each.name for each, its in others.items() if its.rollout and its.rollout.halt and application.stops_for_s
+    data = max((each.shared_data for each in others.values()), key=_SHARED.index, default=_D.UNCHANGED)
+    stopped = any(each.stopped_at for each in rollouts)
+    # After a job, a member without a health check is replaced beside the members whose checks stand in for it,
+    # since its old code may fail on the new schema. If all are stopped, it simply follows them.
+    has_migrated = bool(jobs) or (mine is not None and bool(mine.jobs))
+    beside = own.behind if has_migrated and not application.stops_for_s else ()
+    turns = _Turns(
+        others=others,
+        earlier=application.members[: application.members.index(own)],
+        first=own.after if beside else (*own.after, *own.behind),
+        one_way=stopped and (data in _ONE_WAY or (mine is not None and mine.is_one_way)),
     )
+
+    def first(has: Callable[[Member, Progress], object]) -> str:
+        return next((member.name for member, its in others.items() if has(member, its)), "")
+
+    halting = first(lambda _, its: its.has_halted) if application.stops_for_s else ""
     return Others(
-        holds={stage: reason for stage in Stage if stage is not Stage.PULL and (reason := hold(stage))},
+        holds={stage: wait for stage in Stage if (wait := turns.hold(stage))},
         jobs=jobs,
-        changed=any(each.jobs or each.replacing for each in rollouts),
-        unproven=next((each.name for each, its in others.items() if each.name in beside and not its.has_passed), ""),
-        failed=next((each.name for each, its in others.items() if its.has_failed), ""),
-        recalled=next((each.name for each, its in others.items() if its.release and its.release.recalled), ""),
-        cancelled=next(ended, "") or next(halting, ""),
-        stranded=next((each.name for each, its in others.items() if its.is_stranded), ""),
+        data=data,
         stopped=stopped,
-        served=served,
-        one_way=any(each.owns_data for each in others.values()),
-        absent=next((each.name for each, its in others.items() if each.stepped and its.release is None), ""),
+        unproven=first(lambda member, its: member.name in beside and not its.has_passed),
+        failed=first(lambda _, its: its.has_failed),
+        recalled=first(lambda _, its: its.release is not None and its.release.recalled),
+        cancelled=first(lambda _, its: its.has_ended_early) or halting,
+        stranded=first(lambda _, its: its.is_stranded),
+        absent=first(lambda member, its: member.stepped and its.release is None),
     )
+
+
+class _Turns(Record):
+    """Decides whom one member has to wait for in each stage."""
+
+    others: Mapping[Member, Progress]
+    earlier: tuple[Member, ...]  # the members that take their turn before this one
+    first: tuple[str, ...]  # the members whose replicas are updated before this one's
+    one_way: bool  # the application is stopped, and its data belongs to the revision that it moves to
+
+    def hold(self, stage: Stage) -> Wait | None:
+        """Return the wait for the first member that keeps this member from beginning the stage, if any."""
+        for member, its in self.others.items():
+            if self._is_behind(member, its, stage):
+                return wait_for(WaitReason.MEMBER, member.name, _TASKS[its.stage])
+        if stage is not Stage.REPLACE:
+            return None
+        for member, its in self.others.items():
+            never_will_be = self.one_way and its.replaces_no_more
+            if member.name in self.first and not (_is_ready(member, its) or never_will_be):
+                return wait_for(WaitReason.MEMBER, member.name, "be updated first")
+        return None
+
+    def _is_behind(self, member: Member, its: Progress, stage: Stage) -> bool:
+        """Whether the other member has yet to reach this stage, or takes its turn in the stage first."""
+        is_expected = its.is_rolling or (its.release is None and stage < Stage.UNDO)
+        if not (member.stepped and is_expected):
+            return False
+        if stage > Stage.REPLACE and its.rollout is not None and not its.rollout.stopped:
+            return False  # it has nothing to undo
+        restores = its.rollout is not None and its.rollout.data in (_D.AWAITING_RESTORE, _D.RESTORING)
+        if stage is Stage.RESUME and self.one_way and not restores:
+            return False  # it goes on with its new replicas, and leaves the data as it is
+        return its.stage < stage or (its.stage == stage and stage in _IN_TURN and member in self.earlier)
 
 
 def split_from(history: History, others: Iterable[History]) -> str:
@@ -195,7 +252,10 @@ def _is_ahead(history: History, other: History) -> bool:
 
 
 def _is_ready(member: Member, progress: Progress) -> bool:
-    """A rollout awaits each replica. An orchestrator has only accepted the version when its action ends."""
+    """Whether the member serves the new version, so that the members after it may begin.
+
+    A rollout awaits each replica, but an orchestrator has only accepted the version when its action ends.
+    """
     release, rollout = progress.release, progress.rollout
     if rollout is not None and rollout.stalled_by and rollout.halt is None and progress.has_passed:
         return bool(rollout.stopped) or rollout.updated == rollout.total  # nobody stays down for its cleanup

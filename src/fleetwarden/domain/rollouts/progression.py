@@ -33,7 +33,6 @@ __all__ = [
     "Running",
     "action_began",
     "action_ended",
-    "is_behind_job",
     "observed",
     "quarantine_cleared",
     "recalled",
@@ -217,18 +216,12 @@ def _with_outcome(release: Release, outcome: Outcome, rollout: Rollout | None, n
     )
     if outcome.ok:
         return release
-    if is_behind_job(rollout):
+    if rollout.leaves_migrated_data:
         release = replace(release, unrestored=versions.DATA_STAYS)
-    if rollout.has_served:
+    if rollout.keeps_writes:
         return release
     restored = release.is_copied and not release.unrestored
     return replace(release, data=DataState.RESTORED if restored else DataState.CHANGED)
-
-
-def is_behind_job(halted: Rollout) -> bool:
-    """Whether it has left every old replica on data that one of its jobs may have changed."""
-    restored = halted.stopped_at and not (halted.uncovered or halted.resumed)
-    return bool(halted.jobs) and not (halted.replaced or restored)
 
 
 def _displaced(release: Release) -> Release:

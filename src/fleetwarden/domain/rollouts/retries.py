@@ -1,4 +1,4 @@
-"""Which steps of a rollout are tried again when the engine rejects them, and when. Pure.
+"""Decide which steps of a rollout are tried again when the engine rejects them, and when. Pure.
 
 A rejection says nothing about the release. The less safe it is to give a step up, the longer it is retried.
 """
@@ -9,9 +9,12 @@ import math
 
 from msgspec.structs import replace
 
-from fleetwarden.domain.actions import Outcome
+from fleetwarden.domain.actions import Kind, Outcome
 from fleetwarden.domain.identifiers import SECOND, Micros
+from fleetwarden.domain.lifecycles import DataState
 from fleetwarden.domain.rollout_state import Rejection, Rollout, Step, Verb
+from fleetwarden.domain.rollout_waits import WaitReason, wait_for
+from fleetwarden.domain.rollouts.decisions import Decision
 from fleetwarden.domain.rollouts.versions import SNAPSHOT_FAILED
 
 __all__ = ["paced", "rejection_to_retry"]
@@ -27,7 +30,7 @@ _COMPLETIONS = (Verb.COMMIT, Verb.RESTORE, Verb.START_ALL, *_JOB_CLEANUPS)
 
 
 def rejection_to_retry(rollout: Rollout, step: Step, outcome: Outcome, now: Micros) -> Rejection | None:
-    """None if the step has succeeded, or its failure is final."""
+    """Return the rejection to store if the step is to be retried, or None if it has succeeded or failed for good."""
     before = rollout.rejection.count if rollout.rejection is not None and rollout.rejection.step == step else 0
     if outcome.ok or before >= _retries(rollout, step, outcome.code):
         return None
@@ -35,21 +38,31 @@ def rejection_to_retry(rollout: Rollout, step: Step, outcome: Outcome, now: Micr
 
 
 def _retries(rollout: Rollout, step: Step, code: str) -> float:
-    """The restore of a snapshot has retries of its own."""
-    goes_on, verb = rollout.halt is None and not rollout.restoring, step.verb
-    lasts = (goes_on and code in (*_REJECTED, "no_response")) or (rollout.halt is not None and verb is not Verb.START)
-    if rollout.one_way and verb in _STARTS and lasts:
-        return math.inf  # its old replicas no longer fit its data. A repair can start a new one, but not create it
+    """Return how often a step that has failed with this code is retried. A restore's task has retries of its own."""
+    goes_on = rollout.halt is None and rollout.data is not DataState.RESTORING
+    if _is_the_only_way(rollout, step, code):
+        return math.inf
     if code not in _REJECTED:
-        return BRIEFLY if verb in (Verb.COMMIT, *_JOB_CLEANUPS) else 0
-    if code == "denied" and not (rollout.stopped or verb in _JOB_CLEANUPS):
+        return BRIEFLY if step.verb in (Verb.COMMIT, *_JOB_CLEANUPS) else 0
+    if code == "denied" and not (rollout.stopped or step.verb in _JOB_CLEANUPS):
         return 0  # a proxy's rules rarely change, so only data is worth the wait
     if _is_made_up_later(rollout, step):
         return BRIEFLY
-    reverts, restores = step.new and not rollout.stopped, goes_on and rollout.stopped and not rollout.release
-    if verb in _COMPLETIONS or reverts or restores:
+    reverts = step.new and not rollout.stopped
+    rolls_data_back = goes_on and bool(rollout.stopped) and not rollout.release
+    if step.verb in _COMPLETIONS or reverts or rolls_data_back:
         return TEN_MINUTES
-    return A_MINUTE if goes_on and rollout.persists else 0
+    halt_leaves_unfit_replicas = rollout.kind == Kind.ROLLBACK or bool(rollout.jobs)
+    return A_MINUTE if goes_on and halt_leaves_unfit_replicas else 0
+
+
+def _is_the_only_way(rollout: Rollout, step: Step, code: str) -> bool:
+    """Whether a replica cannot serve again without this step, because its old copy no longer fits the data."""
+    if not rollout.is_one_way or step.verb not in _STARTS:
+        return False
+    if rollout.halt is not None:
+        return step.verb is not Verb.START  # a repair can start a new copy, but cannot create it
+    return code in (*_REJECTED, "no_response")
 
 
 def _is_made_up_later(rollout: Rollout, step: Step) -> bool:
@@ -59,12 +72,17 @@ def _is_made_up_later(rollout: Rollout, step: Step) -> bool:
     return step.verb is Verb.TIDY or (step.verb is Verb.RESTORE and bool(rollout.stopped))
 
 
-def paced(rollout: Rollout, step: Step | None, now: Micros) -> tuple[Rollout, Step | None]:
-    """Delay a retry. A rollout stays stalled through its retries, so that people are notified once."""
-    if (rejection := rollout.rejection) is None or step != rejection.step:
-        return replace(rollout, rejection=None) if rollout.needs_person else rollout, step  # another cause
-    stalled = rejection.count > BRIEFLY
-    rollout = replace(rollout, needs_person=stalled)
-    if now >= rejection.at + SECOND * (STALLED_PAUSE_S if stalled else PAUSES_S[rejection.count - 1]):
-        return rollout, step
-    return replace(rollout, waiting=f"a step has failed, and is retried: {rejection.reason}"), None
+def paced(decision: Decision, now: Micros) -> Decision:
+    """Delay a step that repeats a rejected one. After a few retries, the rollout is stalled until the step works."""
+    rollout, rejection = decision.rollout, decision.rollout.rejection
+    if rejection is None:
+        return decision
+    if decision.step != rejection.step:
+        stalls_otherwise = decision.wait is not None and decision.wait.way_out is not None
+        return replace(decision, rollout=replace(rollout, rejection=None)) if stalls_otherwise else decision
+    is_stalled = rejection.count > BRIEFLY
+    wait = wait_for(WaitReason.STEP_STALLED if is_stalled else WaitReason.STEP_RETRY, rejection.reason)
+    pause_s = STALLED_PAUSE_S if is_stalled else PAUSES_S[rejection.count - 1]
+    if now < rejection.at + pause_s * SECOND:
+        return Decision(rollout=rollout, wait=wait)
+    return replace(decision, wait=wait if is_stalled else None)

@@ -4,19 +4,19 @@ from __future__ import annotations
 
 from fleetwarden.domain.identifiers import rfc3339
 from fleetwarden.domain.rollout_state import Rollout
-from fleetwarden.domain.rollouts.snapshots import stall_report
+from fleetwarden.domain.rollouts.stalls import stall_report
 
 __all__ = ["activity", "is_paused", "summary"]
 
 
 def is_paused(rollout: Rollout) -> bool:
-    """Whether it waits between replicas for an operator or for the end of a step's pause."""
+    """Whether the rollout waits between replicas for an operator or for the end of a step's pause."""
     waits = rollout.paused_by or rollout.until or (rollout.needs_person and not rollout.restore_stalled)
     return bool(waits) and not rollout.replica and rollout.halt is None
 
 
 def activity(rollout: Rollout) -> str:
-    """Its current activity, without its state and counts."""
+    """Describe what the rollout is doing, without its state and counts."""
     if rollout.restore_stalled:
         return stall_report(rollout)
     if rollout.halt is not None:
@@ -25,12 +25,12 @@ def activity(rollout: Rollout) -> str:
         return f"paused by {rollout.paused_by}"
     if rollout.until:
         return "waiting for its next step"
-    doing = rollout.waiting or "replacing replicas"
+    doing = "replacing replicas" if rollout.wait is None else rollout.wait.text
     return f"{doing}; it pauses after this replica" if rollout.paused_by else doing
 
 
 def summary(rollout: Rollout) -> str:
-    """One line, such as `rollout paused, 1 of 4 updated: paused by admin`."""
+    """Describe the rollout in one line, such as `rollout paused, 1 of 4 updated: paused by admin`."""
     state = "paused" if is_paused(rollout) else "progressing"
     updated = f", {rollout.updated} of {rollout.total} updated" if rollout.total else ""
     until = f" (until {rfc3339(rollout.until)})" if rollout.until and is_paused(rollout) else ""

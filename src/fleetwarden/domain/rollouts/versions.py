@@ -34,6 +34,7 @@ __all__ = [
     "SNAPSHOT",
     "SNAPSHOT_FAILED",
     "SUPERSEDED",
+    "TARGET_CHANGED",
     "UNCOVERED_DATA",
     "UNRESTORED",
     "UNSAVED",
@@ -55,6 +56,7 @@ ROLLOUTS = frozenset({Kind.DEPLOY, Kind.ROLLBACK})
 NOT_UP, CHECK_FAILED, ABORTED, JOB_FAILED = "not_up", "check_failed", "aborted", "job_failed"
 MEMBER_FAILED = "member_failed"  # another service of its application
 SUPERSEDED, SHARED_OUTAGE, FORBIDDEN = "superseded", "shared_outage", "forbidden"
+TARGET_CHANGED = "target_changed"  # a person or another tool has stopped or removed a replica
 JOB_IMAGES = "job_images"  # in the evidence of an update: the new images of the jobs of its set, by workload
 RUN_JOB_BY_HAND = (
     "first back up its data, put its new tag into each Compose file that names it, "

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.rollout_state import Verb
-from fleetwarden.domain.rollouts.steps import Life
+from fleetwarden.domain.rollouts.views import Life
 from fleetwarden.ports.evidence import InstanceEvidence
 from tests.histories.guarantees.world import Build, Run
 from tests.histories.protocol.stepped_substrate import SteppedSubstrate

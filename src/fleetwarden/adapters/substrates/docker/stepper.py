@@ -49,7 +49,6 @@ from fleetwarden.domain.rollout_state import SNAPSHOT_VERBS, Halt, Rollout, Stag
 from fleetwarden.domain.rollouts.applications import application_of
 from fleetwarden.domain.rollouts.report import BYTES_READ, LINES_READ, excerpt, revert_note
 from fleetwarden.domain.rollouts.revisions import DEFINITION
-from fleetwarden.domain.rollouts.steps import Copy, Life, Replica, View
 from fleetwarden.domain.rollouts.versions import (
     JOB_IMAGES,
     NOT_UP,
@@ -60,6 +59,7 @@ from fleetwarden.domain.rollouts.versions import (
     UNRESTORED,
     UNSAVED,
 )
+from fleetwarden.domain.rollouts.views import Copy, Life, Replica, View
 from fleetwarden.domain.specs.follow import Track
 from fleetwarden.ports.actuation import ActuationCall
 

@@ -23,7 +23,7 @@ from fleetwarden.domain.actions import Kind, Outcome, Revision
 from fleetwarden.domain.errors import FleetError, Refused
 from fleetwarden.domain.fleet import HealthKind, Service
 from fleetwarden.domain.rollout_state import Halt, Rollout, Verb
-from fleetwarden.domain.rollouts.steps import Copy, Life, Replica, View
+from fleetwarden.domain.rollouts.views import Copy, Life, Replica, View
 from fleetwarden.domain.specs.rollout import START_FIRST
 from fleetwarden.ports.actuation import ActuationCall
 

@@ -24,9 +24,9 @@ from fleetwarden.adapters.substrates.docker.workloads.folder_reader import DISPO
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.redaction import redact
-from fleetwarden.domain.rollout_state import Task
+from fleetwarden.domain.rollout_state import Failed, Task
 from fleetwarden.domain.rollouts.jobs import JobState
-from fleetwarden.domain.rollouts.snapshots import Failed, Run
+from fleetwarden.domain.rollouts.snapshots import Run
 
 __all__ = [
     "BASIC",

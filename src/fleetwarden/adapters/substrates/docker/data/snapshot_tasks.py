@@ -28,10 +28,11 @@ from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.adapters.substrates.docker.workloads.state import CopyFacts
 from fleetwarden.domain.actions import Kind, Revision
 from fleetwarden.domain.errors import Refused
-from fleetwarden.domain.rollout_state import Rollout, Task
+from fleetwarden.domain.lifecycles import DataState
+from fleetwarden.domain.rollout_state import Failed, Rollout, Task
 from fleetwarden.domain.rollouts.applications import application_of
 from fleetwarden.domain.rollouts.jobs import JobState
-from fleetwarden.domain.rollouts.snapshots import REPEATS, Data, Failed, Run, Snapshot, snapshot_id
+from fleetwarden.domain.rollouts.snapshots import REPEATS, Data, Run, Snapshot, snapshot_id
 from fleetwarden.domain.sentences import listed
 from fleetwarden.domain.specs.rollout import SnapshotBlock
 
@@ -255,7 +256,7 @@ class SnapshotTasks:
         """Protect both copies from `keep`. Only the undo of a release that never served sets aside nothing of value."""
         rollout, state = self._rollout, self._endpoint.state
         ran = any(state.unproven_run(each) >= rollout.stopped_at for each in _selectors(self._operation))
-        disturbed = bool(rollout.evidence.get(REPEATS)) or rollout.has_served
+        disturbed = bool(rollout.evidence.get(REPEATS)) or rollout.keeps_writes
         by_earlier_release = volumes.FOLDERS not in target["Labels"]
         self._record(Task.RESTORE, unique_writes=not self._deploys or ran or disturbed or by_earlier_release)
         state.record_copy(self._operation.spec.selector, self._source, unrestored=True)
@@ -303,7 +304,8 @@ class SnapshotTasks:
     @property
     def _unfinished(self) -> str:
         """The volume that a halted rollout has not filled, or ""."""
-        needed = self._rollout.halt is None or self._first in self._rollout.tasks or self._rollout.restoring
+        rollout = self._rollout
+        needed = rollout.halt is None or self._first in rollout.tasks or rollout.data is DataState.RESTORING
         return "" if needed else volumes.volume_name(snapshot_id(self._key, self._first))
 
     def tidy(self) -> None:

@@ -1,0 +1,108 @@
+"""The result of one turn of a rollout, and the small changes that every part of the rolling logic makes. Pure."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from fleetwarden.domain.identifiers import Micros
+from fleetwarden.domain.lifecycles import DATA, DIRECTION, OLD_COPY, DataState, Direction, OldCopy
+from fleetwarden.domain.records import Record
+from fleetwarden.domain.rollout_state import Halt, Replacement, Rollout, Step, Verb
+from fleetwarden.domain.rollout_waits import Wait, WaitReason, wait_for
+
+__all__ = [
+    "Decision",
+    "halted",
+    "noted",
+    "replacement_of",
+    "reverting",
+    "step_by",
+    "timed",
+    "wait_by",
+    "with_data",
+    "with_old_copy",
+    "with_replacement",
+    "with_stop_undone",
+    "without_replacement",
+]
+
+NOTES_MAX = 10
+
+
+class Decision(Record):
+    """A rollout's new state, and what it does next. With neither a step nor a wait, the rollout has finished.
+
+    A decision has both while a stalled step is retried: the stall lasts, so that people are notified only once.
+    """
+
+    rollout: Rollout
+    step: Step | None = None
+    wait: Wait | None = None
+
+
+def step_by(rollout: Rollout, verb: Verb, job: str = "") -> Decision:
+    """Decide on a step."""
+    return Decision(rollout=rollout, step=Step(verb=verb, job=job))
+
+
+def wait_by(rollout: Rollout, reason: WaitReason, *detail: str) -> Decision:
+    """Decide to wait."""
+    return Decision(rollout=rollout, wait=wait_for(reason, *detail))
+
+
+def timed(rollout: Rollout, reason: WaitReason, now: Micros) -> tuple[Rollout, Micros]:
+    """Start the clock of a wait that has a time limit, unless it runs. Also return how long the wait has lasted."""
+    since = rollout.waiting_since.get(reason, now)
+    return replace(rollout, waiting_since={**rollout.waiting_since, reason: since}), now - since
+
+
+def halted(rollout: Rollout, code: str, reason: str) -> Rollout:
+    """Halt the rollout. If it has halted already, the first cause stays."""
+    return rollout if rollout.halt is not None else replace(rollout, halt=Halt(code=code, reason=reason[:1000]))
+
+
+def noted(rollout: Rollout, text: str) -> Rollout:
+    """Add each line of the text as a note, unless the rollout already has it."""
+    if rollout.halt is not None and rollout.halt.reason == text:
+        return rollout
+    lines = (line[:600] for line in text.split("\n") if line)
+    return replace(rollout, notes=tuple(dict.fromkeys((*rollout.notes, *lines)))[-NOTES_MAX:])
+
+
+def with_data(rollout: Rollout, state: DataState) -> Rollout:
+    """Move the data to this state. Raises IllegalMove."""
+    return replace(rollout, data=DATA.reach(rollout.data, state))
+
+
+def replacement_of(rollout: Rollout) -> Replacement:
+    """Return the replacement in progress, which the caller knows to exist."""
+    assert rollout.replacement is not None
+    return rollout.replacement
+
+
+def with_replacement(rollout: Rollout, **changes: object) -> Rollout:
+    """Change fields of the replacement in progress."""
+    return replace(rollout, replacement=replace(replacement_of(rollout), **changes))
+
+
+def without_replacement(rollout: Rollout) -> Rollout:
+    """End the replacement in progress, whatever its result."""
+    return replace(rollout, replacement=None, waiting_since={})
+
+
+def reverting(rollout: Rollout) -> Rollout:
+    """Turn the replacement in progress back towards the old copy."""
+    return with_replacement(rollout, direction=DIRECTION.reach(replacement_of(rollout).direction, Direction.REVERTING))
+
+
+def with_old_copy(rollout: Rollout, state: OldCopy) -> Rollout:
+    """Record how far the old copy may be out of service."""
+    return with_replacement(rollout, old=OLD_COPY.reach(replacement_of(rollout).old, state))
+
+
+def with_stop_undone(rollout: Rollout) -> Rollout:
+    """Record that the stop of the old copy has had no effect."""
+    if not rollout.stopped_old:
+        return rollout
+    drained = Verb.DRAIN in replacement_of(rollout).done_at
+    return with_old_copy(rollout, OldCopy.DRAINED if drained else OldCopy.SERVING)

@@ -1,0 +1,48 @@
+"""Turn a finished rollout into the outcome of its action. Pure."""
+
+from __future__ import annotations
+
+from fleetwarden.domain.actions import ActionRequest, Kind, Outcome
+from fleetwarden.domain.identifiers import show_replica
+from fleetwarden.domain.rollout_state import Rollout
+from fleetwarden.domain.rollouts.versions import ROLLOUTS
+
+__all__ = ["outcome_of"]
+
+NAMED_MAX = 6
+
+
+def outcome_of(request: ActionRequest, rollout: Rollout, caveat: str = "") -> Outcome:
+    """Return the outcome of a finished rollout. The code `partial` means that it halted after replacing a replica."""
+    clauses = [*_replicas(rollout), *filter(None, (*rollout.log, *rollout.notes, caveat))]
+    if (halt := rollout.halt) is None:
+        return Outcome(ok=True, detail="; ".join([_result(request, rollout), *clauses]), evidence=rollout.evidence)
+    return Outcome(
+        ok=False,
+        code="partial" if rollout.replaced else halt.code,
+        detail="; ".join([halt.reason, *clauses]),
+        evidence={**rollout.evidence, "failures": [halt.code]},
+    )
+
+
+def _result(request: ActionRequest, rollout: Rollout) -> str:
+    """Say what a successful rollout has achieved."""
+    if request.kind not in ROLLOUTS:
+        return f"restarted {request.target}"
+    verb = "deployed" if request.kind == Kind.DEPLOY else "rolled back to"
+    result = f"{verb} version {request.params.get('version', 'unversioned')} of {request.target}"
+    already = rollout.total - len(rollout.replaced)
+    return f"{result}, {already} of {rollout.total} ran it already" if already > 0 else result
+
+
+def _replicas(rollout: Rollout) -> list[str]:
+    """Say which replicas were replaced, and which a halt has left with a new copy that was not ready."""
+    unready = [name for name, identity in rollout.replaced.items() if rollout.halt is not None and not identity]
+    ready = [name for name in rollout.replaced if name not in unready]
+    groups = {"replaced": ready, "ended the old copy of": unready}
+    return [f"{verb} {_listed(group)}" for verb, group in groups.items() if group]
+
+
+def _listed(replicas: list[str]) -> str:
+    more = f" and {len(replicas) - NAMED_MAX} more" if len(replicas) > NAMED_MAX else ""
+    return ", ".join(map(show_replica, replicas[:NAMED_MAX])) + more

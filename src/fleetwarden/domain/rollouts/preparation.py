@@ -1,0 +1,66 @@
+"""The stages of a rollout before its first replica: accepted risks, the backup, the snapshot and the jobs. Pure."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from fleetwarden.domain.availability.outages import OUTAGE_MIN
+from fleetwarden.domain.rollout_state import Halt, JobProgress, Rollout, Stage, Step, Verb
+from fleetwarden.domain.rollout_waits import Wait, WaitReason
+from fleetwarden.domain.rollouts import snapshot_steps
+from fleetwarden.domain.rollouts.backup import WITHOUT_BACKUP, next_of_backup
+from fleetwarden.domain.rollouts.decisions import Decision, halted, wait_by
+from fleetwarden.domain.rollouts.jobs import Job, next_of_job
+from fleetwarden.domain.rollouts.views import Situation, View
+
+__all__ = ["continue_job", "decide"]
+
+
+def decide(rollout: Rollout, view: View, situation: Situation) -> Decision:
+    """Work on the first stage that has something left to do. Without a step, a wait or a halt, replicas are next."""
+    others = situation.others
+    risks = [each for each in view.risks if each not in rollout.confirmed]
+    if risks and not rollout.stopped:
+        return wait_by(rollout, WaitReason.RISKS, *risks)
+    rollout = replace(rollout, jobs={**dict.fromkeys(others.jobs, JobProgress.DONE), **rollout.jobs})
+    if backing_up := _backup(rollout, view, situation):
+        return backing_up
+    if view.data is not None:
+        replicas = tuple(each.id for each in view.replicas)
+        if copying := snapshot_steps.before_jobs(rollout, view.data, replicas, others, situation.now):
+            return copying
+        if Stage.JOBS not in others.holds:  # the copy is over, so the usual time for a start begins
+            rollout = replace(rollout, quiet_until=min(rollout.quiet_until, situation.now + OUTAGE_MIN))
+    job = next((each for each in view.jobs if each.name not in rollout.jobs), None)
+    rollout = replace(rollout, stage=Stage.REPLACE if job is None else Stage.JOBS)
+    if job is None or rollout.stage in others.holds:
+        return Decision(rollout=rollout, wait=others.holds.get(rollout.stage))
+    return continue_job(rollout, job, situation)
+
+
+def continue_job(rollout: Rollout, job: Job, situation: Situation) -> Decision:
+    """Take the job one step further. During a freeze or the outage of a dependency, no job is created or started."""
+    decision = next_of_job(rollout, job, situation.now, situation.block.start_allowance_s)
+    begins = decision.step is not None and decision.step.verb is not Verb.END_JOB
+    if begins and (cause := situation.held or situation.outage):
+        return wait_by(rollout, WaitReason.HELD, cause)
+    return decision
+
+
+def _backup(rollout: Rollout, view: View, situation: Situation) -> Decision | None:
+    """Work on the backup. Return None if the rollout has a fresh backup, or needs none."""
+    if view.backup is None or WITHOUT_BACKUP in rollout.confirmed:
+        return None
+    has_changed_something = rollout.jobs or rollout.stopped or situation.others.have_begun
+    if rollout.stage > Stage.BACKUP and has_changed_something:  # too late for another backup
+        return None
+    at_backup, hold = replace(rollout, stage=Stage.BACKUP), situation.others.holds.get(Stage.BACKUP)
+    match next_of_backup(rollout, view.backup, situation.now):
+        case Halt(code=code, reason=reason):
+            return Decision(rollout=halted(at_backup, code, reason))
+        case Wait() as wait:
+            return Decision(rollout=at_backup, wait=wait)
+        case Step() as step:
+            return Decision(rollout=at_backup, wait=hold) if hold else Decision(rollout=at_backup, step=step)
+        case None:
+            return None

@@ -1,0 +1,223 @@
+"""Choose the steps that copy a service's data before a release, and that restore the data. Pure.
+
+    deploy:    check, stop every replica, copy, [jobs, replicas]
+    its halt:  stop every replica, restore, start the old replicas      (only while the data is CHANGED)
+    rollback:  check, stop every replica, restore, [replicas]
+
+Every task can be run again. A restore first copies the data that it replaces. Once begun, a restore is completed
+whatever else happens, so the plane starts nothing on half of the data. If somebody else does, the restore is repeated.
+"""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from fleetwarden.domain.identifiers import SECOND, Micros
+from fleetwarden.domain.lifecycles import DataState
+from fleetwarden.domain.rollout_state import Failed, Restore, Rollout, Stage, Task, Verb
+from fleetwarden.domain.rollout_waits import WaitReason, wait_for
+from fleetwarden.domain.rollouts.decisions import Decision, halted, noted, step_by, wait_by, with_data
+from fleetwarden.domain.rollouts.jobs import JobState
+from fleetwarden.domain.rollouts.members import Others
+from fleetwarden.domain.rollouts.snapshots import REPEATS, SOURCE, Data, Run, snapshot_id
+from fleetwarden.domain.rollouts.versions import INCOMPLETE, SNAPSHOT, SNAPSHOT_FAILED, UNCOVERED_DATA
+
+__all__ = ["after_halt", "before_jobs", "start_again"]
+
+RETRY_AFTER: Micros = 15 * SECOND
+REPEATS_MAX = 3  # for a writer that is no container, since each repeat sets all the data aside again
+_UNDOING = (DataState.CHANGED, DataState.RESTORED, DataState.NOT_RESTORED, DataState.ACCEPTED)
+
+
+def before_jobs(
+    rollout: Rollout, data: Data, replicas: tuple[str, ...], others: Others, now: Micros
+) -> Decision | None:
+    """Check the data, stop the replicas, and copy the data or, in a rollback, restore it. None once that is done."""
+    task = Task.COPY if rollout.release else Task.RESTORE
+    if data.refusal and rollout.data is not DataState.RESTORING:
+        return _give_up(rollout, data.refusal)
+    if data.obstacle and not rollout.stopped:
+        return _give_up(rollout, data.obstacle)
+    if data.runs and Task.CHECK not in rollout.tasks:
+        rollout = replace(rollout, stage=Stage.CHECK)
+        return _held(rollout, others) or _check_or_copy(rollout, Task.CHECK, data, now)
+    if task in rollout.tasks:
+        return _tidy(rollout, data)
+    if rollout.release and data.writer and data.runs and data.runs[task].state is not JobState.ABSENT:
+        return _give_up(rollout, f"{data.writer} was started during the copy")
+    if data.active or not rollout.stopped:
+        rollout = replace(rollout, stage=Stage.STOP)
+        return _held(rollout, others) or _stop(_with_stopped(rollout, data, replicas, now), data, now)
+    if not data.runs:
+        return _tidy(rollout, data)
+    rollout = replace(rollout, stage=Stage.COPY)
+    if held := _held(rollout, others):
+        return held
+    return _check_or_copy(rollout, task, data, now) if rollout.release else _restore(rollout, data, now)
+
+
+def after_halt(rollout: Rollout, data: Data, others: Others, now: Micros) -> Decision | None:
+    """Restore the data to undo a deploy, or to complete a rollback. Return None once a replica can start on it."""
+    is_undoing = rollout.release and bool(rollout.stopped) and rollout.data in _UNDOING and rollout.stage < Stage.RESUME
+    if rollout.release:
+        is_due = is_undoing and rollout.data is DataState.CHANGED and Task.COPY in rollout.tasks
+    else:
+        is_due = rollout.data is DataState.AWAITING_RESTORE and bool(data.runs)
+    is_restoring = rollout.data is DataState.RESTORING
+    if data.active and (is_undoing or is_due or is_restoring):
+        return _stop(rollout, data, now)
+    if not (is_due or is_restoring):
+        return _tidy(rollout, data)
+    rollout = replace(rollout, stage=Stage.UNDO if rollout.release else Stage.COPY)
+    if is_due and (held := _held(rollout, others)):
+        return held
+    return _restore(rollout, data, now)
+
+
+def start_again(rollout: Rollout, data: Data, others: Others, now: Micros) -> Decision:
+    """Start the stopped replicas of a halted rollout again. The rollout has finished once it has none left."""
+    if not rollout.stopped:
+        return Decision(rollout=rollout)
+    if data.stopping:
+        return wait_by(rollout, WaitReason.STOP)
+    rollout = replace(rollout, stage=Stage.RESUME)
+    if held := _held(rollout, others):
+        return held
+    return step_by(replace(rollout, begun_at={Verb.START_ALL: now, **rollout.begun_at}), Verb.START_ALL)
+
+
+def _held(rollout: Rollout, others: Others) -> Decision | None:
+    """Wait if another member of the application has to go first in the rollout's stage."""
+    return Decision(rollout=rollout, wait=others.holds[rollout.stage]) if rollout.stage in others.holds else None
+
+
+def _tidy(rollout: Rollout, data: Data) -> Decision | None:
+    """Remove what the tasks have left, unless that has been given up."""
+    return None if data.tidy or "" in rollout.untidy else step_by(rollout, Verb.TIDY)
+
+
+def _give_up(rollout: Rollout, reason: str, code: str = SNAPSHOT_FAILED) -> Decision:
+    return step_by(halted(rollout, code, f"nothing was replaced, since {reason}"), Verb.TIDY)
+
+
+def _with_stopped(rollout: Rollout, data: Data, replicas: tuple[str, ...], now: Micros) -> Rollout:
+    """Make the rollout responsible for the replicas that it is about to stop for the first time."""
+    if rollout.stopped:
+        return rollout
+    quiet_until = now + int(data.timeout_s * SECOND)
+    return replace(
+        rollout, stopped=replicas, stopped_at=now, quiet_until=quiet_until, paths=data.paths, uncovered=data.uncovered
+    )
+
+
+def _stop(rollout: Rollout, data: Data, now: Micros) -> Decision:
+    """Stop every replica. A failed stop halts a rollout, so only the stop before a restore is retried here."""
+    refusal = (data.refusal or rollout.restore.refusal)[:300]
+    rollout = replace(rollout, restore=replace(rollout.restore, refusal=refusal))
+    stall = wait_for(WaitReason.STOP_FAILED, refusal) if refusal else None
+    began = rollout.begun_at.get(Verb.STOP_ALL)
+    if data.stopping and began is not None:
+        return Decision(rollout=rollout, wait=stall or wait_for(WaitReason.STOP))
+    if stall is not None and began is not None and now - began < RETRY_AFTER:
+        return Decision(rollout=rollout, wait=stall)
+    stopping = step_by(replace(rollout, begun_at={**rollout.begun_at, Verb.STOP_ALL: now}), Verb.STOP_ALL)
+    return replace(stopping, wait=stall)
+
+
+def _check_or_copy(rollout: Rollout, task: Task, data: Data, now: Micros) -> Decision:
+    """Run a task that leaves the data as it is, so that any failure simply halts the rollout."""
+    run = data.runs[task]
+    if run.state is JobState.RUNNING and _is_overdue(rollout, data, now):
+        return _give_up(rollout, f"the {task} of its data has not ended after {data.timeout_s:g} s")
+    if run.state is JobState.RUNNING:
+        return wait_by(rollout, WaitReason.TASK, task)
+    if data.writer and task is Task.COPY:
+        return _give_up(rollout, f"{data.writer} can write to its data")
+    if run.state is JobState.ABSENT:
+        return _begin(rollout, task, now)
+    if run.failure:
+        reason = f"its data cannot be {'copied' if rollout.release else 'restored'}; {run.failure}"
+        return _give_up(rollout, reason, INCOMPLETE if run.how is Failed.INTERRUPTED else SNAPSHOT_FAILED)
+    rollout = replace(rollout, tasks=(*rollout.tasks, task))
+    if task is Task.COPY:
+        made = snapshot_id(data.key, task)
+        log = (*rollout.log, f"copied its data to the snapshot {made}")
+        rollout = replace(rollout, log=log, evidence={**rollout.evidence, SNAPSHOT: made})
+    return step_by(rollout, Verb.TIDY)
+
+
+def _restore(rollout: Rollout, data: Data, now: Micros) -> Decision:
+    """Begin the restore, wait for it, or deal with its result."""
+    run = data.runs[Task.RESTORE]
+    if run.failure:
+        rollout = replace(rollout, restore=replace(rollout.restore, failure=run.failure, how=run.how))
+    if run.state is JobState.RUNNING:
+        return _await_restore(rollout, data, now)
+    if data.writer:
+        return wait_by(rollout, WaitReason.WRITER, data.writer)
+    if run.state is JobState.ENDED and not (run.failure or run.spoilt_by):
+        return step_by(_restored(rollout, data), Verb.TIDY)
+    if run.how is Failed.NO_SOURCE:
+        reason = f"its data cannot be restored; {run.failure}"
+        ended = with_data(replace(rollout, tasks=(*rollout.tasks, Task.RESTORE)), DataState.NOT_RESTORED)
+        return _give_up(noted(ended, reason), reason)
+    if rollout.data is DataState.RESTORING:
+        return _restore_again(rollout, run, now)
+    return _begin(with_data(rollout, DataState.RESTORING), Task.RESTORE, now)
+
+
+def _await_restore(rollout: Rollout, data: Data, now: Micros) -> Decision:
+    """Wait for a running restore. After a failure, the stall lasts through the retries."""
+    if rollout.restore.retries and rollout.restore.failure:
+        return wait_by(rollout, WaitReason.RESTORE_FAILED, rollout.restore.failure)
+    if _is_overdue(rollout, data, now):
+        return wait_by(rollout, WaitReason.RESTORE_OVERDUE)
+    return wait_by(rollout, WaitReason.TASK, Task.RESTORE)
+
+
+def _restore_again(rollout: Rollout, run: Run, now: Micros) -> Decision:
+    """Repeat a restore that has failed, that a writer has spoilt, or whose container is gone."""
+    failure, repeats = run.failure or rollout.restore.refusal, rollout.evidence.get(REPEATS, 0)
+    if run.how is Failed.DIFFERS and not run.spoilt_by and repeats >= REPEATS_MAX:
+        return wait_by(rollout, WaitReason.RESTORE_GIVEN_UP, failure)
+    if failure and _age(rollout, now) < RETRY_AFTER:
+        return wait_by(rollout, WaitReason.RESTORE_FAILED, failure)
+    if run.spoilt_by or run.how is Failed.DIFFERS:
+        note = f"{run.spoilt_by or 'another program'} ran during the restore, which was therefore repeated"
+        rollout = noted(replace(rollout, evidence={**rollout.evidence, REPEATS: repeats + 1}), note)
+    if not failure:
+        return _begin(rollout, Task.RESTORE, now)
+    retried = replace(rollout, restore=replace(rollout.restore, retries=rollout.restore.retries + 1))
+    # A stall lasts through the retry. A failure that has not stalled yet does so, with its notice, in the next turn.
+    stall = wait_for(WaitReason.RESTORE_FAILED, failure) if rollout.restore_stalled else None
+    return replace(_begin(retried, Task.RESTORE, now), wait=stall)
+
+
+def _restored(rollout: Rollout, data: Data) -> Rollout:
+    """Record a restore that has succeeded, and say where the newer files are."""
+    source, aside = rollout.evidence.get(SOURCE), snapshot_id(data.key, Task.RESTORE)
+    origin = f" from the snapshot {source}" if source else ""
+    notes = [f"it restored its data{origin}, and set the newer files aside as the snapshot {aside}"]
+    if data.unique_writes:
+        notes.append(
+            "the newer files may hold writes that exist nowhere else, and are kept until you remove that snapshot"
+        )
+    notes += data.caveats
+    if rollout.uncovered:
+        notes.append(UNCOVERED_DATA)
+    done = replace(rollout, tasks=(*rollout.tasks, Task.RESTORE), restore=Restore(), notes=(*rollout.notes, *notes))
+    return with_data(done, DataState.RESTORED)
+
+
+def _begin(rollout: Rollout, task: Task, now: Micros) -> Decision:
+    begun_at, restore = {**rollout.begun_at, Verb.RUN_TASK: now}, replace(rollout.restore, refusal="")
+    return step_by(replace(rollout, begun_at=begun_at, restore=restore), Verb.RUN_TASK, task)
+
+
+def _age(rollout: Rollout, now: Micros) -> Micros:
+    """Return the time since the latest task began."""
+    return now - rollout.begun_at.get(Verb.RUN_TASK, now)
+
+
+def _is_overdue(rollout: Rollout, data: Data, now: Micros) -> bool:
+    return _age(rollout, now) > data.timeout_s * SECOND

@@ -1,0 +1,92 @@
+"""A rollout that needs a person: what that person is told, and what `rollout accept` changes. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from msgspec.structs import replace
+
+from fleetwarden.domain.actions import Kind
+from fleetwarden.domain.lifecycles import DataState
+from fleetwarden.domain.rollout_state import Failed, Rollout, Stage, Task
+from fleetwarden.domain.rollout_waits import WaitReason, WayOut
+from fleetwarden.domain.rollouts.decisions import noted, with_data
+from fleetwarden.domain.rollouts.snapshots import SOURCE
+from fleetwarden.domain.rollouts.versions import SNAPSHOT, UNRESTORED
+from fleetwarden.domain.sentences import prose
+
+__all__ = ["describe_data", "left_removed", "stall_accepted", "stall_notice", "stall_report"]
+
+_ABORT = "to go back: fleetwarden rollout abort {name}"
+_ADVICE: Mapping[WayOut, str] = {
+    WayOut.APPROVE: "to approve: fleetwarden rollout promote {name}; " + _ABORT,
+    WayOut.PROMOTE: "to go on: fleetwarden rollout promote {name}; " + _ABORT,
+    WayOut.ABORT: _ABORT,
+    WayOut.EXPLAIN: "to see what holds it: fleetwarden explain {name}",
+    WayOut.REMOVE_CAUSE: "to go on, remove the cause; until then, do not start its containers by hand or with Compose",
+    WayOut.ACCEPT: "to go on, remove the cause; to start it on that data anyway: fleetwarden rollout accept {name}",
+}
+_SEVERITIES = {WaitReason.HELD_AFTER_JOB: "critical", WaitReason.RISKS: "error"}  # other stalls are warnings
+
+
+def stall_notice(name: str, rollout: Rollout) -> tuple[str, str]:
+    """Return the severity and the text of the notice about a stalled rollout of this service."""
+    wait = rollout.wait
+    assert wait is not None
+    assert wait.way_out is not None
+    action = "restart" if rollout.kind == Kind.RESTART and not rollout.release else "rollout"
+    headline = f"{name}: the {action} waits with {rollout.updated} of {rollout.total} updated"
+    data = describe_data(rollout) if rollout.restore_stalled else ""
+    advice = _ADVICE[WayOut.ACCEPT if rollout.is_stuck_one_way else wait.way_out].format(name=name)
+    return _SEVERITIES.get(wait.reason, "warning"), prose(headline, wait.text, data, advice)
+
+
+def stall_report(rollout: Rollout) -> str:
+    """Give the cause of a stalled restore, and the state of the data."""
+    return prose("" if rollout.wait is None else rollout.wait.text, describe_data(rollout))
+
+
+def describe_data(rollout: Rollout) -> str:
+    """Describe the data of a rollout that has stalled on it, and name the copy that has the right data."""
+    if rollout.is_stuck_one_way:
+        return "its data belongs to another version"
+    is_touched = rollout.data is DataState.RESTORING and rollout.restore.how is not Failed.UNTOUCHED
+    state = "its data may be empty or half restored" if is_touched else "its data is not restored"
+    source = rollout.evidence.get(SOURCE) or rollout.evidence.get(SNAPSHOT)
+    return f"{state}, and the snapshot {source} has the data to restore" if source else state
+
+
+def stall_accepted(rollout: Rollout, why: str) -> Rollout:
+    """Go on with the data as it is, because a person has said so. `why` names that person."""
+    if rollout.is_stuck_one_way:
+        note = f"its stopped replicas were started on the data of another version by {why}"
+        return noted(with_data(replace(rollout, rejection=None, wait=None), DataState.OVERRULED), note)
+    accepted = noted(rollout, f"its restore was ended by {why}")
+    if Task.RESTORE not in rollout.tasks:
+        accepted = with_data(replace(accepted, tasks=(*rollout.tasks, Task.RESTORE)), DataState.ACCEPTED)
+        if rollout.paths:  # its incident stays open, since nothing has compared the data with the copy
+            state = describe_data(rollout)
+            accepted = noted(replace(accepted, evidence={**rollout.evidence, UNRESTORED: state}), state)
+    stage = rollout.stage if rollout.data is DataState.RESTORING else Stage.RESUME  # past the stop that keeps failing
+    return replace(accepted, stage=stage, restore=replace(rollout.restore, refusal=""), wait=None)
+
+
+def left_removed(rollout: Rollout) -> str:
+    """Give the state and the remedy if an ended rollout has lost its stopped replicas, as to a prune. Else ""."""
+    if rollout.halt is None or all(each in rollout.replaced for each in rollout.stopped):
+        return ""
+    return f"it was removed or undeclared while it was stopped for a snapshot, {_data_of_removed(rollout)}"
+
+
+def _data_of_removed(rollout: Rollout) -> str:
+    if rollout.data is DataState.RESTORING:
+        return "and its data may be half restored. Restore it from its snapshot before you start it"
+    if not rollout.release:
+        state = "was restored" if rollout.data is DataState.RESTORED else "may not be restored yet"
+        return f"and its data {state}. Its tag may still name the failed image, so check it before a start"
+    has_changed_data = rollout.jobs or rollout.replacing
+    if rollout.paths and not has_changed_data:  # without paths, another member has the data
+        return "before its data was changed. Start it, but not on the untried image: docker compose up -d --pull never"
+    copy = rollout.evidence.get(SNAPSHOT)
+    kept = f" (the snapshot {copy} has the earlier data)" if copy else ""
+    return f"and its data may be migrated{kept}. Start the new version: docker compose pull && docker compose up -d"

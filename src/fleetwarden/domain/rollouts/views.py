@@ -1,0 +1,119 @@
+"""The inputs of a rollout's next step: the substrate's view of the replicas, and the situation around them."""
+
+from __future__ import annotations
+
+from enum import StrEnum, auto
+
+from fleetwarden.domain.availability.allowance import allowance_s
+from fleetwarden.domain.identifiers import Micros
+from fleetwarden.domain.records import Record
+from fleetwarden.domain.rollout_state import Halt, Rollout
+from fleetwarden.domain.rollouts.backup import Backup
+from fleetwarden.domain.rollouts.jobs import Job
+from fleetwarden.domain.rollouts.members import Others
+from fleetwarden.domain.rollouts.snapshots import Data
+from fleetwarden.domain.specs.rollout import RolloutBlock
+
+__all__ = ["Copy", "Life", "Replica", "Situation", "View", "is_in", "pending_replicas", "start_allowance_s"]
+
+
+class Life(StrEnum):
+    """The state of one process or container."""
+
+    PENDING = auto()  # created, and its start is not complete
+    STARTING = auto()
+    READY = auto()
+    UNHEALTHY = auto()
+    ORPHANED = auto()  # its main process has exited, and its children await a signal of their own
+    EXITED = auto()
+
+
+class Copy(Record):
+    """One process or container of a replica. During its replacement, a replica has an old and a new copy."""
+
+    life: Life
+    identity: str = ""  # changes with every restart
+    detail: str = ""
+    checked: bool = False  # it has a health check
+    failing: bool = False  # its latest probe failed, although it may still count as ready
+    drains: bool = False  # it has a proxy or a hook to notify before it stops
+    busy: bool = False  # a hook or a stop is running
+    never_ready: bool = False  # it lives, and has not passed its health check since it started
+    unreachable: bool = False  # its health check cannot reach it, as while it is paused
+    returned: bool = False  # the platform has started it again since this rollout stopped it, as in a reboot
+    denied: bool = False  # its stop was denied after that step had ended, and has had no effect
+    crashes: int = 0  # of the copy that the rollout awaits: how often the platform has restarted it
+    ran_s: float = 0.0  # of the same copy: its longest known run
+
+
+class Replica(Record):
+    """One replica of the service, with the copies that it has now."""
+
+    id: str
+    old: Copy | None = None
+    new: Copy | None = None  # the copy that this rollout has made
+    current: bool = False  # its newest copy has the wanted revision
+    creates: bool = False  # its new copy needs a CREATE
+    leftover: bool = False  # an earlier action left it with two copies
+
+    @property
+    def newest(self) -> Copy | None:
+        return self.new or self.old
+
+
+class View(Record):
+    """What the substrate shows of a service that is being rolled out, and the times that the substrate allows."""
+
+    replicas: tuple[Replica, ...] = ()
+    ordered: bool = False  # the replicas are replaced in this order; otherwise the failed ones go first
+    failure: Halt | None = None
+    prepared: bool = True  # the substrate has what the revision needs, such as its image
+    preparing: str = ""  # the progress of a PREPARE
+    start_first: bool = False
+    stop_grace_s: float = 0.0
+    drain_s: float = 0.0
+    ready_within_s: float = 0.0
+    stable_s: float = 0.0  # how long a copy without a health check must run to count as ready
+    caveat: str = ""  # for the outcome
+    risks: tuple[str, ...] = ()  # to the data, for a person to accept before the first replica
+    backup: Backup | None = None  # shown until the first replica
+    jobs: tuple[Job, ...] = ()  # shown until the first replica
+    stale_jobs: bool = False  # a job has the image of a release that no replica runs
+    data: Data | None = None  # shown if the rollout stops every replica for a snapshot
+    has_volume: bool = False  # see `ObservedService`
+    needs_volume: bool = False
+
+
+class Situation(Record):
+    """What bears on a rollout apart from its replicas: the policy, its dependencies and its application."""
+
+    now: Micros
+    block: RolloutBlock = RolloutBlock()
+    held: str = ""  # why nothing may begin now, such as a freeze
+    outage: str = ""  # describes a dependency that is down
+    unapproved: str = ""  # why the next replica requires an approval that the rollout does not have
+    forbidden: bool = False  # the policy forbids a halted rollout that has stopped every replica
+    revert_needs_approval: bool = False  # a rule forbids its rollback, or its failure may be its database's
+    others: Others = Others()  # the other members of its application
+
+
+def is_in(copy: Copy | None, *lives: Life) -> bool:
+    """Whether the copy exists and is in one of these states."""
+    return copy is not None and copy.life in lives
+
+
+def pending_replicas(rollout: Rollout, view: View) -> list[Replica]:
+    """Return the replicas that the rollout has yet to replace, including the one in progress."""
+    return [each for each in view.replicas if each.id not in rollout.replaced and _needs_replacing(rollout, each)]
+
+
+def _needs_replacing(rollout: Rollout, replica: Replica) -> bool:
+    if replica.id == rollout.replica or replica.id in rollout.restarts:
+        return True
+    is_down = is_in(replica.old, Life.EXITED, Life.ORPHANED, Life.PENDING)
+    return is_down or replica.leftover or not replica.current
+
+
+def start_allowance_s(view: View, situation: Situation, *, release: bool) -> float:
+    """Return how long a starting copy is left alone because it may be migrating data; 0 if the service has no data."""
+    return allowance_s(situation.block, has_volume=view.has_volume, needs_volume=view.needs_volume, release=release)
