@@ -1,4 +1,4 @@
-"""0.4.0 takes a snapshot and updates a container. Today's code lists that snapshot, and goes back to it."""
+"""0.4.0 updates a container with a snapshot. Today's code finishes that update, and goes back to the snapshot."""
 
 import signal
 import sys
@@ -8,9 +8,10 @@ import pytest
 
 from tests.acceptance.containers.conftest import world  # noqa: F401 (a fixture)
 from tests.acceptance.containers.test_restores import with_subpaths, with_two_subpaths
-from tests.acceptance.containers.test_snapshots import CONVERTS, FILES, notes  # noqa: F401 (a fixture)
+from tests.acceptance.containers.test_snapshots import AWAITS_GO, CONVERTS, FILES, notes  # noqa: F401 (a fixture)
 from tests.acceptance.containers.test_updates import registry  # noqa: F401 (a fixture)
 from tests.compatibility.releases import checkout
+from tests.docker_rig import IMAGE
 from tests.live.recovery.waiting import wait_for
 from tests.registries import SERVES
 
@@ -26,9 +27,12 @@ def upgrade(world, tmp_path_factory):
     source = checkout(RELEASE, tmp_path_factory) / "src"
     world.up = partial(world.start, program, until="Console ", PYTHONPATH=str(source))
 
-    def to_today():
+    def to_today(*, killed=False):
         assert "size_bytes" not in str(world.ask("/services/shop-web/snapshots"))
-        assert world.planes[-1].ends(signal.SIGTERM) == 0
+        if killed:  # a plane that is asked to stop first waits for its rollout
+            world.planes[-1].ends(signal.SIGKILL)
+        else:
+            assert world.planes[-1].ends(signal.SIGTERM) == 0
         del world.up
         world.up()
 
@@ -80,3 +84,64 @@ def test_its_snapshot_of_two_subpaths_restores_the_one_that_it_holds_and_names_t
     assert (ran := world.run("snapshots", "restore", "shop-web", notes.copies()[0]["id"], "--wait")).code == 0, ran
     assert "the snapshot lacks /db, which was not restored" in str(world.ask("/actions"))
     assert notes.read("cat /data/one/file /data/two/file").split() == ["later", "settings"]
+
+
+def with_held_cp(rig, argument):
+    """The entry of shop-web, whose copier waits in a `cp` with this argument until its container has /tmp/go."""
+    hold = f'case " $* " in *" {argument} "*) touch /tmp/held; until test -e /tmp/go; do sleep 0.2; done; esac'
+    install = 'mkdir -p /tmp /usr/local/bin; cd /usr/local/bin; printf %s "$0" >cp; chmod +x cp'
+    wrapper = f'#!/bin/sh\n{hold}\nexec /bin/cp "$@"\n'
+    rig.docker("run", "--name=slow", "--network=none", IMAGE, "sh", "-c", install, wrapper)
+    rig.docker("commit", "--change=ENV PATH=/usr/local/bin:/bin", "slow", image := "localhost/held-cp")
+    rig.docker("rm", "slow")
+    entry = {"name": "shop-web", "docker": {"compose": {"project": "shop", "service": "web"}}, "follow": "digest"}
+    return entry | {"rollout": {"snapshot": {"paths": ["/data"], "image": image}}}
+
+
+def held_copier(world, rig, task):
+    """Wait until the task's container is in its held `cp`, and return that container."""
+
+    def find():
+        found = rig.docker("ps", "--quiet", f"--filter=name=fleetwarden-{task}").strip()
+        return found if found and "held" in rig.docker("exec", found, "ls", "/tmp") else None
+
+    return wait_for(find, lambda: world.run("status").out)
+
+
+def test_an_upgrade_in_the_middle_of_a_copy_finishes_the_update_with_a_whole_snapshot(world, rig, notes, upgrade):
+    before = notes.up(declared=[with_held_cp(rig, "to/1")])
+    notes.push(f"{CONVERTS}; {SERVES}")
+    copier = held_copier(world, rig, "copy")
+    upgrade(killed=True)
+
+    rig.docker("exec", "--detach", copier, "touch", "/tmp/go")
+    assert (notes.ended("deploy"), notes.running()) == (["succeeded"], {"shop-web-1": "2"})
+    [copy] = notes.copies()
+    assert (copy["complete"], notes.on_data(FILES.replace("/data", "/data/1"), copy["volume"])) == (True, before)
+
+
+def test_an_upgrade_in_the_middle_of_a_restore_finishes_it(world, rig, notes, upgrade):
+    before = notes.up(declared=[with_held_cp(rig, "from/1/.")])
+    notes.push(f"{CONVERTS}; exit 3")
+    copier = held_copier(world, rig, "restore")
+    upgrade(killed=True)
+
+    assert (notes.read("ls -A /data"), rig.inspect(".State.Running", "shop-web-1")) == ("", ["false"])
+    rig.docker("exec", "--detach", copier, "touch", "/tmp/go")
+    assert notes.ended("deploy") == ["failed"]
+    assert (notes.on_data(FILES), notes.running()) == (before, {"shop-web-1": "1"})
+
+
+@pytest.mark.parametrize(("then", "state", "version"), [(SERVES, "succeeded", "2"), ("exit 3", "failed", "1")])
+def test_an_upgrade_in_the_middle_of_a_replacement_finishes_or_undoes_it(
+    world, rig, notes, upgrade, then, state, version
+):
+    before = notes.up(health={"start_period": "300s"})
+    notes.push(f"{CONVERTS}; {AWAITS_GO.replace('$$', '$')}; {then}")
+    wait_for(lambda: "to become ready" in world.ask("/services/shop-web/rollout")["message"], lambda: "no replacement")
+    upgrade(killed=True)
+
+    wait_for(lambda: "Console " in world.planes[-1].text, lambda: world.planes[-1].text)
+    rig.docker("exec", "--detach", "shop-web-1", "touch", "/data/go")
+    assert (notes.ended("deploy"), notes.running()) == ([state], {"shop-web-1": version})
+    assert (notes.on_data(FILES) == before) is (version == "1")

@@ -179,7 +179,7 @@ def with_held_restores(rig, **rollout):
 
 
 @pytest.mark.parametrize("aborted", ["shop-web", "shop-worker"])
-def test_an_abort_during_a_restore_does_not_start_the_failed_release_on_that_data(world, rig, notes, aborted):
+def test_an_abort_during_a_restore_is_refused(world, rig, notes, aborted):
     before = notes.up(worker=True, declared=[with_held_restores(rig)])
     notes.push(f"test ! -e /data/fault || exit 3; {CONVERTS}; {SERVES}")
     assert notes.ended("deploy", 2) == ["succeeded"] * 2
@@ -188,9 +188,10 @@ def test_an_abort_during_a_restore_does_not_start_the_failed_release_on_that_dat
     [approval] = wait_for(lambda: world.ask("/approvals")["items"], lambda: world.run("status").out)
     assert world.run("approvals", "grant", approval["id"]).code == 0
     eventually(lambda: rig.docker("ps", "--quiet", "--filter=name=fleetwarden-restore"))
-    assert "they are still replaced" in world.run("rollout", "abort", aborted).out
+    eventually(lambda: not world.ask(f"/services/{aborted}/rollout")["commands"])
+    assert "cannot be aborted" in world.run("rollout", "abort", aborted).err
     notes.on_data("touch /data/go", notes.copies()[0]["volume"])
-    notes.ended("rollback", 2)
+    assert notes.ended("rollback", 2) == ["succeeded"] * 2
     assert (notes.on_data(FILES), set(notes.running().values())) == (before, {"1"})
     eventually(lambda: rig.inspect(".State.Health.Status", "shop-web-1") == ["healthy"])
 

@@ -513,6 +513,27 @@ CORRECTIONS = (
         affects=lambda subject: bool(subject.service.depends_on),
     ),
     Correction(
+        code="crashing_release",
+        release="0.5.0",
+        wrong="a deploy waited for a release that kept crashing, if its output showed a database error",
+        right="that release fails, and going back requires approval unless its database passes a health check",
+        affects=lambda subject: subject.service.capabilities.stepped,
+    ),
+    Correction(
+        code="aborted_restore",
+        release="0.5.0",
+        wrong="a rollback that was aborted during its restore was completed, and reported as failed",
+        right="that abort is refused",
+        affects=_takes_snapshots,
+    ),
+    Correction(
+        code="exiting_release",
+        release="0.5.0",
+        wrong="after a stop for a snapshot, a release that kept exiting with 0 could pass its watch",
+        right="that release fails",
+        affects=_takes_snapshots,
+    ),
+    Correction(
         code="unproven_restore",
         release="0.5.0",
         wrong="a restore could miss data, overwrite a writer or cut off a mount, and still be reported as done",

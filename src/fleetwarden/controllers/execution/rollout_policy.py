@@ -78,19 +78,26 @@ def forbids_rollback(context: PolicyContext, record: OutboxRecord) -> bool:
 
 def _with_others(tx: Tx, record: OutboxRecord, rollout: Rollout, others: Others) -> Halt | None:
     """Return the halt that another member's failure, end or absence causes, if any."""
-    if (rollout.stopped or others.stopped) and (rollout.replaced or others.are_one_way):  # only a rollback undoes that
-        joined = others.stranded and rollout.release and rollout.has_started_new_copy
-        reason = f"the update of {others.stranded}, which it moves with, has ended before it was ready"
-        return Halt(code=MEMBER_FAILED, reason=reason) if joined else None
-    if others.failed or others.recalled:
-        how = "has failed" if others.failed else "was rolled back"
-        reason = f"the update of {others.failed or others.recalled}, which it moves with, {how}"
-        return Halt(code=MEMBER_FAILED if rollout.replacing else SUPERSEDED, reason=reason)
+    action = "rollback" if record.request.kind == Kind.ROLLBACK else "update"
+
+    def halt(code: str, member: str, what: str) -> Halt:
+        return Halt(code=code, reason=f"the {action} of {member}, which it moves with, {what}")
+
+    is_stopped = rollout.stopped or others.stopped
+    if is_stopped and (rollout.replaced or others.are_one_way):  # from here on, only a rollback undoes the update
+        if others.stranded and rollout.release and rollout.has_started_new_copy:
+            return halt(MEMBER_FAILED, others.stranded, "has ended before it was ready")
+        return None
+    code = MEMBER_FAILED if rollout.replacing else SUPERSEDED
+    if others.failed:
+        return halt(code, others.failed, "has failed")
+    if others.recalled:
+        return halt(code, others.recalled, "was rolled back")
     if others.cancelled and (others.unproven or not rollout.replacing):  # nothing can prove its new replica now
-        return Halt(code=SUPERSEDED, reason=f"the update of {others.cancelled}, which it moves with, has ended")
-    late = others.absent and tx.now() > (record.started_at or 0) + JOIN_WITHIN
-    if late and not tx.approvals.open_of(others.absent, record.request.kind):
-        return Halt(code=INCOMPLETE, reason=f"the update of {others.absent}, which it moves with, has not begun")
+        return halt(SUPERSEDED, others.cancelled, "has ended")
+    is_late = others.absent and tx.now() > (record.started_at or 0) + JOIN_WITHIN
+    if is_late and not tx.approvals.open_of(others.absent, record.request.kind):
+        return halt(INCOMPLETE, others.absent, "has not begun")
     return None
 
 

@@ -18,7 +18,7 @@ from msgspec.structs import replace
 from fleetwarden.controllers.admission.context import Lock as AdmissionLock
 from fleetwarden.controllers.admission.context import PolicyContext, PolicyInputs
 from fleetwarden.controllers.execution.preflight import CallPlan, outlives_the_calls
-from fleetwarden.controllers.execution.rollout_evidence import RolloutEvidence
+from fleetwarden.controllers.execution.rollout_evidence import Evidence, RolloutEvidence
 from fleetwarden.controllers.execution.rollout_policy import forbids_rollback, is_forbidden, under_policy
 from fleetwarden.controllers.execution.settlement import end_rollout
 from fleetwarden.controllers.runtime.wakeups import Wakeups
@@ -61,15 +61,15 @@ class _Turn:
     service: Service
     at: Micros
     view: View
-    judge: Callable[[Rollout], Rollout]
-    outage: str
+    evidence: Evidence
     inputs: PolicyInputs
 
 
 class RolloutController:
-    """Runs its work through `runner`. With `patient`, as for passes by hand, only a pause is left to the next pass.
+    """Gives each running rollout its turns: view the replicas, decide, fence a step, perform it and settle it.
 
-    Repairs and rollbacks use `urgent_runner`, if there is one, so that they do not queue behind releases.
+    The turns run through `runner`. Repairs and rollbacks use `urgent_runner`, if there is one, so that they do not
+    queue behind releases. With `patient`, as for passes by hand, only a pause is left to the next pass.
     """
 
     def __init__(
@@ -193,9 +193,9 @@ class RolloutController:
             raise
         except Retryable as error:
             return self._wait(record, fence, wait_for(WaitReason.UNOBSERVED, str(error)[:300]))
-        judge, outage = self._evidence.gather(record, service, view, at)
+        evidence = self._evidence.gather(record, service, view, at)
         view = replace(view, needs_volume=view.needs_volume or self._evidence.needs_volume(service))
-        turn = _Turn(record, service, at, view, judge, outage, inputs)
+        turn = _Turn(record, service, at, view, evidence, inputs)
         before, after = self._store.read(partial(self._preview, turn))
         if after is None or after == before:
             return after
@@ -206,13 +206,13 @@ class RolloutController:
         return moved.rollout if moved.idle else self._settle(moved, fence, self._perform(moved, service, sent))
 
     def _preview(self, turn: _Turn, tx: Tx) -> tuple[Rollout | None, Rollout | None]:
-        """The stored state and the next one, which are equal for most polls and then need no write."""
+        """Return the stored state and the next one, which are equal for most polls and then need no write."""
         record = tx.outbox.get(turn.record.seq)
         after = self._decide(turn.inputs.open(tx, [turn.service.name]), record, turn)
         return None if after is not None and after.wait is None else record.rollout, after
 
     def _decide(self, context: PolicyContext, record: OutboxRecord, turn: _Turn) -> Rollout | None:
-        """The next state, with its step fenced. None if another action has made the view out of date."""
+        """Return the next state with its step fenced, or None if another action has made the view out of date."""
         tx, name, rollout = context.tx, turn.service.name, record.rollout
         assert rollout is not None
         assert turn.record.rollout is not None
@@ -222,24 +222,18 @@ class RolloutController:
         lands = called is not None and may_still_land(called, tx.now())
         if tx.outbox.open_of(name) is not None or lands or (ended is not None and ended.at > turn.at):
             return None
-        if (
-            called is not None
-            and called.request.kind == Kind.RESTART
-            and called.request.is_manual
-            and called.seq > record.seq
-        ):
-            rollout = replace(rollout, excused_at=max(rollout.excused_at, called.finished_at or 0))
-        judged = turn.judge(rollout)
+        rollout = _excusing_restart(rollout, record, called)
+        judged = turn.evidence.judge(rollout)
         others = applications.others(tx, record.request)
         rollout, held, unapproved = under_policy(context, record, judged, others)
         situation = Situation(
             now=tx.now(),
             block=turn.service.rollout,
             held=held,
-            outage=turn.outage,
+            outage=turn.evidence.outage,
             unapproved=unapproved,
             forbidden=bool(rollout.stopped and rollout.halt) and is_forbidden(context, record),
-            revert_needs_approval=rollout.release and rollout.stopped_old and forbids_rollback(context, record),
+            revert_needs_approval=_revert_needs_approval(context, record, rollout, turn.evidence),
             others=others,
         )
         if self._closing and not rollout.replica:
@@ -268,6 +262,7 @@ class RolloutController:
             return tx.outbox.roll(replace(record, rollout=rollout, idle=False, fence=fence, horizon_at=horizon_at))
         if ends:
             end_rollout(tx, record, rollout, turn.service, self._watch_window_s, turn.view.caveat)
+            applications.join_waiting_rollback(tx, record.request)
             tx.after_commit(self._wakes.reconciler(turn.service.name))
             return None
         return tx.outbox.roll(replace(record, rollout=_with_stall_notified(tx, record, rollout)))
@@ -277,7 +272,7 @@ class RolloutController:
         return ActuationCall(key=record.key, request=record.request, service=service, observed=None, deadline=deadline)
 
     def _perform(self, record: OutboxRecord, service: Service, sent: float) -> Outcome | None:
-        """None if the step did not begin."""
+        """Perform the fenced step. Return None if it did not begin."""
         assert record.rollout is not None
         if (self._clock.monotonic() - sent) * SECOND >= self._plan.gap_us:
             return None
@@ -291,7 +286,7 @@ class RolloutController:
             return replace(_UNKNOWN, code="exception", detail=f"{type(error).__name__}: {error}"[:600])
 
     def _settle(self, fenced: OutboxRecord, fence: LeaseFence, outcome: Outcome | None) -> Rollout | None:
-        """An unknown outcome is settled only after its horizon, which a later turn finds."""
+        """Store the outcome of the fenced step. An unknown outcome is left to a later turn, after its horizon."""
         assert fenced.rollout is not None
         number = fenced.rollout.steps
 
@@ -350,6 +345,20 @@ def _moved(record: OutboxRecord, service: Service) -> bool:
     before, now = record.request.identity, identity(service)
     same = all(now.get(name) == before[name] for name in ("endpoint", "selector") if name in before)
     return not same or service.substrate != record.request.substrate
+
+
+def _excusing_restart(rollout: Rollout, record: OutboxRecord, last: OutboxRecord | None) -> Rollout:
+    """Give the new replicas time to recover if the service's last action is a person's restart during the rollout."""
+    if last is None or last.seq <= record.seq or last.request.kind != Kind.RESTART or not last.request.is_manual:
+        return rollout
+    return replace(rollout, excused_at=max(rollout.excused_at, last.finished_at or 0))
+
+
+def _revert_needs_approval(context: PolicyContext, record: OutboxRecord, rollout: Rollout, evidence: Evidence) -> bool:
+    """Whether only an approved rollback may put the old copy back in the place of a failed new one."""
+    if evidence.database_in_doubt and not rollout.stopped:  # a snapshot would take its data back too
+        return True
+    return rollout.release and rollout.stopped_old and forbids_rollback(context, record)
 
 
 def _with_stall_notified(tx: Tx, record: OutboxRecord, rollout: Rollout) -> Rollout:

@@ -26,6 +26,7 @@ __all__ = [
     "call_others_back",
     "covering_approval",
     "is_being_restored",
+    "join_waiting_rollback",
     "needed_snapshots",
     "others",
     "parts_of",
@@ -183,6 +184,16 @@ def call_others_back(tx: Tx, rollback: ActionRequest) -> None:
             _end_on_others(tx, rollback.target, release, restoring=True)
             for watch in tx.watches.these(decided).values() if decided else ():  # as after a rejection or an expiry
                 follow_up_again(tx, watch)
+
+
+def join_waiting_rollback(tx: Tx, deploy: ActionRequest) -> None:
+    """Call back a member whose deploy has just ended, if another member's rollback began meanwhile and waits for it."""
+    if deploy.kind != Kind.DEPLOY or (application := application_of(deploy)) is None or not application.stops_for_s:
+        return
+    for name, part in parts_of(tx, application.id, application.names, rollback=True).items():
+        if name != deploy.target and part.phase is Phase.ROLLING and (record := record_of(tx, part)):
+            call_others_back(tx, record.request)
+            return
 
 
 def _end_on_others(tx: Tx, name: str, release: Release, *, restoring: bool) -> None:

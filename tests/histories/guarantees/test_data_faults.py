@@ -1,0 +1,88 @@
+"""Stories of releases with data that have once gone wrong."""
+
+from dataclasses import replace
+from unittest.mock import patch
+
+import pytest
+
+from tests.histories.guarantees.history import History
+from tests.histories.guarantees.simulated.compose import Compose
+from tests.histories.guarantees.simulated.world import SimulatedWorld
+from tests.histories.guarantees.story import COMPOSE, Event, Shape, Story
+from tests.histories.guarantees.world import Build
+
+pytestmark = pytest.mark.slow
+DB, APP = Shape("db", volume=True), Shape("web", needs="db", released_by="follow")
+WITH_SNAPSHOT = (
+    Shape("web", volume=True, released_by="follow", rollout=(("snapshot", ("/data",)),)),
+    Shape("queue", volume=True, probed_by="", released_by="follow", image_of="web"),
+)
+
+
+def wait_until(world, condition, within_s=600):
+    for _ in range(within_s):
+        if found := condition():
+            return found
+        world.wait(1)
+    pytest.fail(f"still waiting: {world.get('/actions')}")
+
+
+def builds(world, name="web"):
+    return [run.build.number for run in world.runs(name) if run.ready]
+
+
+def grant(world):
+    [approval] = wait_until(world, lambda: world.get("/approvals?status=pending")["items"])
+    assert world.command("approvals", "grant", approval["id"])[0] == 0
+
+
+def rollbacks(world):
+    return [each["state"] for each in world.get("/actions?kind=rollback_service")["items"]]
+
+
+@pytest.mark.parametrize("database_is_checked", [True, False])
+def test_a_release_that_keeps_crashing_on_a_wrong_database_host_fails(database_is_checked):
+    database = DB if database_is_checked else replace(DB, probed_by="")
+    story = Story(COMPOSE, (database, APP), (Event(3, "release", "web", 0, "crash"),))
+    with (
+        patch.object(Compose, "get_containers_logs", return_value='could not translate host name "postgres"'),
+        SimulatedWorld(story) as world,
+    ):
+        world.start().begin(story.events[0], Build(2, "crash"))
+        world.wait(240)
+        if not database_is_checked:
+            [page] = [each["text"] for _, each in world.messages if each["severity"] == "critical"]
+            assert all(words in page for words in ("crash loop", "could not translate host name")), page
+            assert builds(world) == []
+            grant(world)
+            world.wait(120)
+        assert builds(world) == [1]
+
+
+def test_a_rollback_that_has_begun_its_restore_refuses_an_abort_and_succeeds():
+    story = Story(COMPOSE, WITH_SNAPSHOT, (Event(3, "release", "web", 0, "late"),))
+    with SimulatedWorld(story) as world:
+        world.start().begin(story.events[0], Build(2, "late"))
+        grant(world)
+        wait_until(world, lambda: [run.build.number for run in world.runs("web")] == [1])
+        assert world.get("/services/web/rollout")["commands"] == []
+        code, output = world.command("rollout", "abort", "web")
+        assert (code, "cannot be aborted" in output) == (1, True), output
+        world.wait(200)
+        assert (rollbacks(world), builds(world), builds(world, "queue")) == (["succeeded"] * 2, [1], [1])
+
+
+def test_a_member_that_is_still_rolling_out_joins_the_rollback_of_another():
+    shapes = (replace(WITH_SNAPSHOT[0], replicas=3), WITH_SNAPSHOT[1])
+    events = (
+        Event(0, "rejected_write", value=(36, 300)),  # a write for the second replica of web
+        Event(3, "release", "web", 0, "good"),
+        Event(151, "rollout", "queue", value="abort"),
+        Event(400, "restore", "web"),
+    )
+    with SimulatedWorld(story := Story(COMPOSE, shapes, events)) as world:
+        history = History(story, world.start())
+        assert not history.play(), history.oracle.trace()
+        states = {(each["target"], each["kind"]): each for each in world.get("/actions")["items"]}
+        assert states["queue", "rollback_service"]["started_at"] < states["web", "deploy_service"]["finished_at"]
+        assert (rollbacks(world), builds(world), builds(world, "queue")) == (["succeeded"] * 2, [1] * 3, [1])
