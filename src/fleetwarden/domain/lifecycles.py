@@ -14,9 +14,9 @@ from fleetwarden.domain.errors import IllegalMove
 
 __all__ = [
     "APPROVAL",
-    "FAULT",
     "DATA",
     "DIRECTION",
+    "FAULT",
     "INTENT",
     "LIVE_INTENTS",
     "OLD_COPY",
@@ -27,8 +27,8 @@ __all__ = [
     "WORK",
     "ApprovalState",
     "DataState",
-    "FaultState",
     "Direction",
+    "FaultState",
     "IntentState",
     "Lifecycle",
     "OldCopy",
@@ -222,6 +222,8 @@ FAULT: Lifecycle[FaultState] = Lifecycle(
         _F.UNOBSERVED: frozenset({_F.FAILING, _F.RECOVERING, _F.WITHDRAWN}),
         _F.RECOVERING: frozenset({_F.FAILING, _F.WITHDRAWN}),
         _F.WITHDRAWN: frozenset({_F.FAILING, _F.RECOVERING}),
+    },
+)
 _D = DataState
 DATA: Lifecycle[DataState] = Lifecycle(
     "data",

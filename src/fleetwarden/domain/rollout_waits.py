@@ -36,6 +36,7 @@ class WaitReason(StrEnum):
     RESTORE_FAILED = auto()
     RESTORE_GIVEN_UP = auto()
     WRITER = auto()
+    WRITER_BEFORE_ROLLBACK = auto()
     # During a replacement
     REPLICA = auto()
     REPLICA_OVERDUE = auto()
@@ -98,6 +99,7 @@ _RULES: Mapping[WaitReason, _Rule] = {
         text="its restore is no longer repeated, since its data keeps changing; {0}", way_out=WayOut.ACCEPT
     ),
     _R.WRITER: _Rule(text="{0} can write to its data: stop that", way_out=WayOut.ACCEPT),
+    _R.WRITER_BEFORE_ROLLBACK: _Rule(text="{0} can write to its data: stop that", way_out=WayOut.ABORT),
     _R.REPLICA: _Rule(text="replacing {0}: waiting for {1}"),
     _R.REPLICA_OVERDUE: _Rule(text="replacing {0}: waiting for {1}", way_out=WayOut.ABORT),
     _R.IMAGE: _Rule(text="replacing {0}: waiting for its image{1}"),

@@ -149,12 +149,17 @@ def _check_or_copy(rollout: Rollout, task: Task, data: Data, now: Micros) -> Dec
 def _restore(rollout: Rollout, data: Data, now: Micros) -> Decision:
     """Begin the restore, wait for it, or deal with its result."""
     run = data.runs[Task.RESTORE]
+    if run.state is not JobState.ABSENT:  # the substrate is believed, even if the store knows of no restore
+        rollout = with_data(rollout, DataState.RESTORING)
     if run.failure:
         rollout = replace(rollout, restore=replace(rollout.restore, failure=run.failure, how=run.how))
     if run.state is JobState.RUNNING:
         return _await_restore(rollout, data, now)
     if data.writer:
-        return wait_by(rollout, WaitReason.WRITER, data.writer)
+        may_be_given_up = rollout.data is DataState.IN_USE
+        return wait_by(
+            rollout, WaitReason.WRITER_BEFORE_ROLLBACK if may_be_given_up else WaitReason.WRITER, data.writer
+        )
     if run.state is JobState.ENDED and not (run.failure or run.spoilt_by):
         return step_by(_restored(rollout, data), Verb.TIDY)
     if run.how is Failed.NO_SOURCE:

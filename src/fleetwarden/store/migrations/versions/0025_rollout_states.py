@@ -35,7 +35,6 @@ _STALLS = {  # by reason: the text of schema 0022, with a group for each part of
     "stop_failed": r"the stop before its restore has failed, and is retried; (.*)",
     "restore_failed": r"its restore has failed, and is retried; (.*)",
     "restore_overdue": r"waiting for the restore of its data",
-    "writer": r"(.*) can write to its data: stop that",
     "no_signal": r"the new replicas cannot be judged: (.*)",
     "replica_overdue": r"replacing (.*?): waiting for (.*)",
 }
