@@ -89,9 +89,10 @@ def test_its_snapshot_of_two_subpaths_restores_the_one_that_it_holds_and_names_t
 def with_held_cp(rig, argument):
     """The entry of shop-web, whose copier waits in a `cp` with this argument until its container has /tmp/go."""
     hold = f'case " $* " in *" {argument} "*) touch /tmp/held; until test -e /tmp/go; do sleep 0.2; done; esac'
-    install = 'mkdir -p /tmp /usr/local/bin; cd /usr/local/bin; printf %s "$0" >cp; chmod +x cp'
-    wrapper = f'#!/bin/sh\n{hold}\nexec /bin/cp "$@"\n'
-    rig.docker("run", "--name=slow", "--network=none", IMAGE, "sh", "-c", install, wrapper)
+    function = f'cp() {{ {hold}; /bin/cp "$@"; }}'  # BusyBox's shell would not look for a `cp` on the path
+    shell = '#!/bin/sh\nscript=$2; shift 2; exec /bin/sh -c ". /usr/local/bin/held; $script" "$@"\n'
+    install = 'mkdir -p /tmp /usr/local/bin; cd /usr/local/bin; printf %s "$0" >held; printf %s "$1" >sh; chmod +x sh'
+    rig.docker("run", "--name=slow", "--network=none", IMAGE, "sh", "-c", install, function, shell)
     rig.docker("commit", "--change=ENV PATH=/usr/local/bin:/bin", "slow", image := "localhost/held-cp")
     rig.docker("rm", "slow")
     entry = {"name": "shop-web", "docker": {"compose": {"project": "shop", "service": "web"}}, "follow": "digest"}
