@@ -8,27 +8,20 @@ import sys
 from collections import Counter
 from concurrent.futures import ProcessPoolExecutor
 
-from tests.histories.guarantees import messages
+from tests.histories.guarantees import messages, stored
 from tests.histories.guarantees.simulated.world import play
 from tests.histories.guarantees.story import (
     generate,
-    generate_afterthoughts,
     generate_application,
     generate_decisions,
-    generate_failed_returns,
     generate_fixes,
-    generate_folders,
     generate_halts,
     generate_host_faults,
     generate_interruptions,
-    generate_job_images,
     generate_outages,
     generate_rare_passes,
-    generate_recreations,
     generate_rejections,
-    generate_relapses,
     generate_releases,
-    generate_sequels,
     generate_withdrawals,
     shrink,
 )
@@ -75,22 +68,21 @@ if __name__ == "__main__":
         ("--fixes", generate_fixes, "failing fixes of a release with a snapshot"),
         ("--decisions", generate_decisions, "a bad release, a fix that may need a person, and what they decide"),
         ("--outages", generate_outages, "a release whose database has outages"),
-        ("--sequels", generate_sequels, "a second event right after a failure"),
-        ("--relapses", generate_relapses, "a failure that may return after a recovery"),
         ("--hosts", generate_host_faults, "a restart of the engine, a lost network, or data at risk"),
-        ("--folders", generate_folders, "a data folder that is moved, recreated or emptied"),
-        ("--returns", generate_failed_returns, "a failed release whose predecessor does not start either"),
         ("--withdrawals", generate_withdrawals, "a release that ends between its job and its first replica"),
-        ("--job-images", generate_job_images, "a rollback after a prune of a job or its image"),
-        ("--recreations", generate_recreations, "a rollback after Compose has recreated an updated service"),
         ("--rejections", generate_rejections, "an update or rollback of which the engine rejects a write"),
         ("--halts", generate_halts, "an update with a snapshot, or its rollback, that ends halfway"),
-        ("--afterthoughts", generate_afterthoughts, "a rollback, an edit or rare crashes after a release's verdict"),
         ("--rare-passes", generate_rare_passes, "the general histories under the reconciler's built-in interval"),
     ):
         parser.add_argument(flag, dest="generator", action="store_const", const=generator, help=f"play {subject}")
+    parser.add_argument("--stored", choices=stored.SETS, help="play stories of this file in stories/, by their numbers")
+    parser.add_argument("--yaml", action="store_true", help="print the story as an entry of such a file")
     given = parser.parse_args()
-    generator = given.generator or generate
+    generator = stored.stories(given.stored).get if given.stored else given.generator or generate
+    if given.yaml:
+        sys.stdout.write(stored.as_yaml(given.first, generator(given.first)))
+        sys.exit()
     if given.end is None:
         sys.exit(_show(generator(given.first), given.rule))
-    sys.exit(_survey(generator, range(given.first, given.end), given.processes, listed=given.messages))
+    seeds = [seed for seed in range(given.first, given.end) if generator(seed) is not None]
+    sys.exit(_survey(generator, seeds, given.processes, listed=given.messages))

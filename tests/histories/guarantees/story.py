@@ -461,38 +461,6 @@ def generate_interruptions(seed):
     return story
 
 
-def generate_sequels(seed):
-    """A failure or a release, and a second event while its incident or its messages are still open."""
-    delay_s = Random(f"sequels {seed}").choice((0, 3, 6))
-    web = Shape("web", needs="db", exits_alone=True, released_by="hand")
-    first, second = (
-        (Event(3, "release", "web", 0, "crash"), Event(35, "stop", "db", 100)),
-        (Event(3, "stop", "db", 100), Event(145, "release", "web", 0, "crash")),
-        (Event(3, "release", "web", 0, "late"), Event(65, "vote", "web", 0, "grant")),
-        (Event(3, "release", "web", 0, "mute"), Event(1000, "rollout", "web", 0, "pause")),
-        (Event(3, "release", "web", 0, "good"), Event(40, "rollout", "web", 0, "abort")),
-        (Event(3, "failing_starts", "web", 210, "mute"), Event(200, "stop", "web", 20)),
-    )[seed % 6]
-    shapes, events = (Shape("db", volume=True), web), (first, replace(second, at=second.at + delay_s))
-    return Story(COMPOSE, shapes, events, needs_approval=("rollback",), repeats=seed % 12 < 6)
-
-
-def generate_relapses(seed):
-    """A recovery, and then another outage in the same incident or another offer of the failed build."""
-    random = Random(f"relapses {seed}")
-    web = Shape("web", released_by="hand", restart_policy=random.random() < 0.5)
-    if seed % 6 == 5:  # the registry goes on offering what a person has pulled and rolled back
-        events = (20, "outside_release", 0, random.choice(("crash", "late"))), (200, "vote", 0, "grant")
-        if seed > 36:  # and pulls again
-            events += (900, "outside_release", 0, "again"), (1100, "vote", 0, "grant")
-        elif seed > 24:  # before its verdict
-            return single(COMPOSE, replace(web, released_by="follow"), events[0], (25, "rollback"))
-        return single(COMPOSE, replace(web, released_by="follow"), *events, needs_approval=("rollback",))
-    outages = ((300, "failing_starts", 90), (random.choice((620, 660)), "failing_starts", 300))
-    earlier = ((3, "release", 0, "good"), (40, "rollout", 0, "abort")) if seed % 2 else ((3, "failing_starts", 90),)
-    return single(COMPOSE, web, *earlier, *outages, needs_approval=("rollback",))
-
-
 def generate_outages(seed):
     """A release of a service that exits without its database, which has outages before the verdict."""
     random = Random(f"outages {seed}")
@@ -555,159 +523,16 @@ def generate_host_faults(seed):
     return Story(COMPOSE, shapes, events)
 
 
-def generate_folders(seed):
-    """A data folder is moved and perhaps recreated, or is merely emptied. Then the service needs a new start."""
-    moved, release = (50, "stray_data", FOREVER, "moved"), (90, "release", 0, "good")
-    sequels = [release], [(90, "hang")], [(90, "crash", 0, 1)], [(90, "load", 0, 40)]
-    sequels += [release, (300, "crash", 0, 1)], [release, (300, "hang")]
-    changes = [moved], [moved, (60, "copy_out")], [moved, (60, "refill")], [(50, "drain")], [moved]
-    if seed >= 144:  # the plane reads its secret as it fails
-        web = Shape("web", volume=True, bind=True, guarded=False, mounts=("/srv/secrets/web:/run/secrets/key",))
-        return single(COMPOSE, web, (50, "replace_folder", 0, "in a stop"), (90, "hang"))
-    if seed >= 74:
-        return _with_any_start(seed - 74, moved, release)
-    if seed >= 60:
-        return _with_other_folder(seed - 60, moved, sequels[seed % 2])
-    variant, change, sequel = seed // 30, seed // 6 % 5, seed % 6
-    shape = Shape(
-        "web",
-        volume=True,
-        bind="mount" if change == 4 else True,
-        content="uploads" if change == 3 else "database",
-        distroless=bool(variant % 2),
-        stable_inodes=not variant % 2,
-        released_by="follow",
-        restart_policy=sequel != 2,
-        autoscaled=sequel == 3,
-    )
-    return single(COMPOSE, shape, *changes[change], *sequels[sequel], repeats=not variant)
-
-
-def _with_any_start(seed, moved, release):
-    """By the engine, a person or the plane."""
-    crash, hang, new, drain = (90, "crash", 0, 1), (90, "hang"), (60, "copy_out"), (50, "drain")
-    bare = (410, "replace_folder", 0, "as before"), (500, "crash", 0, 1)  # its disk is missing again
-    content, *events = (
-        ("database", moved, crash),
-        ("uploads", moved, crash),
-        ("database", (3, "release", 0, "good"), (400, *moved[1:]), (420, "rollback")),
-        ("database", moved, (80, "plane_outage", 60), crash),
-        ("uploads", moved, new, hang),
-        ("uploads", moved, new, release),
-        ("database", moved, new, release),
-        ("database", moved, (60, "replace_folder", 0, "deleted"), hang),
-        ("uploads", drain, release),
-        ("jobs", drain, release),
-        ("jobs", drain, crash),
-        ("database", crash),
-        ("database", moved, (60, "replace_folder", 0, "of a file"), release),
-        ("site", (50, "stop", 40), (89.7, "replace_folder", 0, "published")),
-        ("state", moved, crash),
-        ("uploads", drain, release),  # beside a volume
-        ("database", (50, "stop", 40), (60, *moved[1:]), (70, "replace_folder", 0, "migrated")),
-        ("database", (50, "stray_data", 150, "moved"), crash, (300, *crash[1:]), (400, *moved[1:]), *bare),
-        ("uploads", drain, release),
-        ("settings", moved, crash),
-        ("database", (50, "replace_folder", 0, "in a stop"), (250, "stop", 10)),
-        ("database", (50, "stop", 40), (70, "replace_folder", 0, "copied without times")),
-        ("sockets", (50, "stop", 40), (60, "replace_folder", 0, "recreated")),
-        ("database", moved, (60, "replace_folder", 0, "of a file on Docker 20"), release),
-        ("database", (50, "stop", 40), (70, "replace_folder", 0, "rewritten")),
-        ("uploads", moved, (60, "replace_folder", 0, "seeded"), hang),
-        ("database", moved, (60, "refill"), release),
-        ("site", (50, "replace_folder", 0, "published"), release),
-        ("database", (50, "replace_folder", 0, "restored"), release),
-        ("state", moved, (60, "refill"), release),
-        ("nothing", hang, (400, *release[1:])),  # from here on, the plane lacks the folder
-        ("uploads", moved, new, hang),
-        ("database", moved, new, release),
-        ("database", release),
-        ("database", (50, "replace_folder", 0, "in a stop"), hang),
-    )[case := seed // 2 % 35]
-    guarded = case not in (8, 21, 24, 34)
-    web = Shape("web", volume=True, bind=True, released_by="hand" if case in (12, 23) else "follow", guarded=guarded)
-    stable_inodes = not seed % 2 or 16 <= case < 20 or 25 <= case < 30  # only an inode tells those apart
-    web = replace(web, distroless=bool(seed % 2), stable_inodes=stable_inodes, visible=case < 30)
-    return single(COMPOSE, replace(web, content=content, mounts=("rows:/rows",) * (case == 15)), *events)
-
-
-def _with_other_folder(seed, moved, sequel):
-    """A new build of a site, an old file without the data, a move to another disk, a return, or a read-only mount."""
-    web, release = Shape("web", volume=True, bind=True, released_by="follow"), (90, "release", 0, "good")
-    if seed == 10:
-        return single(COMPOSE, web, moved, (60, "replace_folder", 0, "of a file"), release)
-    if seed == 11:  # a spool beside its data
-        web = replace(web, content="uploads", distroless=True, stable_inodes=False, mounts=("rows:/rows",))
-        return single(COMPOSE, web, (50, "drain"), release)
-    if seed in (12, 13):  # a deleted log folder
-        return single(COMPOSE, replace(web, mounts=("/srv/gone:/var/log/web",)), (50, "drain"), *sequel)
-    events = (
-        [(50, "replace_folder", 0, "published"), *sequel],
-        [moved, (60, "replace_folder", 0, "seeded"), *sequel],
-        [moved, (60, "replace_folder", 0, "copied"), *sequel],
-        [(50, "stray_data", 200, "moved"), release, (300, "hang")],
-        [moved, release, *[(300, "crash", 0, 1), (400, "release", 0, "good")] * (seed % 2)],
-    )[seed // 2 % 5]
-    web = replace(web, content="site") if seed < 2 else web
-    return single(COMPOSE, replace(web, bind="ro") if seed % 10 == 8 else web, *events)
-
-
-def generate_failed_returns(seed):
-    """A release fails, and so does the start of the revision before it, unless that has kept running."""
-    if seed >= 4:
-        web = Shape("web", released_by="hand", rollout=(("order", "start-first"),))
-        return Story(COMPOSE, (web, Shape("proxy", needs="web")), (Event(3, "release", "web", 0, "crash"),))
-    web = Shape("web", released_by="hand", volume=bool(seed % 2), restart_policy=seed % 4 < 2)
-    if seed % 2:
-        return single(COMPOSE, web, (3, "release", 0, "crash"), (20, "recovery", 0, 600))
-    return single(COMPOSE, web, (3, "release", 0, "good"), (63, "failing_starts", 900))
-
-
-def generate_afterthoughts(seed):
-    """A release has had its verdict. Then a person takes it back or edits its service, or it crashes now and then."""
-    rollout = ((("snapshot", ("/data",)),), (("jobs", "run"),))[seed // 5 % 2]
-    web = Shape("web", volume=True, released_by="follow", rollout=rollout)
-    job = replace(web, name="migrate", image_of="web", probed_by="", job=True, restart_policy=False, rollout=())
-    build, *later = (
-        ("migrates", Event(Random(f"afterthoughts {seed}").choice((250, 700)), "rollback", "web")),
-        ("good", *(Event(at, "crash_all", "web", 0, 1) for at in (500, 900, 1300, 1700))),
-        ("crash", Event(400, "edit", "web", 100)),
-        ("mute",),
-        ("breaks",),
-    )[seed % 5]
-    if build == "breaks":  # with two replicas, its job succeeds
-        web = replace(web, rollout=tuple(dict(rollout, jobs="run").items()), replicas=2)
-    shapes = (web, *[job] * ("jobs" in dict(web.rollout)))
-    return Story(COMPOSE, shapes, (Event(3, "release", "web", 0, build), *later))
-
-
 def generate_withdrawals(seed):
     """A release is held while its job runs, and ended before its first replica."""
-    random, story = Random(f"withdrawals {seed}"), generate_afterthoughts(5)
+    random = Random(f"withdrawals {seed}")
+    web = Shape("web", volume=True, released_by="follow", rollout=(("jobs", "run"),))
+    job = replace(web, name="migrate", probed_by="", restart_policy=False, job=True, image_of="web", rollout=())
     held_at, ended_at = random.randrange(60, 80), random.randrange(200, 300)
     hold = (Event(held_at, "rollout", "web", 0, "pause"), Event(held_at, "freeze", "", 400))[seed % 2]
     end = (Event(ended_at, "rollout", "web", 0, "abort"), Event(ended_at, "rollback", "web"))[seed // 2 % 2]
-    return replace(story, events=(story.events[0], hold, end, Event(ended_at + 40, "vote", "web", 0, "grant")))
-
-
-def generate_job_images(seed):
-    """A release with a job is taken back, perhaps after a prune. Below seed 18 the job has its own image."""
-    web, job = generate_afterthoughts(5).shapes
-    if seed >= 40:  # the same, with another tag of the service's repository
-        return replace(generate_job_images(seed % 18), shapes=(web, replace(job, own_image=True, own_tag="migrations")))
-    if seed >= 24:  # or such a job is pruned before the release, and created again before or after that
-        created_at, released_at = (600, 100) if seed < 26 else Random(seed).sample(range(10, 700, 30), 2)
-        events = (Event(1, "job_prune", "web"), Event(released_at, "release", "web", 0, "good"))
-        events += (Event(created_at, "job_create", "web"),) * (seed > 24)
-        job = replace(job, own_image=True, own_tag="migrations" * (seed >= 32))
-        return Story(COMPOSE, (web, job), tuple(sorted(events, key=lambda each: each.at)))
-    build, pruned_at = (("good", 400), ("breaks", 720), ("late", 120))[seed // 6 % 3]
-    kinds = ("job_prune dangling_prune", "prune", "job_recreate", "dangling_prune", "job_prune prune", "")[seed % 6]
-    prunes = (Event(pruned_at, kind, "web" * (kind != "prune")) for kind in kinds.split())
-    back = (*[Event(700, "rollback", "web")] * (build == "good"), Event(740, "vote", "web", 0, "grant"))
-    return Story(
-        COMPOSE, (web, replace(job, own_image=seed < 18)), (Event(3, "release", "web", 0, build), *prunes, *back)
-    )
+    release, vote = Event(3, "release", "web", 0, "migrates"), Event(ended_at + 40, "vote", "web", 0, "grant")
+    return Story(COMPOSE, (web, job), (release, hold, end, vote))
 
 
 def generate_rejections(seed):
@@ -746,17 +571,6 @@ def generate_halts(seed):
     if len(events) > 4 and random.random() < 0.5:
         events.append(Event(at + 40, "rollout", name, 0, "accept"))
     return Story(COMPOSE, shapes, tuple(sorted(events, key=lambda each: each.at)))
-
-
-def generate_recreations(seed):
-    """Compose recreates an updated service from its tag, before the update fails or a person takes it back."""
-    shapes = (generate_afterthoughts(0).shapes, generate_afterthoughts(5).shapes, (Shape("web", released_by="follow"),))
-    build, at = (("late", 70), ("good", 90), ("good", 500))[seed // 3 % 3]
-    back = (*[Event(700, "rollback", "web")] * (build == "good"), Event(740, "vote", "web", 0, "grant"))
-    story = Story(
-        COMPOSE, shapes[seed % 3], (Event(3, "release", "web", 0, build), Event(at, "recreate", "web", 8), *back)
-    )
-    return replace(story, observation_s=BUILT_IN_INTERVAL_S) if seed % 2 else story
 
 
 def _with_lost_network(shapes, random):

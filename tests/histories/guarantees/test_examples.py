@@ -18,6 +18,7 @@ from tests.histories.guarantees.history import History
 from tests.histories.guarantees.simulated.compose import Compose
 from tests.histories.guarantees.simulated.engine import refusal
 from tests.histories.guarantees.simulated.world import SimulatedWorld, play
+from tests.histories.guarantees.stored import stories
 from tests.histories.guarantees.story import (
     COMPOSE,
     FOREVER,
@@ -27,7 +28,6 @@ from tests.histories.guarantees.story import (
     Shape,
     Story,
     generate,
-    generate_application,
     single,
 )
 from tests.histories.guarantees.world import Build
@@ -873,7 +873,7 @@ def test_a_newer_image_does_not_end_a_rollout_halfway_after_its_job():
 
 
 def test_members_that_go_back_to_different_releases_keep_an_incident_until_a_person_accepts_that():
-    with SimulatedWorld(story := generate_application(955)) as world:
+    with SimulatedWorld(story := stories("applications")[955]) as world:
         history = History(story, world.start())
         assert history.play() == [], history.oracle.trace()
         [incident] = world.get("/incidents?state=open")["items"]

@@ -6,58 +6,41 @@ from pathlib import Path
 
 import pytest
 
-from tests.histories.guarantees import messages
+from tests.histories.guarantees import messages, stored
 from tests.histories.guarantees.simulated.world import play
+from tests.histories.guarantees.stored import SETS, stories
 from tests.histories.guarantees.story import (
-    COMMON,
     KINDS,
     Event,
     generate,
-    generate_afterthoughts,
     generate_application,
     generate_decisions,
-    generate_failed_returns,
     generate_fixes,
-    generate_folders,
     generate_halts,
     generate_host_faults,
     generate_interruptions,
-    generate_job_images,
     generate_outages,
     generate_rare_passes,
-    generate_recreations,
     generate_rejections,
-    generate_relapses,
     generate_releases,
-    generate_sequels,
     generate_withdrawals,
     shrink,
 )
 
 IN_CI = 32
 OF_REMAINING_KINDS = (39, 53, 78, 82, 122, 124, 177, 184)
-# Rare overlaps of common events, valid while the generator's draws for those are unchanged.
-REGRESSIONS = (
-    (221, 329, 2483, 10017, 10212, 10230, 10278, 30062, 30160),
-    (30255, 30558, 30653, 30655, 31897, 32405, 32707, 33190, 33364),
-)
-WITH_RARE_EVENTS = (
-    (343, 387, 1271, 40226, 41012, 42223, 43055, 50068, 60189, 60365),
-    (60593, 60713, 60953, 62011, 62194, 63051, 63069, 63147, 63152, 63458),
-    (64182, 64225, 64339, 66193, 67428, 67458, 67558, 68023, 68608, 69254, 69632, 71768, 71838, 71843, 72061),
-    (72257, 72488, 72515, 72999, 74549, 74601, 74638, 75124, 75268, 75307),
-    (75857, 76491, 76668, 76761, 77323, 77537, 78019, 78634, 79454),
-)
 OF_RELEASES = (0, 1, 2, 3, 4, 11, 46, 58, 66)  # the last four found wrong targets and stale rollbacks
-OF_APPLICATIONS = (
-    (259, 298, 333, 346, 359, 406, 451, 462, 483, 595, 716, 724, 732, 742, 835),
-    (955, 996, 1164, 1171, 1256, 1309, 1332, 1455, 1456, 1459, 1562, 1590, 1723, 1806),
-    (2081, 2093, 2094, 2159, 2196, 3013, 3034, 3079, 3113, 3314, 3396, 3439, 3445),
-)
 OF_FIXES = (5, 16)
 OF_DECISIONS = (1, 46, 54)
 OF_HOSTS = (0, 2, 4, 8, 9, 19, 24, 27, 38, 44, 49, 146)
-OF_FOLDERS = (3, 16, 20, 61, 74)
+STORED_IN_CI = {
+    "afterthoughts": range(5),
+    "folders": (3, 16, 20, 61, 74),
+    "job-images": (0, 2, 25),
+    "recreations": (3,),
+    "relapses": (0, 1, 5),
+    "sequels": range(7),
+}
 OF_REJECTIONS = (8, 230, 231, 1018, 2019)
 OF_OUTAGES = (8, 11, 34, 36, 188, 336)
 
@@ -73,7 +56,6 @@ def check(story, arguments):
     [
         range(4),
         pytest.param(OF_REMAINING_KINDS, marks=pytest.mark.slow),
-        *(pytest.param(seeds, marks=pytest.mark.deep) for seeds in (*REGRESSIONS, *WITH_RARE_EVENTS)),
         *(pytest.param(range(first, first + 14), marks=pytest.mark.slow) for first in range(4, IN_CI, 14)),
         *(pytest.param(range(first, first + 44), marks=pytest.mark.deep) for first in range(IN_CI, 1000, 44)),
     ],
@@ -81,7 +63,7 @@ def check(story, arguments):
 )
 def test_the_guarantees_hold(seeds):
     for seed in seeds:
-        check(generate(seed, kinds=COMMON if seeds in REGRESSIONS else KINDS), seed)
+        check(generate(seed), seed)
 
 
 @pytest.mark.parametrize(
@@ -103,7 +85,6 @@ def test_the_guarantees_hold_through_several_releases(seeds):
         pytest.param(range(4), marks=pytest.mark.slow),
         pytest.param(range(4, 12), marks=pytest.mark.deep),
         *(pytest.param(range(first, first + 50), marks=pytest.mark.deep) for first in range(12, 212, 50)),
-        *(pytest.param(seeds, marks=pytest.mark.deep) for seeds in OF_APPLICATIONS),
     ],
     ids=str,
 )
@@ -167,68 +148,11 @@ def test_the_guarantees_hold_when_a_person_decides_between_a_restore_and_a_fix(s
 
 
 @pytest.mark.parametrize(
-    "seeds",
-    [pytest.param(range(7), marks=pytest.mark.slow), pytest.param(range(7, 36), marks=pytest.mark.deep)],
-    ids=str,
-)
-def test_the_guarantees_hold_when_a_second_event_follows_a_failure(seeds):
-    for seed in seeds:
-        check(generate_sequels(seed), f"--sequels {seed}")
-
-
-@pytest.mark.parametrize(
     "seeds", [pytest.param(OF_HOSTS, marks=pytest.mark.slow), pytest.param(range(60), marks=pytest.mark.deep)], ids=str
 )
 def test_the_guarantees_hold_through_faults_of_the_host(seeds):
     for seed in seeds:
         check(generate_host_faults(seed), f"--hosts {seed}")
-
-
-@pytest.mark.parametrize(
-    "seeds",
-    [pytest.param(OF_FOLDERS, marks=pytest.mark.slow), pytest.param(range(145), marks=pytest.mark.deep)],
-    ids=str,
-)
-def test_the_guarantees_hold_when_a_data_folder_changes(seeds):
-    for seed in seeds:
-        check(generate_folders(seed), f"--folders {seed}")
-
-
-@pytest.mark.deep
-@pytest.mark.parametrize("seed", range(5))
-def test_the_guarantees_hold_when_the_earlier_revision_fails_too(seed):
-    check(generate_failed_returns(seed), f"--returns {seed}")
-
-
-@pytest.mark.parametrize(
-    "seeds",
-    [pytest.param((0, 1), marks=pytest.mark.slow), pytest.param((2, 3, 4, 6, 7, 8, 9), marks=pytest.mark.deep)],
-    ids=str,
-)
-def test_the_guarantees_hold_when_a_recovered_service_fails_again(seeds):
-    for seed in seeds:
-        check(generate_relapses(seed), f"--relapses {seed}")
-
-
-@pytest.mark.parametrize(
-    "seed",
-    [
-        pytest.param(5, marks=pytest.mark.slow),
-        *(pytest.param(each, marks=pytest.mark.deep) for each in (11, 17, 23, 29, 35, 41, 47)),
-    ],
-)
-def test_a_build_that_failed_under_the_followed_tag_does_not_return(seed):
-    check(generate_relapses(seed), f"--relapses {seed}")
-
-
-@pytest.mark.parametrize(
-    "seeds",
-    [pytest.param(range(5), marks=pytest.mark.slow), pytest.param(range(5, 20), marks=pytest.mark.deep)],
-    ids=str,
-)
-def test_the_guarantees_hold_after_the_verdict_on_a_release(seeds):
-    for seed in seeds:
-        check(generate_afterthoughts(seed), f"--afterthoughts {seed}")
 
 
 @pytest.mark.parametrize(
@@ -239,26 +163,6 @@ def test_the_guarantees_hold_after_the_verdict_on_a_release(seeds):
 def test_the_guarantees_hold_when_a_release_ends_between_its_job_and_its_first_replica(seeds):
     for seed in seeds:
         check(generate_withdrawals(seed), f"--withdrawals {seed}")
-
-
-@pytest.mark.parametrize(
-    "seeds",
-    [pytest.param((0, 2, 25), marks=pytest.mark.slow), pytest.param(range(1, 58), marks=pytest.mark.deep)],
-    ids=str,
-)
-def test_the_guarantees_hold_when_a_job_or_its_image_is_pruned_before_a_rollback(seeds):
-    for seed in seeds:
-        check(generate_job_images(seed), f"--job-images {seed}")
-
-
-@pytest.mark.parametrize(
-    "seeds",
-    [pytest.param(range(3, 4), marks=pytest.mark.slow), pytest.param(range(4, 21), marks=pytest.mark.deep)],
-    ids=str,
-)
-def test_the_guarantees_hold_when_compose_recreates_an_updated_service(seeds):
-    for seed in seeds:
-        check(generate_recreations(seed), f"--recreations {seed}")
 
 
 @pytest.mark.parametrize(
@@ -274,9 +178,21 @@ def test_the_guarantees_hold_when_an_update_with_a_snapshot_or_its_rollback_halt
         check(generate_halts(seed), f"--halts {seed}")
 
 
+@pytest.mark.parametrize(
+    ("name", "number"),
+    [
+        pytest.param(name, number, marks=pytest.mark.slow if number in STORED_IN_CI.get(name, ()) else pytest.mark.deep)
+        for name in SETS
+        for number in stories(name)
+    ],
+)
+def test_the_guarantees_hold_in_a_stored_story(name, number):
+    check(stories(name)[number], f"--stored {name} {number}")
+
+
 @pytest.mark.deep
 def test_an_approved_restore_does_not_await_the_start_allowance_of_another_member():
-    story = generate_application(3113)
+    story = stories("applications")[3113]
     story = replace(story, events=(*story.events, Event(1100, "vote", "queue", 0, "grant")))
     findings, trace = play(story)
     assert (findings, "It restored its data" in trace) == ([], True), trace
@@ -289,16 +205,23 @@ def test_the_guarantees_hold_when_the_engine_rejects_a_write():
 
 
 def test_the_fixed_seeds_have_every_kind_of_event():
-    stories = (*map(generate, range(IN_CI)), *map(generate_releases, OF_RELEASES), *map(generate_fixes, OF_FIXES))
-    stories += (
-        generate_recreations(3),
+    played = (
+        *map(generate, (*range(IN_CI), *OF_REMAINING_KINDS)),
+        *map(generate_releases, OF_RELEASES),
+        *map(generate_fixes, OF_FIXES),
         *map(generate_rejections, OF_REJECTIONS),
-        *map(generate_job_images, (0, 2, 25)),
         *map(generate_decisions, OF_DECISIONS),
         *map(generate_host_faults, OF_HOSTS),
+        *(stories(name)[number] for name, numbers in STORED_IN_CI.items() for number in numbers),
     )
-    stories += (*map(generate_folders, OF_FOLDERS), *map(generate, OF_REMAINING_KINDS))
-    assert {event.kind for story in stories for event in story.events} == set(KINDS)
+    assert {event.kind for story in played for event in story.events} == set(KINDS)
+
+
+def test_a_generated_story_can_be_stored(tmp_path, monkeypatch):
+    monkeypatch.setattr(stored, "FOLDER", tmp_path)
+    drawn = {seed: generate(seed) for seed in range(100)}
+    (tmp_path / "drawn.yml").write_text("".join(stored.as_yaml(*each) for each in drawn.items()))
+    assert stories("drawn") == drawn
 
 
 def test_a_story_shrinks_to_the_event_that_matters():

@@ -32,15 +32,13 @@ from fleetwarden.domain.incidents import advice, lifecycle, notifying, remedies,
 from fleetwarden.domain.rollouts import views
 from fleetwarden.domain.rollouts.releases import History
 from tests.histories.guarantees.simulated.world import play
+from tests.histories.guarantees.stored import stories
 from tests.histories.guarantees.story import (
     generate,
     generate_decisions,
-    generate_failed_returns,
-    generate_folders,
     generate_host_faults,
     generate_outages,
     generate_rare_passes,
-    generate_relapses,
     generate_releases,
 )
 
@@ -275,20 +273,20 @@ def one_page_stands_for_every_outage_of_its_incident(patch):
     patch(lifecycle, "_with_relapses", lambda incident, *_: incident)
 
 
-GENERATORS = {
-    a_restart_ends_the_wait_for_a_folder: generate_folders,
-    a_missing_mount_source_fails_its_update: generate_folders,
-    a_start_on_a_new_folder_is_not_noticed: generate_folders,
-    a_socket_folder_counts_as_data: generate_folders,
-    a_deleted_folder_passes_for_its_successor: generate_folders,
-    a_manual_deploy_needs_no_mounted_file: generate_folders,
-    a_tag_moves_back_only_once: generate_relapses,
-    a_scale_up_needs_no_folder: generate_folders,
-    a_scale_that_keeps_failing_is_resolved: generate_folders,
-    a_promotion_is_offered_without_the_folder: generate_folders,
-    a_failed_rollback_is_not_mentioned: generate_failed_returns,
-    a_restored_revision_is_taken_for_the_failed_one: generate_failed_returns,
-    one_page_stands_for_every_outage_of_its_incident: generate_relapses,
+SOURCES = {  # a generator, or a file of stored stories
+    a_restart_ends_the_wait_for_a_folder: "folders",
+    a_missing_mount_source_fails_its_update: "folders",
+    a_start_on_a_new_folder_is_not_noticed: "folders",
+    a_socket_folder_counts_as_data: "folders",
+    a_deleted_folder_passes_for_its_successor: "folders",
+    a_manual_deploy_needs_no_mounted_file: "folders",
+    a_tag_moves_back_only_once: "relapses",
+    a_scale_up_needs_no_folder: "folders",
+    a_scale_that_keeps_failing_is_resolved: "folders",
+    a_promotion_is_offered_without_the_folder: "folders",
+    a_failed_rollback_is_not_mentioned: "returns",
+    a_restored_revision_is_taken_for_the_failed_one: "returns",
+    one_page_stands_for_every_outage_of_its_incident: "relapses",
     a_recreated_folder_passes_for_the_data: generate_host_faults,
     a_final_save_gets_no_time: generate_host_faults,
     the_search_for_secrets_creates_a_missing_folder: generate_host_faults,
@@ -373,5 +371,8 @@ PLANTED = [
 @pytest.mark.parametrize(("plant", "rule", "seed"), PLANTED)
 def test_a_planted_fault_is_caught(monkeypatch, plant, rule, seed):
     plant(monkeypatch.setattr)
-    stories = map(GENERATORS.get(plant, generate), chain([seed], range(200)))
-    assert any(each.rule == rule for story in stories for each in play(story)[0])
+    if isinstance(source := SOURCES.get(plant, generate), str):
+        tried = chain([stories(source)[seed]], stories(source).values())
+    else:
+        tried = map(source, chain([seed], range(200)))
+    assert any(each.rule == rule for story in tried for each in play(story)[0])
