@@ -190,3 +190,16 @@ def test_docker_autoheal_goes_first_until_it_is_stopped(world, rig):
     assert actions(world) == []
     rig.docker("stop", "healer")
     await_restart(world, name)
+
+
+def test_an_adopted_stop_lasts_until_a_start_by_hand_after_which_the_container_is_healed(world, rig):
+    project, [name] = rig.compose(replicas=1, stop_grace_period="1s")
+    manage(world, project)
+    rig.docker("stop", name)
+    eventually(lambda: world.run("adopt", "web").code == 0)
+    await_passes(world)
+    assert (web(world)["desired"]["state"], rig.inspect(".State.Status", name)) == ("stopped", ["exited"])
+    rig.docker("start", name)
+    eventually(lambda: (web(world)["desired"]["state"], web(world)["status"]) == ("running", "up"))
+    rig.make_unhealthy(name)
+    await_restart(world, name)

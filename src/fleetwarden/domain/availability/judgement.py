@@ -10,6 +10,7 @@ from enum import StrEnum, auto
 
 from fleetwarden.domain.fleet import (
     DesiredState,
+    Drift,
     Inactive,
     InstanceStatus,
     ObservedInstance,
@@ -121,9 +122,8 @@ def is_stopped_by_hand(service: Service, seen: ObservedService) -> bool:
 
 
 def is_stop_tolerated(service: Service) -> bool:
-    """Whether it is to stay stopped only because drift is held."""
-    held = service.held and service.state_wish is not None and not service.state_wish.person
-    return bool(held) and service.desired is DesiredState.STOPPED
+    """Whether the service is to stay stopped only because of a stop by hand that nobody has adopted or reverted."""
+    return service.state_wish is not None and service.state_wish.drift is Drift.HELD
 
 
 def _is_stopped(service: Service, seen: ObservedService) -> bool:

@@ -145,7 +145,7 @@ def _towards_stopped(service: Service, observed: ObservedService) -> PlannedActi
     if observed.existing > 0 and _is_stop_enforced(service):
         if (reason := not_ours(service, Kind.STOP)) is not None:
             return NoAction(code="count_not_ours", reason=reason)
-        description = "declared stopped" if origin is None else f"stopped by {origin.words}"
+        description = "declared stopped" if origin is None else f"stopped by {origin.words.removesuffix(',')}"
         return PlannedAction(
             kind=Kind.STOP,
             params={},
