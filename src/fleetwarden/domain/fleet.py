@@ -506,6 +506,7 @@ class ObservedInstance(Record, gc=False):  # 10,000 per pass, and never in a ref
     stopping: bool = False  # another tool has asked it to exit, whether or not it had failed before
     interrupted: bool = False  # an action has left it halfway
     recovering: bool = False  # its data, within a run that has been ready
+    reports_recovery: bool = False  # its probe or its log says that it is recovering its data, also in a start
     start_period_s: float = 0.0  # the time for a start that its user has declared to the platform
     unchecked: bool = False  # no health check of it is known, so it may be up as soon as it runs
     left_exited: bool = False  # it is no job, has exited, and is restarted only on request
@@ -517,6 +518,7 @@ class ObservedInstance(Record, gc=False):  # 10,000 per pass, and never in a ref
     quiet_until: Micros = 0  # it is stopped for a snapshot, which is no outage before then
     allowance_s: float = 0.0
     protected: bool = False  # only a person may have it stopped
+    yields_to_fix: bool = False  # its allowance holds no deploy, since it was put back on data that has changed
 
 
 class RestorePoint(Record, gc=False):

@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.fleet import ProcessSpec, Service, VersionSpec
-from fleetwarden.domain.lifecycles import Phase
+from fleetwarden.domain.lifecycles import DataState, Phase
 from fleetwarden.domain.rollouts import progression
 from fleetwarden.domain.rollouts.releases import Failure, FailureCause, History, Origin, Release
 from fleetwarden.domain.rollouts.rollback import Escalate, Restorable, stable
@@ -83,3 +83,37 @@ def test_a_long_history_fits_its_row_and_keeps_the_stable_release():
     assert len(history.releases) == progression.KEPT_MAX + 1
     assert stable(history, history.current.revision, WEB, Restorable()).params == {"version": "1"}
     assert document("history", history)
+
+
+BACK = {"origin": Origin.ROLLBACK, "phase": Phase.WATCHING, "ready_at": None}
+NOT_PULLED = replace(CRASHED, cause=FailureCause.NOT_PULLED)
+
+
+@pytest.mark.parametrize(
+    ("later", "expected"),
+    [
+        ([release("2", data=DataState.CHANGED, **FAILED)], True),
+        ([release("2", **FAILED), release("1", **BACK)], True),
+        ([release("2", data=DataState.CHANGED, **FAILED), release("3", data=DataState.RESTORED, **FAILED)], True),
+        ([release("2", data=DataState.RESTORED, **FAILED)], False),
+        ([release("2", **FAILED), release("1", stopped_at=1, **BACK)], False),
+        ([release("2", **FAILED), release("1", stopped_at=1, uncovered=True, **BACK)], True),
+        ([release("2", phase=Phase.ROLLED_BACK, failure=NOT_PULLED)], False),
+        ([release("2", **FAILED), release("1", origin=Origin.ROLLBACK)], False),
+    ],
+    ids=[
+        "reverted",
+        "rolled back",
+        "a failed fix restored only the changed data",
+        "reverted with its snapshot",
+        "rolled back with its snapshot",
+        "the snapshot lacks data",
+        "never pulled",
+        "ready since",
+    ],
+)
+def test_whether_the_earlier_revision_is_back_on_changed_data(later, expected):
+    history = History(service="web", releases=(*reversed(later), release("1")), unrecovered=True)
+    assert history.is_back_on_changed_data(Revision(version="1")) is expected
+    assert not replace(history, unrecovered=False).is_back_on_changed_data(Revision(version="1"))
+    assert not history.is_back_on_changed_data(Revision(version="4"))  # a fix that is migrating keeps its allowance

@@ -523,6 +523,23 @@ def test_a_database_error_makes_the_rollback_ask_unless_the_database_passes_a_he
         assert (asked, [run.build.number for run in world.runs("web")]) == (asks, [2 if asks else 1])
 
 
+@pytest.mark.parametrize("released_by", ["follow", "file"])
+@pytest.mark.parametrize(("output", "build"), [("unknown format", 3), ("[7] LOG:  redo in progress", 1)])
+def test_a_fix_waits_for_a_revision_on_converted_data_only_if_that_reports_a_recovery(released_by, output, build):
+    story = single(COMPOSE, Shape("web", volume=True, released_by=released_by), (3, "release", 0, "crash"))
+    with patch.object(Compose, "get_containers_logs", return_value=output), SimulatedWorld(story) as world:
+        world.start().begin(story.events[0], Build(2, "crash", 1))
+        application = world.managed.applications["web"]
+        application.schema, application.failure = 1, "mute"  # the old revision then runs, and never becomes ready
+        while not world.get("/quarantines")["items"]:
+            world.wait(5)
+        world.wait(5)
+        assert [(run.build.number, run.ready) for run in world.runs("web")] == [(1, False)]
+        world.begin(story.events[0], Build(3, "good", 1))
+        world.wait(75)  # the registry is polled once a minute
+        assert [run.build.number for run in world.runs("web")] == [build]
+
+
 def test_a_reversible_release_is_rolled_back_after_one_crash():
     shape = replace(APP, rollout=(("reversible", True),))
     assert outcome(single(COMPOSE, shape, (3, "release", 0, "good"), (100, "crash", 0, 1))).builds == [1]

@@ -506,6 +506,13 @@ CORRECTIONS = (
         affects=lambda _: False,  # it affects scripts, which the plane cannot see
     ),
     Correction(
+        code="delayed_fix",
+        release="0.5.0",
+        wrong="a corrected version waited for the start allowance of a revision that was put back on changed data",
+        right="it is deployed at once, unless that revision reports a recovery",
+        affects=_may_hold_data,
+    ),
+    Correction(
         code="healthy_database",
         release="0.5.0",
         wrong="a database error in a failed release's output held its rollback, although the database was healthy",

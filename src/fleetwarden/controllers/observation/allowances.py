@@ -6,9 +6,9 @@ from collections.abc import Mapping, Sequence
 
 from msgspec.structs import replace
 
-from fleetwarden.domain.actions import Kind
+from fleetwarden.domain.actions import Kind, Revision
 from fleetwarden.domain.availability.allowance import allowance_s, with_allowance
-from fleetwarden.domain.fleet import ObservedService, Service, ServiceStatus
+from fleetwarden.domain.fleet import ObservedInstance, ObservedService, Service, ServiceStatus
 from fleetwarden.ports.pages import Page
 from fleetwarden.ports.stores import Store, Tx
 
@@ -54,4 +54,13 @@ def _applied(tx: Tx, service: Service, observed: ObservedService) -> ObservedSer
     new = history.watched  # its first ready replica does not show that the others have finished migrating
     served = (*(each for each in observed.revisions if not (new and new.revision.matches(each))), *history.ready)
     restarts = tx.outbox.list(Page(target=service.name, kind=Kind.RESTART, limit=RESTARTS_READ))
-    return with_allowance(service, observed, served, restarts)
+    observed = with_allowance(service, observed, served, restarts)
+
+    def judged(replica: ObservedInstance) -> ObservedInstance:
+        """Let a fix interrupt a start that may never end, unless the replica says that it is making progress."""
+        revision = Revision(version=replica.version, definition=observed.template or replica.definition)
+        if replica.protected and not replica.reports_recovery and history.is_back_on_changed_data(revision):
+            return replace(replica, yields_to_fix=True)
+        return replica
+
+    return replace(observed, instances=tuple(map(judged, observed.instances)))

@@ -313,6 +313,8 @@ class UpdatePlanner:
         history, observed = self._open.get(member.name), member.follower.observed
         if history is None or not history.unrecovered or observed.observed_at <= history.at:
             return False
+        if any(each.yields_to_fix for each in observed.instances):
+            return True
         starts = ((each.starting_since or 0, each.start_period_s) for each in observed.instances if each.protected)
         late = [observed.observed_at - since > max(OUTAGE_MIN, period_s * SECOND) for since, period_s in starts]
         return all(late) if late else has_failed(observed)

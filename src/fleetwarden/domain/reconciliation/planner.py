@@ -102,7 +102,10 @@ def converge(service: Service, observed: ObservedService | None) -> PlannedActio
 def _interrupts_start(need: PlannedAction | ActionRequest, observed: ObservedService) -> bool:
     """Whether it would replace a replica that is within its start allowance."""
     replaces_all = need.kind in (Kind.RESTART, Kind.DEPLOY) and "replica" not in need.params
-    return replaces_all and any(each.protected and not each.incurable for each in observed.instances)
+    starting = [each for each in observed.instances if each.protected and not each.incurable]
+    if need.kind == Kind.DEPLOY:
+        starting = [each for each in starting if not each.yields_to_fix or each.version == need.params.get("version")]
+    return replaces_all and bool(starting)
 
 
 def _next(service: Service, observed: ObservedService | None) -> PlannedAction | NoAction:
@@ -122,6 +125,7 @@ def _next(service: Service, observed: ObservedService | None) -> PlannedAction |
     curable = not bad or not all(replica.incurable for replica in bad)  # otherwise the count need not wait
     stays_down = all(replica.incurable or replica.left_exited for replica in bad)
     fix_forward = bad and (service.capabilities.async_rollout or stays_down or _have_failed(service, observed, bad))
+    fix_forward = fix_forward or any(replica.yields_to_fix for replica in observed.instances)
     fix_forward = fix_forward and not (service.rolled_back or service.quarantined)
     if fix_forward and (differs := versions.differing(service, observed)) is not None:
         return _rollout(service, differs)  # a restart would only bring the failing version back

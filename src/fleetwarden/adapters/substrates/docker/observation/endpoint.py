@@ -195,6 +195,7 @@ class Endpoint:
             inactive=inactive,
             interrupted=interrupted,
             starting_since=None if lost or looping or cut_off else starting_since,
+            reports_recovery=self._reports_recovery(container, starting_since),
             incurable=bool(looping or cut_off or container.state == "restarting") and leftover is None,
             crashed_after_s=typical_s(earlier),
             crashes=min(history.crashes, container.restart_count) if earlier and container.restart_count else None,
@@ -221,6 +222,12 @@ class Endpoint:
         for each in (each for spec in needed for each in self.containers_of(spec)):  # grows while it is walked
             yield each
             needed.extend(spec for spec in labels.dependencies(each.labels) if spec not in needed)
+
+    def _reports_recovery(self, container: Container, starting_since: Micros | None) -> bool:
+        """Whether a container that is not ready yet says that it is recovering its data."""
+        if starting_since is None or not container.has_volume:
+            return False
+        return starting_since > container.started_at or is_recovering(self.engine, container)
 
     def _starting_since(self, container: Container) -> Micros | None:
         """When its run or its recovery began, unless it has been healthy since. The engine keeps only five probes."""

@@ -39,6 +39,7 @@ class Replica(Record):
     cut_off: bool = False  # see `lost_networks`
     inactive: Inactive | None = None
     starting_since: Micros | None = None  # see `ObservedInstance`
+    reports_recovery: bool = False  # see `ObservedInstance`
     interrupted: bool = False  # see `ObservedInstance`
     incurable: bool = False  # a restart would only reset the backoff of its crash loop, or leave it without a network
     lacks_data: bool = False
@@ -140,6 +141,7 @@ def _instance(replica: Replica) -> ObservedInstance:
         interrupted=replica.interrupted,
         starting_since=replica.starting_since,
         recovering=(replica.starting_since or 0) > replica.container.started_at,
+        reports_recovery=replica.reports_recovery,
         start_period_s=replica.container.start_period_s,
         unchecked=not replica.container.health,
         left_exited=replica.container.state == "exited" and bool(replica.on_request_only) and not replica.job,
