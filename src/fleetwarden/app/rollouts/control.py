@@ -44,7 +44,10 @@ _EVERY_REPLICA = 1_000_000
 
 
 class RolloutControl:
-    """`fleet` returns the current registry. The policy of `configuration` names the approvers of a promotion."""
+    """Executes operators' commands for rollouts.
+
+    `fleet` returns the current registry. The policy of `configuration` names the approvers of a promotion.
+    """
 
     def __init__(
         self,
@@ -63,7 +66,10 @@ class RolloutControl:
     def command(
         self, caller: Caller, name: str, command: str, *, reason: str = "", full: bool = False
     ) -> dict[str, JsonValue]:
-        """Returns `{service, message}`. Raises Forbidden, NotFound, Misconfigured, or Conflict if it does not apply."""
+        """Apply one of `COMMANDS` to the service's rollout, and return `{service, message}`.
+
+        Raises Forbidden, NotFound, Misconfigured, or Conflict if the command does not apply.
+        """
         service = self._fleet().services.get(name)
         group = "" if service is None else service.group
         if not (command == "promote" and caller.may(Role.APPROVER, group)):
@@ -177,7 +183,10 @@ def _approved(
 
 
 def _to_abort(tx: Tx, record: OutboxRecord) -> OutboxRecord:
-    """A member that is stopped for a snapshot ends with the one that it waits for, whose data it shares."""
+    """Return the rollout that an abort has to halt.
+
+    For a member that only waits in a stopped application, that is the member whose replica is being replaced.
+    """
     application, rollout = application_of(record.request), record.rollout
     if application is None or rollout is None or not rollout.stopped or rollout.replacing:
         return record
@@ -186,20 +195,24 @@ def _to_abort(tx: Tx, record: OutboxRecord) -> OutboxRecord:
 
 
 def _action_ids(tx: Tx, name: str) -> list[str]:
-    """That of the running or watched rollout, if it is the plane's own."""
+    """Return the id of the service's running deploy or watched action, or none if another tool made the release."""
     record, watch = tx.outbox.rollout_of(name), tx.watches.running(name)
     if record is not None:
-        return [record.id] * (record.request.kind == Kind.DEPLOY)
+        return [record.id] if record.request.kind == Kind.DEPLOY else []
     return [show_id("X", watch.action_seq)] if watch and watch.action_seq else []
 
 
 def _stalled_on_data(tx: Tx, name: str) -> OutboxRecord | None:
-    record = tx.outbox.get(running.seq) if (running := tx.outbox.rollout_of(name)) else None
-    rollout = record and record.rollout
+    """Return the service's running action if `rollout accept` can end its stall."""
+    if (running := tx.outbox.rollout_of(name)) is None:
+        return None
+    record = tx.outbox.get(running.seq)
+    rollout = record.rollout
     return record if rollout and (rollout.restore_stalled or rollout.is_stuck_one_way) else None
 
 
 def _accept_rollback(tx: Tx, name: str) -> str:
+    """Record that a person accepts a partial rollback, or an application whose members run different releases."""
     history = tx.releases.of(name)
     members = [name for each in history.releases[:2] for name in (*each.members, *each.catches_up)]
     if (latest := history.latest) is None or not (latest.unrestored or split_of(tx, history, members)):
@@ -211,7 +224,7 @@ def _accept_rollback(tx: Tx, name: str) -> str:
 
 
 def _abort_watch(tx: Tx, service: Service, command: str, why: str, author: Author) -> str:
-    """Once the platform has the new template, or every replica is replaced, only the way back is left."""
+    """Abort a release whose action has ended, by failing its watch. No other command applies to such a release."""
     watch = tx.watches.running(service.name)
     if watch is None or watch.on_fail is not OnFail.ROLLBACK:
         raise Conflict(

@@ -155,7 +155,7 @@ class QuarantineOperations:
 
 
 def _released(tx: Tx, service: str) -> list[Command]:
-    """The deploys that a service's quarantines block: its own, and those of the followers of its failed images."""
+    """Return the deploys that a service's quarantines block: its own, and those of followers of the same images."""
     references = (parse_reference(each.version) for each in tx.quarantines.standing() if each.service == service)
     repositories = {reference.repository for reference in references if reference is not None}
     blocked = (each for each in tx.updates.all().values() if each.state is UpdateState.FAILED)

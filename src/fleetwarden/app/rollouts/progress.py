@@ -46,7 +46,7 @@ class _Found(Record):
 
 
 class RolloutProgress:
-    """`reconciled` returns a service's status after the last pass."""
+    """Reports how far a service's latest rollout is. `reconciled` returns a service's status after the last pass."""
 
     def __init__(
         self,
@@ -61,7 +61,7 @@ class RolloutProgress:
         self._reconciled = reconciled
 
     def of(self, caller: Caller, name: str, *, fresh: bool = True) -> responses.Rollout:
-        """With `fresh`, the service is observed now. Raises Forbidden or NotFound."""
+        """Return the service's latest rollout. With `fresh`, observe the service now. Raises Forbidden or NotFound."""
         require(caller, Role.VIEWER)
         files = self._configuration.current()
         service = self._store.read(lambda tx: effective_configuration(tx, files, [name])).last_good_fleet.services.get(
@@ -98,7 +98,7 @@ class RolloutProgress:
         }
 
     def _upcoming(self, tx: Tx, history: History, service: Service, observed: ObservedService | None) -> _Found | None:
-        """A rollout that has not begun or been noticed yet. A pipeline must not take the one before for it."""
+        """Find a rollout that is due but has not begun, so that a pipeline does not mistake the previous one for it."""
         name = service.name
         if tx.outbox.rollout_of(name) or ((record := tx.outbox.open_of(name)) and is_rolling(record.request)):
             return None
@@ -128,12 +128,12 @@ def _repairs(request: ActionRequest) -> bool:
 
 
 def _is_rollout(request: ActionRequest) -> bool:
-    """A repair of all replicas is not one: it must not hide the release that has failed."""
+    """Whether the request counts as a rollout. A repair does not, since it would hide the release that has failed."""
     return is_rolling(request) and not request.dry_run and not _repairs(request)
 
 
 def _last_rollout(tx: Tx, history: History, observed: ObservedService | None) -> _Found:
-    """The latest release, unless an action that is not one, or has changed nothing yet, came after it."""
+    """Describe the latest release, or else a later restart or an action that has changed nothing yet."""
     name, release = history.service, history.latest
     records = (each for each in tx.outbox.list(Page(target=name, limit=RECORDS_READ)) if _is_rollout(each.request))
     running = tx.outbox.rollout_of(name)
@@ -159,7 +159,7 @@ def _watch_of(tx: Tx, release: Release) -> DeployWatch | None:
 
 
 def _of_action(tx: Tx, record: OutboxRecord, observed: ObservedService | None) -> _Found:
-    """A rolling restart, or a rollout that has not got as far as a watch."""
+    """Describe a rolling restart, or a rollout that has not got as far as a watch."""
     if record.state in OPEN_RECORDS:
         return _running(record)
     detail = record.note if record.outcome is None else failure_report(record.rollout, record.outcome)
@@ -185,7 +185,10 @@ def _watching(record: OutboxRecord | None, watch: DeployWatch, observed: Observe
 
 
 def _of_release(tx: Tx, release: Release, record: OutboxRecord | None, observed: ObservedService | None) -> _Found:
-    """A failed release is not done until its rollback is proposed, so that a pipeline's last line names the result."""
+    """Describe a release by its phase and its watch.
+
+    A failed release is not done until its rollback is proposed, so that a pipeline's last line names the result.
+    """
     watch = _watch_of(tx, release)
     found = partial(_Found, record=record, watch=watch)
     if release.phase is Phase.KEPT:
@@ -206,7 +209,7 @@ def _of_release(tx: Tx, release: Release, record: OutboxRecord | None, observed:
 
 
 def _unless_quarantined(found: _Found, service: Service) -> _Found:
-    """A declared version that will not be deployed has failed, however the rollout before it ended."""
+    """Report a failure if the declared version is in quarantine, however the previous rollout has ended."""
     by_hand = found.record is not None and found.record.request.is_manual
     if service.quarantined and found.state.is_final and found.state is not RolloutState.FAILED and not by_hand:
         return _Found(state=RolloutState.FAILED, message=service.quarantined)
@@ -237,7 +240,7 @@ def _approval_state(approval: ActionApproval) -> str:
 
 
 def _rollback_result(record: OutboxRecord, restored: Release | None) -> str:
-    """Only a verdict on the restored revision shows that a rollback has helped."""
+    """Say how far a rollback is. It has succeeded only once the restored revision has passed its watch."""
     if record.state in OPEN_RECORDS:
         return "it is being rolled back"
     if record.state is not OutboxState.SUCCEEDED:

@@ -23,7 +23,7 @@ __all__ = ["SnapshotOperations"]
 
 
 class SnapshotOperations:
-    """Each raises Forbidden, Refused, NotFound, Conflict, or Retryable if the engine fails."""
+    """Lists and removes snapshots. Raises Forbidden, Refused, NotFound, Conflict, or Retryable if the engine fails."""
 
     def __init__(
         self, fleet: Callable[[], Fleet], keeper_of: Callable[[Service], SnapshotKeeper | None], rules: CommandGate
@@ -37,7 +37,7 @@ class SnapshotOperations:
         return {"service": name, "items": [_item(each) for each in stored]}
 
     def by_service(self, caller: Caller, *names: str) -> Mapping[str, Sequence[responses.Snapshot]]:
-        """The copies of these services, or of all, that declare a snapshot. One that cannot be read is left out."""
+        """Return the snapshots of these services, or of all. A service whose engine cannot be read is left out."""
         services, found = self._fleet().services, {}
         for name in names or services:
             if name in services and services[name].rollout.snapshot is not None:
@@ -46,7 +46,7 @@ class SnapshotOperations:
         return found
 
     def remove(self, caller: Caller, name: str, snapshot: str) -> responses.Snapshots:
-        """It is recorded first, so that a crash cannot hide it."""
+        """Remove a snapshot. The removal is recorded first, so that a crash cannot hide it."""
         service, command = self._service(caller, name, Role.OPERATOR), removal_command(name)
         self._rules.require(caller, command)
         if message := mode_refusal(command, service.mode):
@@ -81,7 +81,7 @@ class SnapshotOperations:
 
 
 def _is_needed(tx: Tx, name: str, snapshot: Snapshot) -> bool:
-    """Older ones may go during a rollout, which may be waiting for their space."""
+    """Whether a rollout or a requested rollback needs this snapshot. Other snapshots may go, to make room."""
     requests = [each.request for each in tx.approvals.open_of(name, Kind.ROLLBACK)]
     if (record := tx.outbox.rollout_of(name)) is not None and record.rollout is not None:
         if snapshot.id in (*record.rollout.spared, *(snapshot_id(record.key, task) for task in Task)):

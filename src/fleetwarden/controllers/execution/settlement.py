@@ -62,7 +62,7 @@ _EXECUTION = {
 
 
 def outbox_end(outcome: Outcome) -> OutboxState:
-    """The state that an outcome leads to."""
+    """Return the state of an action that has this outcome."""
     if outcome.unknown_outcome:
         return OutboxState.RECOVERY_PENDING
     if outcome.ok:
@@ -130,19 +130,26 @@ def end_record(
 def _judge(tx: Tx, record: OutboxRecord, to: OutboxState, outcome: Outcome, window_s: float, *, down_too: bool) -> None:
     """End the rollout of the action's release, and begin or fail its watch."""
     request = record.request
-    if request.kind == Kind.DEPLOY or releases_edit(request):
-        halfway = outcome.code == "partial" and failed_by(outcome, FORBIDDEN, MEMBER_FAILED)
-        rollout = record.rollout
-        migrated = rollout is not None and (rollout.ran_job or rollout.runs_job) and rollout.leaves_migrated_data
-        halfway = halfway or (migrated and to is OutboxState.FAILED)
-        failed = halfway or failed_by(outcome, NOT_UP, CHECK_FAILED, ABORTED, JOB_FAILED)
-    else:
-        failed = request.kind in ROLLOUTS and not_up(outcome)
+    failed = _fails_its_revision(record, to, outcome)
     done = to is OutboxState.SUCCEEDED and is_watched(request, down_too=down_too) and not _changed_nothing(record)
     watched = failed or done or on_trial(request, to, outcome)
     release = releases.action_ended(tx, record, outcome, watched=watched)
     if watched:
         (fail_rollout if failed else begin_watch)(tx, record, outcome, window_s, release)
+
+
+def _fails_its_revision(record: OutboxRecord, to: OutboxState, outcome: Outcome) -> bool:
+    """Whether the action has ended in a way that gives its release a failed watch, and so a follow-up."""
+    request, rollout = record.request, record.rollout
+    if request.kind != Kind.DEPLOY and not releases_edit(request):
+        return request.kind in ROLLOUTS and not_up(outcome)
+    if failed_by(outcome, NOT_UP, CHECK_FAILED, ABORTED, JOB_FAILED):
+        return True
+    if outcome.code == "partial" and failed_by(outcome, FORBIDDEN, MEMBER_FAILED):
+        return True
+    if rollout is None or to is not OutboxState.FAILED:
+        return False
+    return (rollout.ran_job or rollout.runs_job) and rollout.leaves_migrated_data
 
 
 def _changed_nothing(record: OutboxRecord) -> bool:
@@ -153,7 +160,7 @@ def _changed_nothing(record: OutboxRecord) -> bool:
 def end_rollout(
     tx: Tx, record: OutboxRecord, rollout: Rollout, service: Service | None, watch_window_s: float, caveat: str = ""
 ) -> None:
-    """End an idle rollout in this final state."""
+    """Store the final state of a rollout that has no step in flight, and end its action."""
     outcome, rollout = outcome_of(record.request, rollout, caveat), noted(rollout, caveat)
     record = tx.outbox.roll(replace(record, rollout=replace(rollout, wait=None)))
     sole_writer = service is not None and service.capabilities.sole_writer

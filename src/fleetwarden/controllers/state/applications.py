@@ -15,8 +15,9 @@ from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.lifecycles import Phase
 from fleetwarden.domain.policy.authors import Author
 from fleetwarden.domain.rollouts.applications import Application, Member, application_of
-from fleetwarden.domain.rollouts.members import Others, Progress, left_job, missed_release, others_of, split_from
+from fleetwarden.domain.rollouts.members import Others, Progress, others_of
 from fleetwarden.domain.rollouts.releases import FailureCause, History, Release
+from fleetwarden.domain.rollouts.splits import left_job, missed_release, split_from
 from fleetwarden.domain.rollouts.watch import OnFail, WatchStatus, WatchVerdict
 from fleetwarden.ports.stores import Tx
 from fleetwarden.ports.watches import WatchDraft

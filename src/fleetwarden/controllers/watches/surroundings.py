@@ -1,4 +1,4 @@
-"""Applies `domain.rollouts.surroundings` to watches, and samples what worked before each release.
+"""Judge releases by their `watch.http` URL and their dependants, and sample which of those work between releases.
 
 The samples are kept in memory. What has not been sampled before a release, as by a new leader, is no evidence.
 """
@@ -60,22 +60,14 @@ class Surroundings:
         return self._request({url for name in asking if (url := _url(fleet.services.get(name)))})
 
     def adopted(self, tx: Tx, watch: DeployWatch, fleet: Fleet) -> DeployWatch:
-        """At a watch's first step, note what worked before its release. A failed release keeps what it had."""
-        findings, service = watch.findings, fleet.services.get(watch.service)
-        url, dependants = _url(service), fleet.index.dependants.get(watch.service, ())
+        """Note, at a watch's first step, whether the URL and which dependants worked before its release."""
+        findings = watch.findings
+        url, dependants = _url(fleet.services.get(watch.service)), fleet.index.dependants.get(watch.service, ())
         if not (url or dependants) or findings.http or findings.dependants:
             return watch
         if not watch.changes_version:
-            release = tx.releases.of(watch.service).current
-            if release is None or release.phase is not Phase.FAILED or release.accepted or not release.watch_seq:
-                return watch
-            for failed in tx.watches.these([release.watch_seq]).values():
-                ended = {name: streak.ended for name, streak in failed.findings.dependants.items()}
-                http = failed.findings.http and failed.findings.http.ended
-                findings = replace(findings, http=http, dependants=ended)
-            return replace(watch, findings=findings)
-        record = tx.outbox.get(watch.action_seq) if watch.action_seq and watch.kind in versions.ROLLOUTS else None
-        before = Streak(worked_at=(record and record.started_at) or watch.started)
+            return _with_findings_of_failed_release(tx, watch)
+        before = Streak(worked_at=_release_began_at(tx, watch))
         healthy = {name: before for name in dependants if self._worked(name, before.worked_at)}
         http = before if self._worked(url, before.worked_at) else None
         return replace(watch, findings=replace(findings, http=http, dependants=healthy))
@@ -110,6 +102,26 @@ class Surroundings:
         # The watch of a repair must not keep a failed release, but that repair has not failed.
         status = WatchStatus.FAILED if watch.changes_version or watch.kind == RECOVERY else WatchStatus.UNOBSERVED
         return watch, WatchVerdict(status=status, reason=reason[:DETAIL_MAX], cause=failures[reason])
+
+
+def _with_findings_of_failed_release(tx: Tx, watch: DeployWatch) -> DeployWatch:
+    """Let a later watch of a failed release that still runs judge the same URL and dependants as its first watch."""
+    release = tx.releases.of(watch.service).current
+    if release is None or release.phase is not Phase.FAILED or release.accepted or not release.watch_seq:
+        return watch
+    failed = tx.watches.these([release.watch_seq]).get(release.watch_seq)
+    if failed is None:
+        return watch
+    http = None if failed.findings.http is None else failed.findings.http.ended
+    dependants = {name: streak.ended for name, streak in failed.findings.dependants.items()}
+    return replace(watch, findings=replace(watch.findings, http=http, dependants=dependants))
+
+
+def _release_began_at(tx: Tx, watch: DeployWatch) -> Micros:
+    """Return when the watched rollout began or, for another tool's release, when the watch did."""
+    if watch.action_seq and watch.kind in versions.ROLLOUTS:
+        return tx.outbox.get(watch.action_seq).started_at or watch.started
+    return watch.started
 
 
 def _url(service: Service | None) -> str:

@@ -1,4 +1,4 @@
-"""How far the other members of an application are, and what one member may therefore do. Pure.
+"""Coordinate the members of an application: how far the others are, and what one member may therefore do. Pure.
 
 All members pull, then each backs up in turn, then each runs its jobs, and only then are replicas replaced, in the order
 of the dependencies.
@@ -6,17 +6,17 @@ of the dependencies.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Mapping
 
 from fleetwarden.domain.lifecycles import DataState, Phase
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollout_state import JobProgress, Rollout, Stage
 from fleetwarden.domain.rollout_waits import Wait, WaitReason, wait_for
 from fleetwarden.domain.rollouts.applications import Application, Member
-from fleetwarden.domain.rollouts.releases import History, Release
+from fleetwarden.domain.rollouts.releases import Release
 from fleetwarden.domain.rollouts.versions import SUPERSEDED
 
-__all__ = ["Others", "Progress", "left_job", "missed_release", "others_of", "split_from"]
+__all__ = ["Others", "Progress", "others_of"]
 
 _TASKS = {
     Stage.PULL: "pull its image",
@@ -199,56 +199,6 @@ class _Turns(Record):
         if stage is Stage.RESUME and self.one_way and not restores:
             return False  # it goes on with its new replicas, and leaves the data as it is
         return its.stage < stage or (its.stage == stage and stage in _IN_TURN and member in self.earlier)
-
-
-def split_from(history: History, others: Iterable[History]) -> str:
-    """Another member that is left on a different release, as when the rollback of one has failed. Else ""."""
-    if history.current is None or history.current.split_accepted:
-        return ""
-    missed = missed_release(history)
-    for other in others:
-        stays = missed is not None and other.current and other.current.revision.version == missed.revision.version
-        if stays or _lacks_fix(history, other) or _is_ahead(history, other) or _is_ahead(other, history):
-            return other.service
-    return ""
-
-
-def missed_release(history: History) -> Release | None:
-    """Its last deploy, if that was to catch up with other services and has been taken back."""
-    tried = (each for each in history.releases if each.phase is not Phase.CANCELLED or each.recalled)
-    last = next((each for each in tried if each.is_deploy), None)
-    ended = last is not None and last.catches_up and (last.has_failed or last.recalled) and not last.runs
-    return last if ended else None
-
-
-def left_job(history: History) -> Release | None:
-    """The failed release of its application whose job has run, if it has since taken a fix by itself."""
-    fix, failed = [*(each for each in history.effective if each.is_deploy), None, None][:2]
-    alone = fix is not None and fix.runs and not fix.application
-    return failed if alone and failed is not None and failed.migrated and failed.failure is not None else None
-
-
-def _lacks_fix(history: History, other: History) -> bool:
-    """Whether the other shares its image, and has not taken the fix."""
-    failed, ours, theirs = left_job(history), history.current, other.current
-    if failed is None or ours is None or theirs is None or theirs.revision.version == ours.revision.version:
-        return False
-    same = (each for each in other.releases if each.application == failed.application)
-    return any(each.revision.version == failed.revision.version for each in same)
-
-
-def _is_ahead(history: History, other: History) -> bool:
-    """Whether it has gone back to a release of their application that the other has left."""
-    ours, theirs = history.current, other.current
-    if ours is None or theirs is None or history.rolling or other.rolling or not ours.is_rollback:
-        return False
-    deploys = (each for each in history.before(ours) if each.is_deploy and each.revision.matches(ours.revision))
-    application = next((each.application for each in deploys), "")
-    parts = (each for each in other.releases if application and each.application == application and each.is_deploy)
-    part = next(parts, None)
-    if part is None or part.revision.version in (theirs.revision.version, other.pinned(theirs.revision.version)):
-        return False
-    return theirs.is_rollback or theirs.number < part.number
 
 
 def _is_ready(member: Member, progress: Progress) -> bool:

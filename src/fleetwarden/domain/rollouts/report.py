@@ -1,6 +1,6 @@
-"""How an action has ended, in the sentences that messages, incidents, the CLI and the console share. Pure.
+"""Describe how an action has ended, in the sentences that messages, incidents, the CLI and the console share. Pure.
 
-The detail of its outcome lists every step. These have only the cause, and what a person has to know.
+The detail of an outcome lists every step. These sentences have only the cause, and what a person has to know.
 """
 
 from __future__ import annotations
@@ -35,35 +35,41 @@ _ERROR = re.compile(r"(Error|Exception)\b|\b(ERROR|FATAL)\b|^(error|fatal|panic)
 
 
 def excerpt(output: Sequence[str]) -> str:
-    """Three distinct lines: the last that names an error if there is one, and the last ones after it."""
-    lines = [*dict.fromkeys(clipped(each, 250) for each in reversed(output) if each.strip())][::-1]
-    error = max((at for at, line in enumerate(lines) if _ERROR.search(line)), default=None)
-    return " | ".join(lines[-3:] if error is None else [lines[error], *lines[error + 1 :][-2:]])
+    """Pick up to three lines of a program's output to quote: its last error if there is one, and its last lines."""
+    newest_first = (clipped(each, 250) for each in reversed(output) if each.strip())
+    lines = list(dict.fromkeys(newest_first))[::-1]  # of repeated lines, the last one stays
+    errors = [at for at, line in enumerate(lines) if _ERROR.search(line)]
+    if not errors:
+        return " | ".join(lines[-3:])
+    error, *after = lines[errors[-1] :]
+    return " | ".join([error, *after[-2:]])
 
 
 def failure_cause(rollout: Rollout | None, outcome: Outcome) -> str:
-    """The text that its release, watch and quarantine keep."""
+    """Return the cause of a failed action, as its release, its watch and its quarantine record it."""
     if rollout is None or rollout.halt is None:
         return outcome.detail
-    return _quoting(rollout, rollout.halt.reason, DATA_STAYS * (DATA_STAYS in rollout.notes))
+    warnings = [DATA_STAYS] if DATA_STAYS in rollout.notes else []
+    return _quoting(rollout, rollout.halt.reason, *warnings)
 
 
 def failure_report(rollout: Rollout | None, outcome: Outcome) -> str:
-    """The cause, and the state that it has left."""
+    """Describe a failed action for a person: its cause, and the state that the action has left."""
     if rollout is None or rollout.halt is None:
         return outcome.detail
-    jobs, count = _jobs(rollout), len(rollout.replaced)
-    replaced = f"it had replaced {count} of {max(count, rollout.total)} replicas" * bool(count)
-    return _quoting(rollout, rollout.halt.reason, f"{listed(jobs)} had run" * bool(jobs), replaced, *rollout.notes)
+    done = []
+    if jobs := _jobs(rollout):
+        done.append(f"{listed(jobs)} had run")
+    if count := len(rollout.replaced):
+        done.append(f"it had replaced {count} of {max(count, rollout.total)} replicas")
+    return _quoting(rollout, rollout.halt.reason, *done, *rollout.notes)
 
 
 def success_report(headline: str, rollout: Rollout) -> str:
-    """`headline` says that it is done."""
-    snapshot = rollout.evidence.get(SNAPSHOT)
-    steps = ["its backup"] * bool(rollout.evidence.get(EXECS)) + [f"the snapshot {snapshot}"] * bool(snapshot)
-    steps += _jobs(rollout)
-    unchanged = "no replica had to be replaced" * (not rollout.replaced)
-    return prose(headline + f", after {listed(steps)}" * bool(steps), unchanged, *rollout.notes)
+    """Extend the headline of a successful rollout with what came before its replicas, and with its notes."""
+    if precautions := _precautions(rollout):
+        headline = f"{headline}, after {listed(precautions)}"
+    return prose(headline, "" if rollout.replaced else "no replica had to be replaced", *rollout.notes)
 
 
 def revert_note(replica: str, *, alive: bool) -> str:
@@ -81,13 +87,21 @@ def leftover_job_note(job: str) -> str:
 
 
 def has_caveat(rollout: Rollout | None, outcome: Outcome) -> bool:
-    """Whether its report has more than the cause that its release keeps, and the state of its replicas."""
-    if not outcome.ok and len(split_output(failure_cause(rollout, outcome))[0]) > TEXT_MAX:
+    """Whether the action's report says more than an incident about its release would, and so has to be sent too."""
+    cause, _ = split_output(failure_cause(rollout, outcome))
+    if not outcome.ok and len(cause) > TEXT_MAX:  # the release keeps only the beginning
         return True
     if rollout is None:
         return outcome.ok
-    notes = (each for each in rollout.notes if not each.startswith((_REVERTED, LAST_OUTPUT, DATA_STAYS)))
-    return bool(any(notes) or _jobs(rollout) or rollout.evidence.get(SNAPSHOT) or rollout.evidence.get(EXECS))
+    routine = (_REVERTED, LAST_OUTPUT, DATA_STAYS)
+    return bool(_precautions(rollout)) or any(each and not each.startswith(routine) for each in rollout.notes)
+
+
+def _precautions(rollout: Rollout) -> list[str]:
+    """Name the backup, the snapshot and the jobs that the rollout has made or run."""
+    backup = ["its backup"] if rollout.evidence.get(EXECS) else []
+    snapshot = [f"the snapshot {rollout.evidence[SNAPSHOT]}"] if rollout.evidence.get(SNAPSHOT) else []
+    return [*backup, *snapshot, *_jobs(rollout)]
 
 
 def _jobs(rollout: Rollout) -> list[str]:
@@ -95,6 +109,11 @@ def _jobs(rollout: Rollout) -> list[str]:
 
 
 def _quoting(rollout: Rollout, reason: str, *clauses: str) -> str:
-    """A program's output comes last, since a target that may not have it gets nothing after it either."""
-    output = next(filter(None, (split_output(each)[1] for each in (reason, *rollout.notes))), "")
-    return prose(*(split_output(each)[0] for each in (reason, *clauses)), output and f"its {LAST_OUTPUT}{output}")
+    """Join the clauses, and move any quoted output of a program to the end.
+
+    A notification target that may not receive output is sent only the text before the quote.
+    """
+    texts = [split_output(each)[0] for each in (reason, *clauses)]
+    outputs = (split_output(each)[1] for each in (reason, *rollout.notes))
+    output = next(filter(None, outputs), "")
+    return prose(*texts, f"its {LAST_OUTPUT}{output}") if output else prose(*texts)

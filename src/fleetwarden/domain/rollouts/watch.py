@@ -60,13 +60,13 @@ CRASHES_MAX = 2  # of a new revision's replicas; with only one, its first crash 
 
 
 class WatchStatus(StrEnum):
-    """`running`, or how it ended.  `replaced`: a later watch of the service took its place."""
+    """Whether a watch is running, or how it has ended."""
 
     RUNNING = "running"
     SUCCESS = "success"
     FAILED = "failed"
     UNOBSERVED = "unobserved"
-    REPLACED = "replaced"
+    REPLACED = "replaced"  # a later watch of the service took its place
 
 
 class OnFail(StrEnum):
@@ -104,10 +104,10 @@ class Probe(Record):
 
 
 class Findings(Record, omit_defaults=True):
-    """What a watch has counted. `restarts` has the platform's count for each replica that has been ready."""
+    """What a watch has counted and learnt beside its probes."""
 
     checks: Mapping[str, CheckState] = {}
-    restarts: Mapping[str, int] = {}
+    restarts: Mapping[str, int] = {}  # the platform's count for each replica that has been ready
     crashes: int = 0
     excused: bool = False  # a crash was not counted, as in the outage of a dependency
     resumes: Micros = 0  # the start of the watch of the same release that ended unobserved before it
@@ -121,52 +121,42 @@ class Findings(Record, omit_defaults=True):
 
     @property
     def in_doubt(self) -> bool:
-        """Whether its URL or a dependant is failing."""
+        """Whether the service's `watch.http` URL or one of its dependants is failing."""
         return any(each is not None and each.since for each in (self.http, *self.dependants.values()))
 
 
 class DeployWatch(Record):
-    """A stored watch.
-
-    - `version`: the watched version, or "" if unknown.
-    - `changes_version`: it follows a deploy, rollback or versioned `watch_deploy`, or replaced such a watch.
-    - `replica`: the repaired slot, or "" for the whole service.
-    - `settled`, `grace_until`: observations before the first are ignored; before the second, none counts as down.
-    - `poll`: 0 until the first step applies the service's own settings.
-    - `judged`: the checked signals that have had a usable value.
-    - `proven`: success verifies `version`.
-    - `follow_up`: the result of handling a failure, or "pending".
-    """
+    """The stored record of a watch: what it judges, when, and what it has found so far."""
 
     seq: int
     service: str
     action_seq: int | None
     kind: str
     source: str
-    version: str = ""
+    version: str = ""  # the watched version, or "" if unknown
     from_version: str = ""
     from_replicas: int | None = None
     definition: str = ""
-    replica: str = ""
-    changes_version: bool = False
+    replica: str = ""  # the repaired replica, or "" for the whole service
+    changes_version: bool = False  # it judges a deploy or a rollback, or has replaced a watch that did
     on_fail: OnFail = OnFail.ESCALATE
     status: WatchStatus = WatchStatus.RUNNING
     started: Micros
-    settled: Micros
-    grace_until: Micros
+    settled: Micros  # earlier observations are ignored
+    grace_until: Micros  # until then, no observation counts as down
     deadline: Micros
-    poll: Micros = 0
-    made: int = 0
+    poll: Micros = 0  # the interval of its probes; 0 until its first step applies the service's settings
+    made: int = 0  # these three count its probes
     usable: int = 0
     healthy: int = 0
     last_at: Micros | None = None
     probes: tuple[Probe, ...] = ()
-    judged: tuple[str, ...] = ()
-    proven: bool = False
+    judged: tuple[str, ...] = ()  # the checked signals that have had a usable value
+    proven: bool = False  # its success verifies `version`
     reason: str = ""
     ended_at: Micros | None = None
     replaced_by: int | None = None
-    follow_up: str = ""
+    follow_up: str = ""  # what was done about its failure, or "pending"
     findings: Findings = Findings()
 
     @property
@@ -175,7 +165,7 @@ class DeployWatch(Record):
 
     @property
     def follows_rollback(self) -> bool:
-        """Whether it judges a revision that a rollback has restored, also if a repair has come between."""
+        """Whether the watch judges a revision that a rollback has restored, even after a repair in between."""
         return self.changes_version and self.on_fail is OnFail.ESCALATE and self.action_seq is not None
 
     @property
@@ -185,13 +175,13 @@ class DeployWatch(Record):
 
     @property
     def serves(self) -> bool:
-        """False if the latest observation found no ready replica. A completed job needs none."""
+        """Whether the latest observation, if there is one, found a ready replica or a completed job."""
         seen = [probe for probe in self.probes if probe.sight is not Sight.BLIND]
         return all(probe.sight is Sight.HEALTHY or probe.ready for probe in seen[-1:])
 
 
 class Quarantine(Record):
-    """A revision that failed its watch, blocked until it is cleared. Without a `definition`, its whole version is."""
+    """Blocks the deploy of a revision that has failed its watch, until a person clears it."""
 
     seq: int
     service: str
@@ -202,7 +192,7 @@ class Quarantine(Record):
     cleared_at: Micros | None = None
     cleared_by: str = ""
     note: str = ""
-    definition: str = ""
+    definition: str = ""  # without one, every revision of the version is blocked
 
     @property
     def id(self) -> str:
@@ -228,12 +218,12 @@ DETAIL_MAX = 300
 
 
 class WatchVerdict(Record):
-    """A watch's final status and reason. `repeatable`: it lacked an observation that a later watch may have."""
+    """How a watch ends, and why."""
 
     status: WatchStatus
     reason: str
     cause: FailureCause | None = None  # of a failure that its probes do not explain
-    repeatable: bool = False
+    repeatable: bool = False  # the watch lacked an observation that a later watch may have
 
 
 def probe_observation(watch: DeployWatch, observed: ObservedService | None, at: Micros) -> Probe:
@@ -258,6 +248,7 @@ def probe_observation(watch: DeployWatch, observed: ObservedService | None, at: 
 
 
 def _classify(watch: DeployWatch, observed: ObservedService) -> tuple[Sight, str]:
+    """Return the result of a probe and its detail. Causes outside the watched action are ruled out first."""
     if not (availability := judge(None, observed)).is_known:
         return Sight.BLIND, observed.detail or "its state is unknown"
     if any(each.disconnected for each in observed.instances):
@@ -283,6 +274,7 @@ def _classify(watch: DeployWatch, observed: ObservedService) -> tuple[Sight, str
 
 
 def _of_service(watch: DeployWatch, observed: ObservedService, availability: Availability) -> tuple[Sight, str]:
+    """Return the result of a probe of the whole service. `ours` are the replicas of the watched revision."""
     ours = _of_version(watch, observed)
     others = [each for each in observed.instances if watch.findings.partial and each not in ours]
     if others and all(each.status is not InstanceStatus.UP for each in others):
@@ -303,10 +295,13 @@ def _of_service(watch: DeployWatch, observed: ObservedService, availability: Ava
 
 
 def _repaired(watch: DeployWatch, observed: ObservedService) -> ObservedInstance | None:
-    """The repaired replica or, where an orchestrator gives it a new name, its replacement."""
-    same = [each for each in observed.instances if each.id == watch.replica]
-    newer = [each for each in observed.instances if (each.started_at or 0) >= watch.started - REPLACED_WITHIN]
-    return next(iter(same or (newer if observed.generation is not None else ())), None)
+    """Return the repaired replica or, where an orchestrator gives replicas new names, its replacement."""
+    same = next((each for each in observed.instances if each.id == watch.replica), None)
+    if same is not None or observed.generation is None:  # only an orchestrator has a generation
+        return same
+    return next(
+        (each for each in observed.instances if (each.started_at or 0) >= watch.started - REPLACED_WITHIN), None
+    )
 
 
 def _of_replica(watch: DeployWatch, instance: ObservedInstance | None) -> tuple[Sight, str]:
@@ -327,9 +322,8 @@ def _of_version(watch: DeployWatch, observed: ObservedService) -> Sequence[Obser
         return ()
     same = [each for each in observed.instances if each.version == watch.version and not each.outdated]
     watched = Revision(version=watch.version, definition=watch.definition)
-    return [
-        each for each in same if watched.matches(Revision(version=each.version, definition=each.definition))
-    ] or same
+    exact = [each for each in same if watched.matches(Revision(version=each.version, definition=each.definition))]
+    return exact or same
 
 
 def has_ready_replica(watch: DeployWatch, observed: ObservedService) -> bool:
@@ -342,31 +336,44 @@ def with_crashes(watch: DeployWatch, probe: Probe, observed: ObservedService | N
     before = watch.findings
     if observed is None or not probe.sight.usable:
         return probe, before
-    if watch.changes_version:
-        ours = _of_version(watch, observed)
-        limit = min(CRASHES_MAX, len(ours))
-    elif watch.kind == RECOVERY:
-        ours, limit = observed.instances, 1
-    else:
-        ours = [each for each in observed.instances if watch.replica in ("", each.id)]
-        limit = CRASHES_MAX * len(ours)
-    restarts = {
-        each.id: each.restarts for each in ours if each.id in before.restarts or each.status is InstanceStatus.UP
-    }
+    ours, limit = _counted_replicas(watch, observed)
+    proven = (each for each in ours if each.id in before.restarts or each.status is InstanceStatus.UP)
+    restarts = {each.id: each.restarts for each in proven}
     if not restarts:
         return probe, before
-    risen = {name: more for name, count in restarts.items() if (more := count - before.restarts.get(name, count)) > 0}
-    # Swarm keeps only a few tasks, so its count stops rising. The successor of a crashed one still shows as new.
-    new = (each for each in ours if observed.template and (each.started_at or 0) > (watch.last_at or probe.at))
-    risen = {each.id: 1 for each in new if each.restarts and each.id in before.restarts} | risen
-    crashes = before.crashes + (sum(risen.values()) if probe.at >= watch.grace_until else 0)
-    if crashes > before.crashes and crashes >= limit:
-        detail = f"{listed([*map(show_replica, risen)])} crashed " + (
-            f"{crashes} times" if crashes > 1 else "and was restarted"
-        )
+    risen = _new_crashes(watch, ours, observed, watch.last_at or probe.at)
+    if probe.at < watch.grace_until:
+        return probe, replace(before, restarts=restarts, excused=before.excused or bool(risen))
+    crashes = before.crashes + sum(risen.values())
+    if risen and crashes >= limit:
+        how = f"crashed {crashes} times" if crashes > 1 else "crashed and was restarted"
+        detail = f"{listed([show_replica(each) for each in risen])} {how}"
         probe = replace(probe, sight=Sight.DOWN, detail=detail[:DETAIL_MAX])
-    excused = before.excused or (bool(risen) and probe.at < watch.grace_until)
-    return probe, replace(before, restarts=restarts, crashes=crashes, excused=excused)
+    return probe, replace(before, restarts=restarts, crashes=crashes)
+
+
+def _counted_replicas(watch: DeployWatch, observed: ObservedService) -> tuple[Sequence[ObservedInstance], int]:
+    """Return the replicas whose crashes count against the watch, and how many crashes fail it."""
+    if watch.changes_version:
+        ours = _of_version(watch, observed)
+        return ours, min(CRASHES_MAX, len(ours))
+    if watch.kind == RECOVERY:
+        return observed.instances, 1
+    ours = [each for each in observed.instances if watch.replica in ("", each.id)]
+    return ours, CRASHES_MAX * len(ours)
+
+
+def _new_crashes(
+    watch: DeployWatch, replicas: Sequence[ObservedInstance], observed: ObservedService, since: Micros
+) -> dict[str, int]:
+    """Return, by replica, how often the platform has restarted it since the previous probe."""
+    known, crashes = watch.findings.restarts, {}
+    for replica in (each for each in replicas if each.id in known):
+        if replica.restarts > known[replica.id]:
+            crashes[replica.id] = replica.restarts - known[replica.id]
+        elif observed.template and replica.restarts and (replica.started_at or 0) > since:
+            crashes[replica.id] = 1  # Swarm keeps only a few tasks, so its count stops rising
+    return crashes
 
 
 def has_uncounted_crashes(before: Findings, after: Findings) -> bool:
@@ -375,12 +382,13 @@ def has_uncounted_crashes(before: Findings, after: Findings) -> bool:
 
 
 def _because(instances: Sequence[ObservedInstance]) -> str:
+    """Say why these replicas are down."""
     down = (each for each in instances if each.status is InstanceStatus.DOWN and each.detail)
     return describe_replicas((each.id, each.detail) for each in down)[:DETAIL_MAX]
 
 
 def down_verdict(probe: Probe) -> WatchVerdict:
-    """The verdict of a probe that found the service down."""
+    """Return the verdict that follows from a probe that found the service down."""
     return WatchVerdict(status=WatchStatus.FAILED, reason=probe.detail or "it is down")
 
 
@@ -415,18 +423,16 @@ def checked(
         return probe, after
     if problem := violation(after, checks):
         return replace(probe, sight=Sight.DOWN, detail=problem), after
-    result = Sight.AWAY if failing.shared else Sight.EARLY if probe.at < watch.grace_until else Sight.DEGRADED
+    if failing.shared:
+        return replace(probe, sight=Sight.AWAY, detail=failing.problem), after
+    result = Sight.EARLY if probe.at < watch.grace_until else Sight.DEGRADED
     return replace(probe, sight=result, detail=failing.problem), after
 
 
 def with_pull_error(watch: DeployWatch, ends: WatchVerdict, observed: ObservedService | None) -> WatchVerdict:
-    """A release that fails only because its image cannot be pulled gets no verdict on that image."""
-    if (
-        ends.status is not WatchStatus.FAILED
-        or not watch.changes_version
-        or observed is None
-        or not observed.pull_error
-    ):
+    """Blame the pull instead of the release if a release has failed because its image cannot be pulled."""
+    release_failed = ends.status is WatchStatus.FAILED and watch.changes_version
+    if not release_failed or observed is None or not observed.pull_error:
         return ends
     reason = f"its image could not be pulled; {observed.pull_error}"
     return replace(ends, reason=reason[:DETAIL_MAX], cause=FailureCause.NOT_PULLED)
@@ -461,6 +467,7 @@ def verdict(watch: DeployWatch, now: Micros, checks: Sequence[SignalCheck] = ())
 
 
 def _interrupted(reason: str) -> WatchVerdict:
+    """Return the verdict of a watch that could not judge its service, and that may be repeated."""
     return WatchVerdict(status=WatchStatus.UNOBSERVED, reason=reason, repeatable=True)
 
 
