@@ -11,6 +11,7 @@ from fleetwarden.domain.lifecycles import DataState, Phase
 from fleetwarden.domain.rollouts.database_errors import DATABASE_UNAVAILABLE
 from fleetwarden.domain.rollouts.releases import APPROVAL, Origin, Rollback
 from fleetwarden.domain.rollouts.rollback import Target
+from fleetwarden.domain.rollouts.rollback_decision import RollBack
 from tests.domain.incidents.situations import (
     DOWN,
     STARTING,
@@ -29,7 +30,7 @@ CRASHED, NEW, NEW_CRASHED = seen(DOWN), seen(UP, version="2"), seen(DOWN, versio
 SLOW = seen(STARTING, version="2", replica={"protected": True, "starting_since": at(0)})
 EXITED = seen(InstanceStatus.UNKNOWN, status=ServiceStatus.UNKNOWN, replica={"inactive": Inactive.UNEXPLAINED_EXIT})
 MIGRATED = failed_release(runs=False, migrated=True, unrestored="its data")
-GOOD = Target(release=release("1"), params={"version": "1"}, reason="")
+GOOD = RollBack(target=Target(release=release("1"), params={"version": "1"}, reason=""))
 DEPLOY = request(Kind.DEPLOY, version="2")
 FREEZE = Block(cause=Cause.FREEZE, reason="", service="web", ref="fleetwarden freeze off")
 

@@ -29,6 +29,7 @@ from fleetwarden.domain.rollouts.rollback_decision import (
     RollBack,
     WaitCause,
     decide,
+    target_of,
 )
 
 FAILED_AT = 100 * SECOND
@@ -181,11 +182,15 @@ def test_a_removed_snapshot_is_escalated():
             facts(others=(GOOD, replace(GOOD, number=4, runs=True, watch_seq=9))),
             "there is a later release of web since",
         ),
-        (facts(failed(rejected=True), members=SHOP), "the rollback of its application was rejected"),
     ],
 )
 def test_no_rollback_is_needed(given, reason):
     assert decide(given) == Nothing(reason=reason)
+
+
+def test_a_rejected_rollback_of_an_application_is_not_proposed_and_keeps_its_target_for_a_person():
+    decision = decide(facts(failed(rejected=True), members=SHOP))
+    assert (type(decision), target_of(decision).name) == (Nothing, "1")
 
 
 def test_a_failed_fix_goes_back_to_the_snapshot_of_the_last_good_release():

@@ -11,7 +11,7 @@ from fleetwarden.controllers.admission.preconditions import postponed
 from fleetwarden.controllers.observation.collector import SOURCE as FROM_ALERTS
 from fleetwarden.controllers.state.applications import parts_of, split_of
 from fleetwarden.controllers.state.desired import effective_configuration
-from fleetwarden.controllers.state.rollback_facts import remedy_of
+from fleetwarden.controllers.state.rollback_facts import rollback_facts
 from fleetwarden.domain.actions import ActionApproval, ActionExecution, ActionRequest, Kind, OutboxRecord, Source
 from fleetwarden.domain.availability.judgement import has_failed
 from fleetwarden.domain.availability.outages import Shortage, outage_among
@@ -32,6 +32,7 @@ from fleetwarden.domain.reconciliation.planner import with_evidence
 from fleetwarden.domain.rollouts import versions
 from fleetwarden.domain.rollouts.releases import History, Origin, Release, running_revisions
 from fleetwarden.domain.rollouts.rollback import as_observed
+from fleetwarden.domain.rollouts.rollback_decision import decide
 from fleetwarden.domain.rollouts.watch import WatchStatus
 from fleetwarden.ports.configuration import Configuration
 from fleetwarden.ports.notices import BlockedRow
@@ -235,7 +236,7 @@ def _with_failed_release(
     situation = replace(
         situation,
         release=release,
-        remedy=remedy_of(tx, history, release, service, observed),
+        remedy=decide(rollback_facts(tx, history, release, service, observed)),
         backup_at=_backup_at(tx, release) if release.unrestored else None,
         beside_job=_has_member_with_job(release, records),
     )

@@ -8,19 +8,14 @@ from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.domain.lifecycles import OPEN_APPROVALS
 from fleetwarden.domain.reconciliation.planner import facts as evidence_of
 from fleetwarden.domain.rollouts.releases import History, Release
-from fleetwarden.domain.rollouts.rollback import Escalate, NoRollback, Outlook, Target
 from fleetwarden.domain.rollouts.rollback_decision import (
     Facts,
     Members,
     OpenApproval,
-    RollBack,
-    Wait,
-    decide,
-    target_of,
 )
 from fleetwarden.ports.stores import Tx
 
-__all__ = ["remedy_of", "rollback_facts"]
+__all__ = ["rollback_facts"]
 
 
 def rollback_facts(tx: Tx, history: History, release: Release, service: Service, seen: ObservedService) -> Facts:
@@ -34,20 +29,6 @@ def rollback_facts(tx: Tx, history: History, release: Release, service: Service,
         removed_snapshot=applications.removed_snapshot(tx, history, release),
         members=_members(tx, release) if release.application else Members(),
     )
-
-
-def remedy_of(
-    tx: Tx, history: History, release: Release, service: Service, seen: ObservedService
-) -> Target | NoRollback:
-    """Return the decision on the release's rollback, as incidents read it."""
-    decision = decide(rollback_facts(tx, history, release, service, seen))
-    if isinstance(decision, RollBack):
-        return decision.target
-    if isinstance(decision, Escalate):
-        outlook = Outlook.UNRESTORABLE if decision.unrestorable else Outlook.ESCALATE
-    else:
-        outlook = Outlook.WAIT if isinstance(decision, Wait) else Outlook.DONE
-    return target_of(decision) or NoRollback(reason=decision.reason, outlook=outlook)
 
 
 def _members(tx: Tx, release: Release) -> Members:

@@ -26,7 +26,8 @@ from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts import versions
 from fleetwarden.domain.rollouts.database_errors import DATABASE_UNAVAILABLE
 from fleetwarden.domain.rollouts.releases import APPROVAL, Origin
-from fleetwarden.domain.rollouts.rollback import NoRollback, Outlook, Target
+from fleetwarden.domain.rollouts.rollback import Escalate
+from fleetwarden.domain.rollouts.rollback_decision import target_of
 from fleetwarden.domain.sentences import clipped, prose
 
 __all__ = ["ADVICE", "STUCK_MIN", "TEXT_MAX", "Advice", "advise", "obstacle_text", "release_failure"]
@@ -219,10 +220,10 @@ def _is_on_probation(situation: Situation) -> bool:
 
 def _second_rollback(situation: Situation, steps: tuple[NextStep, ...]) -> Advice:
     """Replace the first step, a rollback, for a service that has just had one: a second one has to name its version."""
-    name, rollback, target = situation.service.name, situation.rollback, situation.remedy
+    name, rollback, target = situation.service.name, situation.rollback, target_of(situation.remedy)
     if rollback is not None and rollback.failure is not None:
         return _person("Its last rollback has failed", remedies.inspect(name), *steps[1:])
-    if isinstance(target, Target):
+    if target is not None:
         first = replace(steps[0], command=f"fleetwarden rollback {name} {target.params['version']} --reason …")
     else:
         first = remedies.inspect(name)
@@ -435,11 +436,11 @@ def _way_out(situation: Situation) -> list[NextStep]:
     name = service.name
     if seen.job and service.follow is not None and service.follow.set:
         return [remedies.inspect(name)]  # the job's earlier image belongs to another release of that set
-    if isinstance(remedy, Target):
-        return [remedies.roll_back(name, remedy.name, _current_version(situation))]
-    if remedy is not None and remedy.outlook is Outlook.UNRESTORABLE:
+    if (target := target_of(remedy)) is not None:
+        return [remedies.roll_back(name, target.name, _current_version(situation))]
+    if isinstance(remedy, Escalate) and remedy.unrestorable:
         return [remedies.inspect(name, f"It cannot be rolled back: {clipped(remedy.reason, TEXT_MAX)}")]
-    if seen.presence is Presence.STOPPED_BY_OTHER or (remedy is not None and remedy.outlook is not Outlook.ESCALATE):
+    if seen.presence is Presence.STOPPED_BY_OTHER or not (remedy is None or isinstance(remedy, Escalate)):
         return []
     if service.rollout.snapshot is not None:
         return [remedies.restore_snapshot(name)]
@@ -497,7 +498,7 @@ def obstacle_text(fault: Fault, situation: Situation) -> str:
         return ""
     release, remedy, block = situation.unresolved_release, situation.remedy, situation.obstacle
     if release is not None and release.rollback and release.rollback.refusal and _has_no_rollback_ahead(situation):
-        in_first_step = isinstance(remedy, NoRollback) and remedy.outlook is Outlook.UNRESTORABLE
+        in_first_step = isinstance(remedy, Escalate) and remedy.unrestorable
         return "" if in_first_step else clipped(release.rollback.refusal, TEXT_MAX)
     if block is None:
         return ""

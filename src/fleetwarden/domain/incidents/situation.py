@@ -15,7 +15,8 @@ from fleetwarden.domain.reconciliation.planner import still_needed
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts import versions
 from fleetwarden.domain.rollouts.releases import Origin, Release, running_revisions
-from fleetwarden.domain.rollouts.rollback import NoRollback, Outlook, Target
+from fleetwarden.domain.rollouts.rollback import Nothing
+from fleetwarden.domain.rollouts.rollback_decision import Decision
 
 __all__ = [
     "APPROVAL_CAUSES",
@@ -89,7 +90,7 @@ class Situation(Record):
     watched: str | None = None  # the version of a release that awaits its verdict
     release: Release | None = None  # the last release that failed
     latest: Release | None = None  # the last release or rollback whose rollout has ended
-    remedy: Target | NoRollback | None = None  # the rollback for `release`
+    remedy: Decision | None = None  # on the rollback of `release`
     backup_at: Micros | None = None  # the start of the deploy of `release`, if that made a backup
     accepted: bool = False  # a person has accepted the state that `release` has left
 
@@ -146,7 +147,7 @@ class Situation(Record):
             return True  # `still_needed` has returned the reason why it is not
         if request.kind != Kind.ROLLBACK or request.is_manual:
             return False
-        replaced = isinstance(self.remedy, NoRollback) and self.remedy.outlook in (Outlook.DONE, Outlook.SUPERSEDED)
+        replaced = isinstance(self.remedy, Nothing) and self.remedy.target is None
         return replaced or self.is_running(Kind.DEPLOY)
 
     @property

@@ -7,7 +7,6 @@ decides whether and when to go there.
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
-from enum import Enum, auto
 
 from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.fleet import ObservedService, Service
@@ -21,9 +20,7 @@ from fleetwarden.domain.rollouts.restoring import cannot_restore
 
 __all__ = [
     "Escalate",
-    "NoRollback",
     "Nothing",
-    "Outlook",
     "Restorable",
     "Target",
     "as_observed",
@@ -59,24 +56,10 @@ class Escalate(Record):
 
 
 class Nothing(Record):
-    """No rollback is needed."""
+    """No rollback is proposed. There is a `target` if people have rejected the rollback, and can still request it."""
 
     reason: str
-
-
-class Outlook(Enum):
-    ESCALATE = auto()
-    UNRESTORABLE = auto()
-    WAIT = auto()
-    DONE = auto()
-    SUPERSEDED = auto()
-
-
-class NoRollback(Record):
-    """A decision without a target, as incidents read it."""
-
-    reason: str
-    outlook: Outlook = Outlook.ESCALATE
+    target: Target | None = None
 
 
 class Restorable(Record):

@@ -207,8 +207,8 @@ def find_target(facts: Facts) -> Target | Wait | Escalate | Nothing:
 
 
 def target_of(decision: Decision | None) -> Target | None:
-    """Return the revision that the decision goes back to, now or after its wait."""
-    return decision.target if isinstance(decision, RollBack | Wait) else None
+    """Return the revision that a rollback would go back to: now, after a wait, or on a person's request."""
+    return None if decision is None or isinstance(decision, Escalate) else decision.target
 
 
 def _is_in_start_allowance(facts: Facts) -> bool:
@@ -230,7 +230,7 @@ def _may_serve_again(facts: Facts) -> bool:
 def _with_application(facts: Facts, decision: RollBack) -> Decision:
     """Return the decision for a member of an application, where one approval decides for all members."""
     if facts.release.rejected and not facts.members.approved:
-        return Nothing(reason="the rollback of its application was rejected")
+        return Nothing(reason="the rollback of its application was rejected", target=decision.target)
     asks = facts.policy is PolicyAnswer.ASKS
     if facts.policy is PolicyAnswer.ALLOWS:
         asks = decision.approval_reason is not None
