@@ -36,11 +36,12 @@ __all__ = [
 
 
 def is_release(request: ActionRequest) -> bool:
+    """Whether the request makes a release: a real deploy or rollback, or a restart that applies an edit."""
     return not request.dry_run and (request.kind in ROLLOUTS or releases_edit(request))
 
 
 def action_began(tx: Tx, record: OutboxRecord) -> None:
-    """Part of commit 1."""
+    """Add the action's release to its service's history. Part of commit 1."""
     if not is_release(record.request):
         return
 
@@ -52,7 +53,7 @@ def action_began(tx: Tx, record: OutboxRecord) -> None:
 
 
 def action_ended(tx: Tx, record: OutboxRecord, outcome: Outcome | None, *, watched: bool = False) -> Release | None:
-    """Part of commit 2 or a settlement. Returns the action's release, if it has one."""
+    """End the rollout of the action's release, and return that release, if any. Part of commit 2 or a settlement."""
     if not is_release(record.request):
         return None
     after = tx.releases.change(
@@ -72,7 +73,7 @@ def watch_began(tx: Tx, watch: DeployWatch, replaced: DeployWatch | None) -> Non
 
 
 def watch_ended(tx: Tx, watch: DeployWatch, verdict: WatchVerdict, *, rolls_back: bool) -> Release | None:
-    """Returns the release that this watch has judged or kept, if any."""
+    """Record the watch's verdict, and return the release that the watch has judged or kept, if any."""
     if not (watch.changes_version or watch.proven or watch.status is WatchStatus.FAILED or watch.kind == Kind.START):
         return None
     before = tx.releases.of(watch.service)
@@ -94,7 +95,10 @@ def left_alone(tx: Tx, service: str, release: Release) -> None:
 
 
 def reprieve_members(tx: Tx, kept: Release) -> None:
-    """Once its whole application runs it without a failure, the members that were to go back can be kept too."""
+    """Let the members that were to go back with a release be kept, now that this release is kept.
+
+    That applies only if every member still runs its part of the release, and none has failed by itself.
+    """
     parts = {name: each.rolling or each.current for name, each in tx.releases.these(list(kept.members)).items()}
     same = {
         name: each for name, each in parts.items() if each and each.is_deploy and each.application == kept.application

@@ -62,18 +62,19 @@ def note_version(tx: Tx, record: OutboxRecord, to: OutboxState, outcome: Outcome
 
 
 def _chosen(kind: str, params: Mapping[str, JsonValue], outcome: Outcome) -> str:
+    """Return the version that an action has selected, or "" if its kind selects none."""
     if kind in ROLLOUTS:
         return str(params.get("version", ""))
     return str(outcome.evidence.get("version", "")) if kind == Kind.START else ""
 
 
 def rolled_back(tx: Tx, services: Sequence[str] | None = None) -> Mapping[str, RanVersion]:
-    """The newest row of each service that was last rolled back, by service."""
+    """Return the latest version record of each service whose latest change was a rollback."""
     return {name: row for name, row in tx.versions.latest(services).items() if row.kind == Kind.ROLLBACK}
 
 
 def redeploy_refusal(row: RanVersion, history: History | None, version: str) -> str:
-    """Why that version is not deployed by a controller after this rollback; "" if it may be."""
+    """Return why no controller deploys this version after the rollback `row`, or "" if one may."""
     if history is None or version not in history.withheld:
         return ""
     return (
@@ -86,7 +87,7 @@ HISTORY_MAX = 200
 
 
 def restorable(tx: Tx, service: Service, history: History, facts: Mapping[str, JsonValue]) -> Restorable:
-    """`facts` is the evidence of the service's observation."""
+    """Return which of the service's revisions are stored or irreversible. `facts` is from its observation."""
     names = {each.revision.version for each in history.releases}
     started = {row.version: row for row in reversed(tx.versions.of_service(service.name, HISTORY_MAX))}
     return Restorable(
@@ -96,7 +97,7 @@ def restorable(tx: Tx, service: Service, history: History, facts: Mapping[str, J
 
 
 def failed_revisions(tx: Tx, service: str) -> set[Revision]:
-    """The revisions whose last verdict among the service's latest 200 watches is a failure."""
+    """Return the revisions whose last verdict, among the service's latest `HISTORY_MAX` watches, is a failure."""
     verdicts = {
         Revision(version=watch.version, definition=watch.definition): watch.status
         for watch in reversed(tx.watches.list(Page(target=service, limit=HISTORY_MAX)))
@@ -106,12 +107,13 @@ def failed_revisions(tx: Tx, service: str) -> set[Revision]:
 
 
 def is_irreversible(tx: Tx, service: Service, version: str) -> bool:
-    """A version that is no longer listed keeps the mark that it had when it was last started."""
+    """Whether the version is marked irreversible. One that is no longer listed keeps the mark of its last start."""
     history = tx.versions.of_service(service.name, HISTORY_MAX) if version and version not in service.versions else ()
     return _marked(tx, service, version, next((row for row in history if row.version == version), None))
 
 
 def _marked(tx: Tx, service: Service, version: str, started: RanVersion | None) -> bool:
+    """Whether the registry marks the version irreversible, or else the action that `started` it did."""
     if version in service.versions or started is None:
         return version in service.versions and service.versions[version].irreversible
     request = tx.outbox.get(started.action_seq).request

@@ -55,6 +55,7 @@ class FollowUpResult(Step, frozen=True, kw_only=True):
 
     @property
     def rollback(self) -> Rollback:
+        """Return this result as the decision on a release's rollback."""
         return Rollback(
             key=self.key,
             approval_seq=self.approval,
@@ -86,28 +87,36 @@ def end_watch(tx: Tx, watch: DeployWatch, verdict: WatchVerdict) -> DeployWatch:
             escalate_service(tx, watch.service, "failed_watch", verdict.reason)
         return ended
     if failed:
-        quarantined = quarantine(tx, ended, verdict.reason) if release is not None and release.quarantines else None
-        aside = "" if quarantined is None else f", and is in quarantine ({quarantined.id})"
-        summary = f"{describe_failure(ended, release)}{aside}: {split_output(verdict.reason)[0]}"
-        if release is not None and release.origin is Origin.ROLLBACK:
-            summary = prose(
-                summary, "it worked before, so check what was not restored, such as its data or a dependency"
-            )
-        crashed = not (follows or ended.changes_version) and ended.last is Sight.DOWN
-        if crashed:  # its repair goes on, so this alone wakes nobody
-            escalate_service(tx, ended.service, RELAPSE, verdict.reason)
-        severity = "error" if crashed or (follows and not ended.changes_version) else "critical"
-        notify_watch(tx, ended, severity, summary, reports=quarantined.id if quarantined else "")
-        if ended.kind == Kind.RESTART and ended.action_seq is not None:
-            escalate(tx, tx.outbox.get(ended.action_seq), Outcome(ok=False, detail="down again within its watch"))
+        _report_failure(tx, ended, release)
     elif verdict.status is WatchStatus.UNOBSERVED and not (release and release.due and release.resumed):
         summary = f"{ended.service} could not be judged after {_occasion(ended)}: {verdict.reason}"
-        notify_watch(tx, ended, "warning", summary, reports=INTERRUPTED * verdict.repeatable)
+        notify_watch(tx, ended, "warning", summary, reports=INTERRUPTED if verdict.repeatable else "")
     return ended
 
 
+def _report_failure(tx: Tx, watch: DeployWatch, release: Release | None) -> None:
+    """Quarantine the revision of a failed watch if its release calls for that, and write the notice."""
+    quarantined = quarantine(tx, watch, watch.reason) if release is not None and release.quarantines else None
+    aside = "" if quarantined is None else f", and is in quarantine ({quarantined.id})"
+    summary = f"{describe_failure(watch, release)}{aside}: {split_output(watch.reason)[0]}"
+    if release is not None and release.origin is Origin.ROLLBACK:
+        summary = prose(summary, "it worked before, so check what was not restored, such as its data or a dependency")
+    if watch.changes_version:
+        severity = "critical"
+    elif watch.follow_up == PENDING:  # a scale-back follows
+        severity = "error"
+    elif watch.last is Sight.DOWN:  # its repair goes on, so this alone wakes nobody
+        severity = "error"
+        escalate_service(tx, watch.service, RELAPSE, watch.reason)
+    else:
+        severity = "critical"
+    notify_watch(tx, watch, severity, summary, reports=quarantined.id if quarantined else "")
+    if watch.kind == Kind.RESTART and watch.action_seq is not None:
+        escalate(tx, tx.outbox.get(watch.action_seq), Outcome(ok=False, detail="down again within its watch"))
+
+
 def _keep(tx: Tx, watch: DeployWatch, release: Release) -> None:
-    """A release that has passed with its checks leaves its quarantine. Its pending rollback is now obsolete."""
+    """Clear the quarantine of a failed release that has recovered, unless its checks were waived, and announce that."""
     releases.reprieve_members(tx, release)
     note = f"it has recovered and passed watch {watch.id}"
     for row in tx.quarantines.standing([watch.service]):
@@ -128,7 +137,7 @@ def _keep(tx: Tx, watch: DeployWatch, release: Release) -> None:
 
 
 def describe_failure(watch: DeployWatch, release: Release | None = None) -> str:
-    """The beginning of a sentence about a failed watch."""
+    """Return the beginning of a sentence that says which watch has failed."""
     version = f" {release.name if release else watch.version}" if watch.changes_version and watch.version else ""
     if release is not None and (release.halted or release.cause is FailureCause.ABORTED):
         return f"{watch.service}{version} {_ENDINGS.get(release.cause, release.ending)}"
@@ -136,7 +145,7 @@ def describe_failure(watch: DeployWatch, release: Release | None = None) -> str:
 
 
 def _occasion(watch: DeployWatch) -> str:
-    """A release stays the occasion when the watch of a repair has taken over its own."""
+    """Return the event that the watch follows, for a message. A repair that took over a release's watch is not it."""
     if watch.source == EXTERNAL:
         return "a release outside fleetwarden"
     inherited = watch.changes_version and watch.action_seq is not None and watch.kind not in ROLLOUTS

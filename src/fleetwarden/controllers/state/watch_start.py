@@ -120,7 +120,10 @@ def fail_rollout(
 
 
 def _of_release(draft: WatchDraft, release: Release | None) -> WatchDraft:
-    """The rollback to a release that has no verdict yet is followed up like that release."""
+    """Return the draft of a rollback's watch with the follow-up that its release's origin calls for.
+
+    A rollback to a release that has no verdict yet is followed up like that release.
+    """
     if release is None or draft.kind != Kind.ROLLBACK:
         return draft
     return msgspec.structs.replace(
@@ -144,7 +147,7 @@ def open_watch(tx: Tx, draft: WatchDraft, before: DeployWatch | None) -> DeployW
 
 
 def step_of(watch: DeployWatch, now: Micros) -> WorkDraft:
-    """The next step of a watch, due at once."""
+    """Return the work item for the next step of a watch, due at `now`."""
     return WorkDraft(
         kind=WORK_KIND,
         key=work_key(watch),
@@ -170,6 +173,7 @@ def work_key(watch: DeployWatch) -> str:
 def _draft(
     now: Micros, record: OutboxRecord, outcome: Outcome, before: DeployWatch | None, window_s: float
 ) -> WatchDraft:
+    """Return the watch for an action. A repair's watch takes over the release that the watch `before` judges."""
     request = record.request
     facts = request.evidence.facts
     edit = request.revision if releases_edit(request) else None
@@ -214,7 +218,7 @@ def _draft(
 
 
 def _carried_over(rollout: Rollout | None) -> Findings:
-    """A check that passed beside stable replicas in a pause has shown that the release is not its cause."""
+    """Return the findings that a watch takes from its rollout: the checks that passed beside stable replicas."""
     states = {} if rollout is None or not rollout.paused else rollout.checks
     checks = {name: CheckState(compared=True) for name, state in states.items() if state.compared}
     return Findings(checks=checks)
@@ -231,6 +235,7 @@ def _crashed(watch: DeployWatch, request: ActionRequest) -> bool:
 
 
 def _on_fail(request: ActionRequest, from_replicas: int | None) -> OnFail:
+    """Return what follows if the watch of this request fails."""
     if request.kind == Kind.DEPLOY or releases_edit(request):
         return OnFail.ROLLBACK
     if request.source == Source.AUTOSCALER and from_replicas is not None:
@@ -304,6 +309,7 @@ def _fell_again(tx: Tx, watch: DeployWatch, request: ActionRequest, down: Sequen
 
 
 def _fail(tx: Tx, watch: DeployWatch, probe: Probe) -> None:
+    """End a running watch as failed, with the probe that shows its replicas down."""
     seen = msgspec.structs.replace(
         watch,
         probes=with_probe(watch.probes, probe),
@@ -346,7 +352,7 @@ def requeue_rollback(tx: Tx, request: ActionRequest, delay: Micros = 0) -> None:
 
 
 def follow_up_again(tx: Tx, watch: DeployWatch, delay: Micros = 0) -> None:
-    """Have the rollback of this failed watch proposed under a new key."""
+    """Queue the follow-up of a failed watch again, so that its rollback is proposed under a new key."""
     releases.rollback_lost(tx, watch)
     tx.watches.follow_again(watch.seq)
     tx.work.enqueue(step_of(watch, tx.now() + delay))

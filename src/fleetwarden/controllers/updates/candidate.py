@@ -24,6 +24,8 @@ RETRIED = {
 
 @dataclass(slots=True, eq=False)
 class Candidate:
+    """A service that follows a registry, with the state that this pass has planned for it so far."""
+
     follower: Follower
     update: Update
     repository: Repository | None
@@ -45,17 +47,17 @@ class Candidate:
 
     @property
     def image(self) -> str:
-        """The new one, or else the one that it has."""
+        """Return the image that the service is offered, or else the one that it runs."""
         reference = self.follower.reference
         return self.update.available or reference.pinned(reference.tag, self.follower.image.digests[0])
 
     @property
     def project(self) -> object:
-        """Equal for the services of one project or stack that are offered one image."""
+        """Return a key that is equal for the services of one project or stack that are offered one image."""
         return self.follower.observed.application, self.digest
 
     def moves_with(self, other: Candidate) -> bool:
-        """Given that both have one image."""
+        """Whether two services with the same image update together: by their set, or else by their project or stack."""
         own, its = self.follower, other.follower
         if own.block.set and its.block.set:
             return own.block.set == its.block.set
@@ -65,14 +67,15 @@ class Candidate:
         self.update = replace(self.update, state=state, reason=reason, until=until, command=command)
 
     def hold_urgently(self, *, break_glass: bool) -> None:
-        """Turn its wait for the policy into a request to a person."""
-        command = self.by_hand.replace(" --reason", " --break-glass" * break_glass + " --reason")
+        """Show an urgent update that waits for policy as held, with the command that deploys it now."""
+        command = self.by_hand.replace(" --reason", " --break-glass --reason") if break_glass else self.by_hand
         self.set(
             UpdateState.HELD, f"{self.urgency}, but {self.update.reason}", until=self.update.until, command=command
         )
         self.update = replace(self.update, urgency=self.urgency)
 
     def stop_at(self, attempt: Attempt) -> None:
+        """Set the state that follows from an earlier attempt at the image, with the command that tries again."""
         if attempt.stage in RETRIED:
             self.set(RETRIED[attempt.stage], attempt.reason, until=attempt.until, command=RETRY)
         else:
@@ -80,7 +83,7 @@ class Candidate:
 
     @property
     def by_hand(self) -> str:
-        """A person's deploy moves one service."""
+        """Return the commands that deploy the update by hand, one for each service of its group."""
         deploys = (
             f"fleetwarden deploy {each.name} {each.update.available} --reason …" for each in self.group or [self]
         )

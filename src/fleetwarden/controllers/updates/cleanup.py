@@ -30,7 +30,10 @@ _Changes = Callable[[Service], Iterator[ImageChange]]
 
 
 class ImageCleanup:
-    """`changes` gets each service whose latest release is fully ready, and `expired` every live one."""
+    """Moves tags and removes old images after updates.
+
+    `changes` lists the work for a service whose latest release is fully ready, and `expired` that for any live service.
+    """
 
     def __init__(
         self,
@@ -46,7 +49,7 @@ class ImageCleanup:
         self._attempts_left: dict[str, int] = {}  # by service, since the mark has changed
 
     def run(self) -> int:
-        """Returns how many services it has handled. Raises StoreUnavailable."""
+        """Apply the changes that are due, and return how many services were handled. Raises StoreUnavailable."""
         fleet = self._configuration.current().fleet
         self._remove_expired(fleet)
         followers = [each for name in fleet.index.followers if (each := fleet.services[name]).mode is Mode.LIVE]
@@ -61,6 +64,7 @@ class ImageCleanup:
         return len(due)
 
     def _remove_expired(self, fleet: Fleet) -> None:
+        """Remove the images that no rollback needs any longer, at most once in `EXPIRED_EVERY`."""
         live = [each for each in fleet.services.values() if each.capabilities.runs_images and each.mode is Mode.LIVE]
         if not live or (now := self._store.read(lambda tx: tx.now())) < self._expired_at + EXPIRED_EVERY:
             return
@@ -71,6 +75,7 @@ class ImageCleanup:
                     self._expired_at = now + RETRY_AFTER
 
     def _due(self, tx: Tx, followers: Sequence[Service]) -> list[tuple[Service, str, bool]]:
+        """Return each service that may have changes to apply, with its decision, and whether it may remove images."""
         freezes, last = tx.freezes.active(), tx.watches.list(Page(limit=1))
         mark = (
             [each.seq for each in last],
@@ -91,7 +96,10 @@ class ImageCleanup:
         return [(each, _decision(tx, each), each.name in verified and not rolling) for each in waiting]
 
     def _apply(self, service: Service, decision: str, change: ImageChange) -> bool:
-        """Record the change first, so that a crash cannot hide it. Raises Conflict if it is no longer covered."""
+        """Apply a change, and return whether it succeeded. Raises Conflict if its decision no longer covers it.
+
+        The change is recorded first, so that a crash cannot hide it.
+        """
         frozen = self._configuration.freeze_file()
 
         def record(tx: Tx, state: str, detail: str = "") -> None:
@@ -123,7 +131,7 @@ class ImageCleanup:
 
 
 def _decision(tx: Tx, service: Service) -> str:
-    """The decision of the service's last release, if that runs, has been ready, and no freeze applies. Otherwise ""."""
+    """Return the decision that covers the service's cleanup, or "" in a freeze or until its latest release is ready."""
     release = tx.releases.of(service.name).latest
     if release is None or not (release.runs and release.ready_at) or release.action_seq is None:
         return ""

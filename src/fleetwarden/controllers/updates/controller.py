@@ -53,7 +53,11 @@ class _Refusal(NamedTuple):
 
 
 class UpdateController:
-    """`refusal` says why no actuator can execute a request, or None. `acting` are the substrates that really act."""
+    """Proposes the updates of the services that follow a registry.
+
+    `refusal` returns why no actuator can execute a request, or None. `acting` lists the substrates with actuation
+    enabled.
+    """
 
     def __init__(
         self,
@@ -76,7 +80,7 @@ class UpdateController:
         self._idle = False  # nothing follows a registry, and nothing is stored
 
     def run(self, fence: LeaseFence) -> int:
-        """Returns the number of proposals. Raises Fenced or StoreUnavailable."""
+        """Run one pass, and return the number of proposals. Raises Fenced or StoreUnavailable."""
         files = self._configuration.current()
         names, unfollowed = files.fleet.index.followers, files.fleet.index.unfollowed
         if files.fleet.error or (self._idle and not (names or unfollowed)):
@@ -127,6 +131,7 @@ class UpdateController:
         return len(requests)
 
     def _is_refused(self, request: ActionRequest, service: Service, now: Micros) -> bool:
+        """Whether the actuator refuses the request. A refusal is remembered, so that retries back off."""
         earlier = self._refused.pop(service.name, None)
         if (refusal := self._refusal(request, service)) is not None:
             self._refused[service.name] = _Refusal(now, refusal.split(": ", 1)[-1], earlier.times + 1 if earlier else 1)
@@ -135,6 +140,7 @@ class UpdateController:
     def _observed(
         self, services: Sequence[Service], now: Micros, requested_at: Micros
     ) -> Mapping[str, ObservedService]:
+        """Return a recent observation of each service, observing again if the last one is old or lacks the image."""
         last = {each.name: seen for each in services if (seen := self._observations.last_of(each.name))}
         since = max(now - OBSERVED_WITHIN, requested_at - 5 * SECOND)
         stale = [each for each in services if each.name not in last or last[each.name].observed_at < since]
@@ -154,6 +160,7 @@ class UpdateController:
         before: Mapping[str, Update],
         requested_at: Micros,
     ) -> tuple[list[Update], list[ActionRequest]]:
+        """Return the state of each service's update, and the requests to propose now."""
         inputs, unready = PolicyInputs(self._configuration), self._readiness.for_all()
         needed = {name for each in _followers(found) for name in each.service.depends_on}
         last = list(map(self._observations.last_of, needed))
@@ -163,7 +170,7 @@ class UpdateController:
             refused = {
                 name: (UpdateState.HELD if times >= REFUSALS_MAX else UpdateState.WAITING, reason)
                 for name, (at, reason, times) in self._refused.items()
-                if requested_at <= at > tx.now() - min(times, REFUSALS_MAX) * REFUSED_FOR
+                if at >= requested_at and tx.now() < at + min(times, REFUSALS_MAX) * REFUSED_FOR
             }
             refused |= _beside_invalid(found, context.configuration.fleet)
             recent = {each.name: each for each in last if each and each.observed_at > tx.now() - OBSERVED_WITHIN}
@@ -174,8 +181,9 @@ class UpdateController:
         return [*updates, *(each for each in found.values() if isinstance(each, Update))], requests
 
     def _request(self, follower: Follower, update: Update) -> ActionRequest:
+        """Return the request that deploys the update's image."""
         labels = " → ".join(dict.fromkeys(filter(None, (update.running_label, update.version_label))))
-        reason = "a new image is available" + f" ({labels})" * bool(update.version_label)
+        reason = f"a new image is available ({labels})" if update.version_label else "a new image is available"
         reason += f"; {update.reason}" if update.reason and update.state is UpdateState.AVAILABLE else ""
         need = PlannedAction(kind=Kind.DEPLOY, params={"version": update.available}, reason=reason)
         request = request_for(
@@ -191,7 +199,7 @@ class UpdateController:
         return replace(request, evidence=replace(request.evidence, facts=facts))
 
     def _admit(self, request: ActionRequest, fence: LeaseFence) -> None:
-        """The proposals of one pass may use up a budget between them. The later ones then wait, and ask nobody."""
+        """Send the request to the gate, unless it would have to wait, as for a budget that this pass has used up."""
         [rehearsed] = self._gate.rehearse([request])
         if rehearsed.block is None or rehearsed.block.until is None:
             self._gate.admit([request], fence=fence)
@@ -204,6 +212,7 @@ class UpdateController:
         polled: Sequence[Repository],
         unused: Sequence[str],
     ) -> None:
+        """Store what has changed, send its notices, and withdraw the approvals of outdated updates."""
         known = ((each, before.get(each.service)) for each in updates)
         states = {each.service: with_known_images(as_announced(each, old), old) for each, old in known}
         changed = [each for each in states.values() if each != before.get(each.service)]
@@ -228,7 +237,7 @@ class UpdateController:
 
 
 def _parts(request: ActionRequest, fleet: Fleet) -> dict[str, ActionRequest]:
-    """By service: the request, and if it is the first of an application, those that will follow."""
+    """Return the request by its service, with those of the other members if it is the first of an application."""
     application = application_of(request)
     others = application.members[1:] if application is not None and application.names[0] == request.target else ()
     return {request.target: request} | {
@@ -241,11 +250,13 @@ def _followers(found: Mapping[str, Follower | Update]) -> list[Follower]:
 
 
 def _of_invalid(last: Update) -> Update:
+    """Return the state of a service whose entry can no longer be read."""
     reason, command = "its entry is invalid", "fleetwarden status"
     return replace(last, state=UpdateState.ERROR, available="", reason=reason, until=None, approval="", command=command)
 
 
 def _of_mislabelled(service: Service, track: Track, observed: ObservedService | None) -> Update:
+    """Return the state of a service that is not followed because one of its labels is invalid."""
     return Update(
         service=service.name,
         group=service.group,
@@ -258,7 +269,7 @@ def _of_mislabelled(service: Service, track: Track, observed: ObservedService | 
 
 
 def _beside_invalid(found: Mapping[str, Follower | Update], fleet: Fleet) -> dict[str, tuple[UpdateState, str]]:
-    """An entry that cannot be read may declare the backup of the application that shares its image."""
+    """Return the services that wait because they share an image with an invalid entry, which may declare a backup."""
     invalid = {each.repository: name for name in fleet.invalid if isinstance(each := found.get(name), Update)}
     return {
         each.service.name: (UpdateState.WAITING, f"it may move with {name}, whose entry is invalid")
@@ -268,12 +279,12 @@ def _beside_invalid(found: Mapping[str, Follower | Update], fleet: Fleet) -> dic
 
 
 def _longest(services: Sequence[Service]) -> Micros:
-    """Twice the longest interval, within which a repository that is still followed has been polled."""
+    """Return twice the longest poll interval. Every repository that is still followed is polled within that time."""
     return int(2 * max(each.follow.interval_s for each in services if each.follow) * SECOND)
 
 
 def _outdated(approval: ActionApproval, updates: Mapping[str, Update]) -> str:
-    """Why an update that waits for approval is no longer the one to take, or "". A failing registry ends none."""
+    """Return why a pending update is no longer the one to take, or "". A failing registry outdates no update."""
     request = approval.request
     if request.source != Source.FOLLOW:
         return ""

@@ -32,7 +32,11 @@ JOB_PATIENCE: Micros = 300 * SECOND  # the same, where no push to a registry wou
 def grouped(
     offered: Sequence[Candidate], known: Collection[Candidate], stays_behind: Callable[[Candidate], bool]
 ) -> list[list[Candidate]]:
-    """A service without a set moves with the others of its project or stack that are offered its image."""
+    """Return the offered services in the groups that update together, and give each service its jobs.
+
+    A service moves with its set. Without a set, it moves with the others of its project or stack that are offered its
+    image. A service for which `stays_behind` is true forms a group of its own.
+    """
     sets = {each.project: each.follower.block.set for each in reversed(offered) if each.follower.block.set}
 
     def group_of(member: Candidate) -> object:
@@ -61,7 +65,7 @@ def grouped(
 
 
 def _is_due(job: Candidate, members: Sequence[Candidate]) -> bool:
-    """Whether it is a job with an image of its own that has not run. Any deploy runs a job of the service's image."""
+    """Whether the update of these members has to run this job. Any deploy already runs a job of its own image."""
     seen = job.follower.observed
     shared = any(
         each.digest == job.digest or same_tag(each.follower.observed.version, seen.version) for each in members
@@ -76,7 +80,7 @@ def _selector(member: Candidate) -> str:
 
 
 def with_jobs(request: ActionRequest, member: Candidate) -> ActionRequest:
-    """The observation of a service knows only the jobs that have its own image."""
+    """Return the request with the jobs of its set that have their own images, which its observation does not show."""
     if not member.jobs:
         return request
     images = {_selector(each): each.image for each in member.jobs}
@@ -88,12 +92,16 @@ def with_jobs(request: ActionRequest, member: Candidate) -> ActionRequest:
 
 
 def with_ahead(request: ActionRequest, names: Sequence[str]) -> ActionRequest:
+    """Return the request with the services that it catches up with."""
     facts = {**request.evidence.facts, AHEAD: list(names)}
     return replace(request, evidence=replace(request.evidence, facts=facts)) if names else request
 
 
 def with_unfollowed(request: ActionRequest, member: Candidate, followed: Collection[str]) -> ActionRequest:
-    """Name the workloads that share an image of its application and stay behind. No job runs unasked beside them."""
+    """Return the request with a note on the workloads that share an image of its application and stay behind.
+
+    If the update runs a job, that note becomes a reason for approval.
+    """
     group = [each.follower for each in member.group or (member,)]
     if not (behind := sorted({name for each in group for name in each.observed.siblings}.difference(followed))):
         return request
@@ -105,6 +113,7 @@ def with_unfollowed(request: ActionRequest, member: Candidate, followed: Collect
 
 
 def application_for(members: Sequence[Candidate], fleet: Fleet, key: str) -> Application | None:
+    """Return the application that these members form under the id `key`, or None for a single service."""
     if len(members) == 1:
         return None
     parts = [
@@ -126,7 +135,7 @@ def application_for(members: Sequence[Candidate], fleet: Fleet, key: str) -> App
 
 
 def waits_for_set(tx: Tx, fleet: Fleet, members: Sequence[Candidate], known: Mapping[str, Candidate]) -> bool:
-    """Whether a service of their set lacks the version. Their states then say which."""
+    """Whether these members wait because a service of their set lacks the version. If so, set their states."""
     if not (name := next(filter(None, (each.follower.block.set for each in members)), "")):
         return False
     brought = {_selector(job) for each in members for job in each.jobs}
@@ -151,13 +160,14 @@ def waits_for_set(tx: Tx, fleet: Fleet, members: Sequence[Candidate], known: Map
         uncertain = any(judge(None, each) is not Availability.COMPLETED for each in jobs)  # it may be the new one
         for member in members:
             overdue = tx.now() > (member.update.seen_at or 0) + (JOB_PATIENCE if unrun or uncertain else SET_PATIENCE)
-            state, command = (UpdateState.HELD, member.by_hand * (not unrun)) if overdue else (UpdateState.WAITING, "")
+            state = UpdateState.HELD if overdue else UpdateState.WAITING
+            command = member.by_hand if overdue and not unrun else ""
             member.set(state, f"it moves with its set {name}, and {reason}", command=command)
     return bool(reason)
 
 
 def _is_ahead(tx: Tx, name: str, members: Sequence[Candidate]) -> bool:
-    """Whether it has taken a release which was to bring these their new images too."""
+    """Whether the named service has taken a release that was to bring these members their new images too."""
     release = tx.releases.of(name).latest
     record = applications.record_of(tx, release) if release and release.application else None
     application = None if record is None else application_of(record.request)

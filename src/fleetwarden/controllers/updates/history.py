@@ -32,6 +32,8 @@ PULL_AGAIN: Micros = 1_800 * SECOND  # so that retries use up no rate limit of t
 
 
 class Stage(Enum):
+    """How far a service has come with an image."""
+
     NONE = auto()
     APPROVAL = auto()
     IN_PROGRESS = auto()  # granted, rolling out or watched
@@ -57,6 +59,8 @@ _RETRIED_ONCE = dict.fromkeys(("engine_error", "no_response", "exception"), (Sta
 
 
 class Attempt(Record):
+    """The stage of an image on a service, and why. The image is not proposed again before `until`."""
+
     stage: Stage = Stage.NONE
     reason: str = ""
     approval: str = ""
@@ -64,7 +68,7 @@ class Attempt(Record):
 
 
 def change_in_progress(tx: Tx, name: str) -> tuple[str, str]:
-    """The version of a deploy or rollback that is open or still watched, and its description. Both "" if none."""
+    """Return the version and the state of a deploy or rollback that is open or still watched, or two empty texts."""
     record = tx.outbox.rollout_of(name) or tx.outbox.open_of(name)
     if record is not None:
         version = str(record.request.params.get("version", ""))
@@ -77,7 +81,10 @@ def change_in_progress(tx: Tx, name: str) -> tuple[str, str]:
 
 
 def attempt_of(tx: Tx, follower: Follower, digests: Collection[str], requested_at: Micros) -> Attempt:
-    """`digests` name the image. An approval that expired before `requested_at` may be requested again."""
+    """Return how far the service has come with the image that `digests` name.
+
+    `requested_at` is when somebody last asked for a check, which ends the delay after an earlier attempt.
+    """
     name = follower.service.name
     version, reason = change_in_progress(tx, name)
     if digest_in(version) in digests:
@@ -102,7 +109,7 @@ def _names(approval: ActionApproval, digests: Collection[str]) -> bool:
 
 
 def release_of_tag(history: History, follower: Follower) -> Release | None:
-    """The latest release, if it named only a tag and its revision shows that it brought the running image."""
+    """Return the latest release if it named only a tag and has brought the running image, or else None."""
     release = history.latest
     if release is None or digest_in(release.revision.version) or not follower.service.capabilities.resolves_tags:
         return None
@@ -110,7 +117,7 @@ def release_of_tag(history: History, follower: Follower) -> Release | None:
 
 
 def _with_others(tx: Tx, history: History) -> Attempt | None:
-    """An application has one verdict, so no member has passed before all have."""
+    """Return an attempt in progress while any member of the application lacks its verdict, or else None."""
     release = history.latest
     if release is None or release.is_rollback or not release.application:
         return None
@@ -121,6 +128,7 @@ def _with_others(tx: Tx, history: History) -> Attempt | None:
 
 
 def _present(history: History, follower: Follower, digests: Collection[str]) -> Attempt:
+    """Return the verdict on an image that the service runs."""
     release = release_of_tag(history, follower)
     if history.has_passed(digests) or (release is not None and release.verified):
         return Attempt(stage=Stage.PASSED)
@@ -132,7 +140,10 @@ def _present(history: History, follower: Follower, digests: Collection[str]) -> 
 
 
 def _absent(history: History, follower: Follower, digests: Collection[str], requested_at: Micros) -> Attempt | None:
-    """The last deploy brought the image, which no longer runs. Deploying it again would fight whoever removed it."""
+    """Return what holds an image that the last deploy brought and that no longer runs, or None if nothing does.
+
+    Deploying such an image again would fight whoever removed it.
+    """
     tried = (each for each in history.releases if each.phase is not Phase.CANCELLED or each.failure or each.recalled)
     deploys = [each for each in tried if each.is_deploy and each.action_seq is not None]
     if not deploys or digest_in((last := deploys[0]).revision.version) not in digests:
@@ -160,10 +171,8 @@ def _absent(history: History, follower: Follower, digests: Collection[str], requ
     later = (each for each in history.effective if each.is_rollback and each.number > last.number)
     if any(each.undoes is None or last.has_failed for each in later):
         return Attempt(stage=Stage.DECLINED, reason=f"it was rolled back on {history.service}")
-    running, once = (
-        follower.observed.version,
-        sum(each.revision.version == last.revision.version for each in deploys) == 1,
-    )
+    running = follower.observed.version
+    once = sum(each.revision.version == last.revision.version for each in deploys) == 1
     # Until an update has been ready, its tag names the old image on the engine, which any `compose up` returns to.
     by_tag = (
         follower.service.capabilities.stepped and not digest_in(running) and same_tag(running, last.revision.version)
@@ -175,7 +184,10 @@ def _absent(history: History, follower: Follower, digests: Collection[str], requ
 
 
 def _failed_outside(history: History, digests: Collection[str]) -> Attempt | None:
-    """A release by a tag has no quarantine of its digest, so this keeps its image from returning as an update."""
+    """Return a declined attempt if the image was released by its tag and failed or was taken back, or else None.
+
+    Such a release leaves no quarantine of its digest, so nothing else keeps the image from returning as an update.
+    """
     own = (
         each for each in history.releases if not (digest_in(each.revision.version) or (each.cleared and each.is_deploy))
     )
@@ -189,13 +201,14 @@ def _failed_outside(history: History, digests: Collection[str]) -> Attempt | Non
 
 
 def _cause(outcome: Outcome, rollout: Rollout | None) -> str:
-    """A backup's output is not for every reader of the list."""
+    """Return why a deploy has failed, without a backup's output, which not every reader of the list may see."""
     if outcome.code != SNAPSHOT_FAILED:
         return outcome.detail.partition("; ")[0][:300]
     return (rollout.halt.reason if rollout and rollout.halt else outcome.detail)[:300]
 
 
 def _answered(tx: Tx, history: History, digests: Collection[str], requested_at: Micros) -> Attempt | None:
+    """Return what holds the image after its last proposal: a failed preparation, a rejection or an expiry."""
     name = history.service
     tries = sum(each.is_deploy and digest_in(each.revision.version) in digests for each in history.releases)
     delayed = _RETRIED | _RETRIED_ONCE if tries > 1 else _RETRIED
@@ -204,7 +217,7 @@ def _answered(tx: Tx, history: History, digests: Collection[str], requested_at: 
     if record is not None and (outcome := record.outcome) is not None and outcome.code in delayed:
         ended_at, version = record.finished_at or 0, str(record.request.params.get("version"))
         stage, delay = delayed[outcome.code]
-        if digest_in(version) in digests and requested_at < ended_at > tx.now() - delay:
+        if digest_in(version) in digests and requested_at < ended_at and tx.now() < ended_at + delay:
             reason = f"on {name}, {_cause(outcome, record.rollout)}: see fleetwarden executions show {record.id}"
             if stage is Stage.NOT_PULLED:
                 reason = f"{name} could not pull it: {outcome.detail.rpartition(' (')[2].rstrip(')')[:300]}"
@@ -215,6 +228,6 @@ def _answered(tx: Tx, history: History, digests: Collection[str], requested_at: 
     if approval.status is ApprovalState.REJECTED:
         return Attempt(stage=Stage.DECLINED, reason=f"it was rejected for {name} ({approval.id})")
     ended_at = approval.ended_at or 0
-    if approval.status is ApprovalState.EXPIRED and requested_at < ended_at > tx.now() - ASK_AGAIN:
+    if approval.status is ApprovalState.EXPIRED and requested_at < ended_at and tx.now() < ended_at + ASK_AGAIN:
         return Attempt(stage=Stage.EXPIRED, reason=f"its approval for {name} expired", until=ended_at + ASK_AGAIN)
     return None

@@ -18,7 +18,7 @@ _FOR_A_PERSON = (UpdateState.AVAILABLE, UpdateState.HELD)
 
 
 def as_announced(update: Update, before: Update | None) -> Update:
-    """With the image and the urgency that people know of once this state is stored."""
+    """Return the update with the image and the urgency that people will have been told of once it is stored."""
     shown = (each.available for each in (update, before) if each and (each.approval or each.state in _FOR_A_PERSON))
     urgency = update.urgency or (before.urgency if before and before.available == update.available else "")
     return replace(
@@ -27,19 +27,20 @@ def as_announced(update: Update, before: Update | None) -> Update:
 
 
 def notify_of_update(tx: Tx, update: Update, before: Update | None) -> None:
-    """Once for each image, when it is found or old enough, and again if it becomes urgent or needs a retry."""
+    """Announce an image that needs a person: once, and again if its update becomes urgent or needs a retry."""
     same = before is not None and update.urgency in ("", before.urgency)
     attempted = before is not None and (before.approval or before.state is UpdateState.UPDATING)
     same = same and not (attempted and update.command == RETRY)
     known = as_announced(before, before).announced if before is not None and same else ""
     if update.state in _FOR_A_PERSON and update.available not in ("", known):
-        held = ", but held" * (update.state is UpdateState.HELD)
+        held = ", but held" if update.state is UpdateState.HELD else ""
         summary = f"{update.service}: {abbreviated(update.available)} is available{held}: {update.reason}"
-        retry = f"to retry once that is fixed: {RETRY}" * (update.command == RETRY)
+        retry = f"to retry once that is fixed: {RETRY}" if update.command == RETRY else ""
         _write(tx, update.service, "error" if update.urgency else "info", prose(summary, retry))
 
 
 def notify_of_repository(tx: Tx, repository: Repository) -> None:
+    """Warn once that a repository keeps failing its polls."""
     if repository.failures == FAILURES:
         _write(tx, "", "warning", f"{repository.name} cannot be checked for updates: {repository.problem}")
 

@@ -58,10 +58,11 @@ _PASSING = (*_TIMED, Cause.BUSY, Cause.STALE, Cause.UNVERIFIED, Cause.DEPENDENCY
 
 
 class UpdatePlanner:
-    """`request_of` builds a follower's request. `unready` says why a service has to wait for the plane, or None.
+    """Plans one pass over the services that follow a registry.
 
-    `refused` has, by service, the state and reason after its actuator has lately refused an update.
-    `dependencies` has the recent observations of the services that followers depend on.
+    `request_of` builds a follower's request. `unready` returns why a service has to wait for the plane, or None.
+    `refused` has, by service, the state and reason after its actuator has lately refused an update. `dependencies` has
+    the recent observations of the services that followers depend on.
     """
 
     def __init__(
@@ -88,7 +89,7 @@ class UpdatePlanner:
         self._gathering = ""  # a member that is about to join the release of its application
 
     def _rolling_out(self) -> set[str]:
-        """An orchestrator goes on after the action has ended. An application counts once."""
+        """Return the updates that are rolling out, also on an orchestrator. An application counts once."""
         records = self._tx.outbox.in_state(*OPEN_RECORDS)
         requests = (each.request for each in records if not (each.rollout and each.rollout.awaits_approval))
         own = ((each.target, application_of(each)) for each in requests if each.source == Source.FOLLOW)
@@ -103,6 +104,7 @@ class UpdatePlanner:
     def plan(
         self, followers: Sequence[Follower], repositories: Mapping[str, Repository], before: Mapping[str, Update]
     ) -> tuple[list[Update], list[ActionRequest]]:
+        """Return the state of each follower, and the requests to propose now. `before` has the stored states."""
         now, offered = self._tx.now(), []
         for follower in followers:
             repository = repositories.get(follower.reference.repository)
@@ -136,12 +138,13 @@ class UpdatePlanner:
         return [each.update for each in self._members.values()], list(self._chosen.values())
 
     def _checked_for(self, member: Candidate) -> Micros:
-        """A check lifts no hold before its poll has answered, since the held image may have a successor."""
+        """Return when a check was requested, or 0 until its poll has answered: a held image may have a successor."""
         polled = member.repository
         awaited = polled is not None and polled.checked_at < self._requested_at and not polled.throttled
         return 0 if awaited else self._requested_at
 
     def _failure(self, image: Image, follower: Follower, repository: Repository) -> Quarantine | None:
+        """Return the quarantine of this image on any service, or None."""
         same = (row for digest, row in self._quarantines.items() if same_image(image, [digest], follower, repository))
         return next(same, None)
 
@@ -152,7 +155,7 @@ class UpdatePlanner:
         )
 
     def _after_update(self, member: Candidate) -> None:
-        """A service that runs the newest image may still be watched, or wait for its rollback."""
+        """Set the state of a service that runs the newest image, which may still be watched or have failed."""
         follower = member.follower
         if (row := self._quarantined(follower)) is not None:
             where = "" if row.service == member.name else f" on {row.service}"
@@ -170,7 +173,7 @@ class UpdatePlanner:
         return next(filter(None, map(self._quarantines.get, follower.image.digests)), None)
 
     def _join_running_releases(self) -> set[str]:
-        """Propose the members of applications whose first member has begun. Returns all that have yet to begin."""
+        """Propose the members of applications whose first member has begun. Return all that have yet to begin."""
         parts = (each.rolling or each.watched for each in self._open.values())
         running = {each.application: each for each in parts if each and each.application and not each.is_rollback}
         joining = set()
@@ -186,10 +189,12 @@ class UpdatePlanner:
                     hold = None if part.stepped else others.holds.get(rollout_state.Stage.REPLACE)
                     self._join(application, part, "" if hold is None else hold.text)
                     fresh = self._tx.now() < release.at + GATHERING
-                    self._gathering = self._gathering or part.name * (fresh and part.stepped)
+                    if fresh and part.stepped and not self._gathering:
+                        self._gathering = part.name
         return joining
 
     def _join(self, application: Application, part: Member, waiting: str) -> None:
+        """Propose one member's part of a running release, unless it is under way or `waiting` says why it waits."""
         member = self._members[part.name]
         member.update = replace(member.update, available=part.version)
         if member.attempt.stage in (Stage.IN_PROGRESS, Stage.APPROVAL):
@@ -200,26 +205,27 @@ class UpdatePlanner:
             self._propose([member])
 
     def _stays_behind(self, member: Candidate) -> bool:
-        """Whether its user keeps it from this update, or has policy put it after the verdict on another service."""
+        """Whether the service is left out of its group's update, by its own settings or by a `verified_on` rule."""
         follower, request = member.follower, self._request_of(member.follower, member.update)
         if request.dry_run or follower.service.mode != "live" or follower.observed.job:
             return True
         if follower.block.notify_only or self._is_pinned(follower) or not _is_running(follower):
-            return not (
-                follower.service.rollout.before or follower.service.rollout.snapshot
-            )  # the others need its copy
+            others_need_its_copy = follower.service.rollout.before or follower.service.rollout.snapshot
+            return not others_need_its_copy
         block = precheck(self._context, request)[1]
         return block is not None and block.cause is Cause.UNVERIFIED
 
     def _may_go(self, members: list[Candidate]) -> bool:
-        """Whether nothing holds any of them. The first is then the one to propose, and has its request."""
+        """Whether nothing holds any of these members. Sorts them, so that the first is the one to propose."""
         application = application_for(members, self._fleet, self._request(members[0], None).key)
         members.sort(key=lambda each: 0 if application is None else application.names.index(each.name))
         first, fix = members[0], any(map(self._needs_fix, members))
         for member in members:
             member.group = tuple(members)
-            ahead = next((f"{name} runs it already" for name in self._ahead_of(member)), "")
-            member.urgency = ahead or "it may be the fix of a failed release" * fix
+            if ahead := self._ahead_of(member):
+                member.urgency = f"{ahead[0]} runs it already"
+            elif fix:
+                member.urgency = "it may be the fix of a failed release"
         if (
             first.attempt.stage is Stage.APPROVAL
             and precheck(self._context, self._request(first, application))[1] is None
@@ -245,7 +251,7 @@ class UpdatePlanner:
         return not held
 
     def _is_left_out(self, member: Candidate, approval: str) -> bool:
-        """Whether that approval of its group was requested before this member was offered the image."""
+        """Whether this approval of the member's group was requested before the member was offered the image."""
         opened = (each for other in member.group for each in self._tx.approvals.open_of(other.name, Kind.DEPLOY))
         if (request := next((each.request for each in opened if each.id == approval), None)) is None:
             return False
@@ -259,11 +265,11 @@ class UpdatePlanner:
         return request if application is None else with_application(request, application)
 
     def _ahead_of(self, member: Candidate) -> list[str]:
-        """The services that it moves with, and that run its new image already."""
+        """Return the services that the member moves with, and that run its new image already."""
         return [each.name for each in self._running.get(member.digest, ()) if member.moves_with(each)]
 
     def _waits_for_others(self, members: Sequence[Candidate]) -> bool:
-        """Whether another application takes an image of theirs first, or has objected to it."""
+        """Whether another application takes an image of these members first, or has objected to that image."""
         for member in members:
             runs = self._running.get(member.digest, ())
             if ahead := self._ahead_of(member):  # it only catches up with those
@@ -289,20 +295,20 @@ class UpdatePlanner:
         return False
 
     def _has_failed_release(self, name: str) -> bool:
-        """A rollout that has halted is recorded as failed only once it has been undone."""
+        """Whether the service's release has failed, or has halted and is still being undone."""
         if (record := self._tx.outbox.rollout_of(name)) and record.rollout and record.rollout.halt:
             return True
         release = self._open[name].current if name in self._open else None
         return release is not None and release.phase is Phase.FAILED and not release.accepted
 
     def _needs_fix(self, member: Candidate) -> bool:
-        """Whether it runs an image that has failed, or has not recovered from one."""
+        """Whether the service runs an image that has failed, or has not recovered from one."""
         follower = member.follower
         failed = follower.observed.version in follower.service.aside or self._quarantined(follower) is not None
         return failed or self._is_unrecovered(member) or self._fails_behind_job(member)
 
     def _fails_behind_job(self, member: Candidate) -> bool:
-        """Old code may pass its health check for a while on data that the job of its last deploy has changed."""
+        """Whether the service fails on data that the job of its last deploy, since undone, has changed."""
         if member.follower.observed.status is ServiceStatus.UP:
             return False
         last = next((each for each in self._tx.releases.of(member.name).effective if each.is_deploy), None)
@@ -320,16 +326,22 @@ class UpdatePlanner:
         return all(late) if late else has_failed(observed)
 
     def _earlier_change(self, member: Candidate, *, fix: bool) -> str:
-        """A fix does not wait for the verdict on a rollback that has not helped, or on a member of what it fixes."""
+        """Return the unfinished change that this update waits for, or "".
+
+        A `fix` does not wait for the verdict on a rollback that has not helped, or on a member of the release that it
+        fixes.
+        """
         reason = change_in_progress(self._tx, member.name)[1]
         if reason and fix and member.name in self._open and (watched := self._open[member.name].watched):
             acting = self._tx.outbox.rollout_of(member.name) or self._tx.outbox.open_of(member.name)
             if (watched.is_rollback or (watched.application and watched.ready_at)) and acting is None:
                 return ""
-        return reason or "it is rolling out" * member.follower.observed.rolling_out
+        if not reason and member.follower.observed.rolling_out:
+            return "it is rolling out"
+        return reason
 
     def _is_down_for_good(self, member: Candidate) -> bool:
-        """Whether its repairs have had their time. A new image may be its fix, as it would be with `compose up`."""
+        """Whether the service is down and its repairs have had their time, so that a new image may be its fix."""
         observed, fault = member.follower.observed, self._faults.get(member.name)
         starts = any(each.protected and not keeps_crashing(each, observed.observed_at) for each in observed.instances)
         if fault is None or fault.waits_for or observed.ready or starts or not has_failed(observed):
@@ -338,7 +350,7 @@ class UpdatePlanner:
 
     @cached_property
     def _followed(self) -> set[str]:
-        """The selectors of the workloads that take updates."""
+        """Return the selectors of the workloads that take updates."""
         services = (self._fleet.services[name] for name in self._fleet.index.followers)
         return {str(identity(each).get("selector")) for each in services if each.follow and not each.follow.notify_only}
 
@@ -347,9 +359,10 @@ class UpdatePlanner:
         return self._tx.faults.all()
 
     def _rank(self, members: Sequence[Candidate]) -> tuple[object, ...]:
-        """One with a backup goes first, since the others may share its data.
+        """Return the key that orders applications for an image: the safest one to try it comes first.
 
-        The risk is otherwise least where no service depends on it, and other replicas serve while one is replaced.
+        One with a backup goes first, since the others may share its data. The risk is otherwise least where no service
+        depends on the application, and other replicas serve while one is replaced.
         """
         followers, fix = [each.follower for each in members], any(map(self._needs_fix, members))
         backs_up = any(each.service.rollout.before for each in followers)
@@ -359,7 +372,7 @@ class UpdatePlanner:
         return not backs_up, not members[0].automatic, not fix, down, dependants, single, members[0].name
 
     def _is_open(self, member: Candidate, *, fix: bool = False) -> bool:
-        """Whether nothing in its own state holds the image, or else its state says what. `fix`: one is needed."""
+        """Whether the member's own state lets it take the image. If not, set its state. With `fix`, a fix is needed."""
         attempt, observed = member.attempt, member.follower.observed
         if attempt.stage is Stage.IN_PROGRESS:
             member.set(UpdateState.UPDATING, attempt.reason)
@@ -392,7 +405,7 @@ class UpdatePlanner:
         return False
 
     def _is_pinned(self, follower: Follower) -> bool:
-        """A digest that no action of the plane has set is the user's choice, which a whole selector does not undo."""
+        """Whether the user has pinned the image to a digest. A selector's `follow` does not undo that choice."""
         if not (follower.block.of_selector and follower.reference.digest):
             return False
         running, releases = follower.observed.version, self._tx.releases.of(follower.service.name).effective
@@ -401,7 +414,7 @@ class UpdatePlanner:
         )
 
     def _is_permitted(self, member: Candidate, application: Application | None = None) -> bool:
-        """Whether policy would allow the update or ask for approval. Nothing is written for one that it would deny."""
+        """Whether policy would allow the update or ask for approval. If not, set the member's state."""
         service, request = member.follower.service, self._request(member, application)
         if request.dry_run or service.mode != "live":
             reason = f"its mode is {service.mode}" if service.mode != "live" else "FLEET_ACTUATOR leaves it out"
@@ -430,7 +443,7 @@ class UpdatePlanner:
         return False
 
     def _unmet_dependency(self, member: Candidate, request: ActionRequest) -> Block | None:
-        """The executor would hold the action until it expires."""
+        """Return the block of a dependency that is not ready, behind which the action would only expire. Else None."""
         own = {each.name for each in member.group}
         seen = {
             name: self._dependencies[name] for name in member.follower.service.depends_on if name in self._dependencies
@@ -439,6 +452,7 @@ class UpdatePlanner:
         return dependencies_ready(self._context, Subject(request, dependencies=others)) if others else None
 
     def _blocked(self, member: Candidate, block: Block) -> None:
+        """Set the member's state: waiting if the block ends by itself, and else held."""
         if block.cause in _PASSING:
             reasons = {Cause.WINDOW: "it is outside the maintenance window", Cause.LIMIT: "the blast radius is used up"}
             reason = reasons.get(block.cause, block.text)
@@ -449,6 +463,7 @@ class UpdatePlanner:
             member.set(UpdateState.HELD, block.text, command=block.command)
 
     def _choose(self, members: Sequence[Candidate]) -> None:
+        """Propose these members, unless a related service is being changed or too many updates are rolling out."""
         names, index = [each.name for each in members], self._fleet.index
         related = (
             name
@@ -464,15 +479,16 @@ class UpdatePlanner:
         elif members[0].automatic and self._gathering:  # it must not use up the blast radius that was left for them
             reason = f"the update of {self._gathering} is about to begin"
         else:
-            self._free -= members[0].automatic
-            self._gathering = self._gathering or "".join(names[1:2]) * members[0].automatic
+            if members[0].automatic:
+                self._free -= 1
+                self._gathering = names[1] if len(names) > 1 else ""
             self._propose(members)
             return
         for member in members:
             member.set(UpdateState.WAITING, reason)
 
     def _is_changed(self, name: str, members: Sequence[Candidate]) -> bool:
-        """The watch of a service that is ahead of these members does not hold them."""
+        """Whether the named service is being changed. A watch does not count if these members only catch up with it."""
         other = self._members.get(name)
         ahead = other in self._running.get(members[0].digest, ()) and other is not None and members[0].moves_with(other)
         return bool(change_in_progress(self._tx, name)[1]) and not (ahead and self._tx.outbox.rollout_of(name) is None)
@@ -491,5 +507,5 @@ def _is_running(follower: Follower) -> bool:
 
 
 def _outdated(approval: ActionApproval) -> bool:
-    """Whether it is for an earlier image, or no longer required, and so is about to be withdrawn."""
+    """Whether the approval is of an earlier update, and so is about to be withdrawn."""
     return approval.request.source == Source.FOLLOW and approval.status is ApprovalState.PENDING

@@ -36,7 +36,7 @@ BACKOFF_S = 60.0  # after the first transient failure; it doubles up to the inte
 
 
 class RepositoryPoller:
-    """`on_result` is called from a poll's thread. With `inline`, polls run on the caller's."""
+    """Polls repositories in the background, or with `inline` at once. A poll's thread calls `on_result`."""
 
     def __init__(self, clock: Clock, registry: ImageRegistry, on_result: Callable[[], None], *, inline: bool) -> None:
         self._clock, self._registry, self._on_result, self._inline = clock, registry, on_result, inline
@@ -77,6 +77,7 @@ class RepositoryPoller:
             del self._outages[registry]
 
     def _begin(self, reference: Reference, poll: Callable[[], Repository]) -> Future[Repository]:
+        """Start a poll on the threads of its registry."""
         if self._inline:
             future: Future[Repository] = Future()
             future.set_result(poll())
@@ -92,6 +93,7 @@ class RepositoryPoller:
             self._on_result()
 
     def _poll(self, before: Repository, group: Sequence[Follower], failed: Collection[str], now: Micros) -> Repository:
+        """Return the repository after one poll, or with its problem and the time of the next attempt."""
         registry, interval_s = group[0].reference.registry, min(each.block.interval_s for each in group)
         until, error = self._outages.get(registry, (0.0, None))
         wait_s = until - self._clock.monotonic()
@@ -119,6 +121,7 @@ class RepositoryPoller:
 
 
 def _is_due(known: Repository, group: Sequence[Follower], now: Micros, requested_at: Micros) -> bool:
+    """Whether the repository should be polled now."""
     requested = requested_at > known.checked_at
     if known.problem:
         return now >= known.retry_at or (requested and not known.throttled)
@@ -127,6 +130,7 @@ def _is_due(known: Repository, group: Sequence[Follower], now: Micros, requested
 
 
 def _is_answered(follower: Follower, known: Repository) -> bool:
+    """Whether the last poll has found everything that this follower needs."""
     offer = known.offers.get(follower.key)
     if follower.image.unproven and not known.published.keys() >= set(follower.image.digests):
         return False
@@ -134,7 +138,7 @@ def _is_answered(follower: Follower, known: Repository) -> bool:
 
 
 class _Poll:
-    """One poll, which asks for nothing twice. An image is described only if a service does not run it yet."""
+    """One poll of a repository, which requests nothing twice. It describes an image only if a service lacks it."""
 
     def __init__(self, registry: ImageRegistry, repository: Reference, before: Repository) -> None:
         self._registry, self._repository, self._before = registry, repository, before
@@ -143,6 +147,7 @@ class _Poll:
         self.images = dict(before.images)
 
     def result(self, group: Sequence[Follower], failed: Collection[str], now: Micros) -> Repository:
+        """Return the repository with an offer for each follower, and with the images that are still of interest."""
         offers = {key: self._offer(each) for key, each in {each.key: each for each in group}.items()}
         for follower in group:
             if (new := offers[follower.key].digest) and new not in follower.image.digests:
@@ -154,7 +159,7 @@ class _Poll:
         return Repository(name=self._before.name, offers=offers, images=images, checked_at=now, published=published)
 
     def _published(self, group: Sequence[Follower], offered: Collection[str]) -> dict[str, bool]:
-        """A digest that the registry has had stays proven, also after it is deleted there."""
+        """Return whether the registry has ever had each running digest. A later deletion does not change the answer."""
         known = self._before.published
         running = sorted({digest for each in group if each.image.unproven for digest in each.image.digests})
         earlier = [digest for digest, had in known.items() if had and digest not in running][-PUBLISHED_MAX:]
@@ -162,6 +167,7 @@ class _Poll:
         return dict.fromkeys(earlier, True) | found
 
     def _offer(self, follower: Follower) -> Offer:
+        """Return the tag and digest that the follower should run. A higher tag of a much older image is skipped."""
         current, track = follower.reference.tag, follower.block.track
         if track is Track.DIGEST:
             return self._resolved(follower, Offer(tag=current))
@@ -177,7 +183,7 @@ class _Poll:
         return offer if is_exact(current) and current in self._tags() else self._resolved(follower, offer)
 
     def _allowed(self, follower: Follower, strays: Sequence[str]) -> tuple[Sequence[str], str]:
-        """The tags within the filter and `at_most`, and a note if those keep the track's newest one out."""
+        """Return the tags within the filter and `at_most`, and a note if those limits exclude the newest tag."""
         block, current = follower.block, follower.reference.tag
         limited = block.include or block.exclude or block.at_most
         if not limited or (newest := newest_tag(current, self._tags(), block.track, strays)) == current:
@@ -191,7 +197,7 @@ class _Poll:
         return [tag for tag in tags if not is_above(tag, ceiling)], note
 
     def _ahead_of_latest(self, follower: Follower, offer: Offer) -> str:
-        """A note for a service without `at_most`. A version that `latest` has reached is not compared again."""
+        """Return a note if the offered version is above `latest` and the service has no `at_most`, or else ""."""
         known = self._before.offers.get(follower.key, Offer())
         if follower.block.at_most or (known.tag == offer.tag and not known.note):
             return ""
@@ -201,13 +207,14 @@ class _Poll:
         return ""
 
     def _release_of(self, moving: str, like: str, count: int) -> str:
-        """The version tag with the same digest, or ""."""
+        """Return the version tag, among the highest `count`, that has the same digest as a moving tag, or ""."""
         digest = self._find(moving)
         return digest and next(
             (tag for tag in highest_releases(like, self._tags(), count) if self._find(tag) == digest), ""
         )
 
     def _find(self, tag: str) -> str:
+        """Return the digest of a tag, or "" if the registry lacks the tag."""
         try:
             return self._digest(tag)
         except RegistryError as error:
@@ -216,16 +223,18 @@ class _Poll:
         return ""
 
     def _resolved(self, follower: Follower, offer: Offer) -> Offer:
+        """Return the offer with the digest of its tag, or with the problem that the tag is missing."""
         if digest := self._find(offer.tag):
             return replace(offer, digest=digest)
         problem = f"{follower.reference.name}:{offer.tag} is not in the registry (HTTP 404): it may be deleted"
         return replace(offer, problem=problem)
 
     def _is_stray(self, digest: str, follower: Follower) -> bool:
+        """Whether the image was built so long before the running one that its higher tag is misleading."""
         return 0 < self._image(digest).built_at < self._built_at(follower) - STRAY_AGE
 
     def _built_at(self, follower: Follower) -> Micros:
-        """The running image's date. If the registry has deleted it: the engine's, its tag's, or its last patch's."""
+        """Return when the running image was built. If the registry has deleted it, use the nearest known date."""
         image, current = max(self._running(follower), key=lambda each: each.built_at), follower.reference.tag
         if image.built_at or image.platforms or follower.image.built_at:
             return image.built_at or follower.image.built_at
@@ -239,7 +248,7 @@ class _Poll:
         return self.images[digest]
 
     def _running(self, follower: Follower) -> list[Image]:
-        """The registry may have deleted an image that still runs."""
+        """Return the images that the follower runs. One that the registry has deleted has only its digest."""
         for digest in follower.image.digests:
             try:
                 self._image(digest)

@@ -19,6 +19,8 @@ SUSTAINED: Micros = 10 * SECOND  # a shorter spike before a deploy excuses nothi
 
 
 class SignalBaselines:
+    """Remembers the recent values of each checked signal, and the values from before each watched deploy."""
+
     def __init__(self) -> None:
         self._recent: dict[str, dict[str, deque[tuple[Micros, float]]]] = {}
         self._pinned: dict[
@@ -47,6 +49,6 @@ class SignalBaselines:
         self._pinned[watch.service] = (watch.version, values)
 
     def of(self, watch: DeployWatch) -> Mapping[str, Sequence[float]]:
-        """It also applies to a watch that continues a deploy's, as after a scale-up."""
+        """Return the baseline of the watched version, by signal. A watch that continues a deploy's watch has it too."""
         version, values = self._pinned.get(watch.service, ("", {}))
         return values if watch.changes_version and version == watch.version else {}

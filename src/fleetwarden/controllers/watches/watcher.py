@@ -49,7 +49,7 @@ from fleetwarden.domain.rollouts.watch import (
     with_pull_error,
 )
 from fleetwarden.domain.signals.model import Pair, Reading
-from fleetwarden.domain.specs.watch import WatchBlock
+from fleetwarden.domain.specs.watch import SignalCheck, WatchBlock
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.signals import ScalingSignalProvider
 from fleetwarden.ports.stores import Store, Tx, WorkItem
@@ -106,7 +106,7 @@ class DeployWatches:
         self._sample_at: Micros = 0
 
     def run(self, fence: LeaseFence) -> int:
-        """Do every step that is due; returns how many.  With nothing due it only reads.  Raises StoreUnavailable."""
+        """Run every step that is due, and return how many there were. Raises StoreUnavailable."""
         done = now = 0
         for _ in range(ROUNDS_MAX):
             due, now = self._store.read(lambda tx: (tx.work.next_due([WORK_KIND]), tx.now()))
@@ -138,6 +138,7 @@ class DeployWatches:
         self._surroundings.sample(fleet, now)
 
     def _batch(self, items: Sequence[WorkItem], fence: LeaseFence) -> None:
+        """Step these watches, and follow up the failed ones. If the batch fails, step each watch by itself."""
         if not items:
             return
         try:
@@ -210,6 +211,7 @@ class DeployWatches:
         return found
 
     def _follow(self, item: WorkItem, watch: DeployWatch, fence: LeaseFence) -> None:
+        """Run the follow-up of a failed watch, and record its result or its next attempt."""
         try:
             step = self._follow_up(watch, fence)
         except StoreUnavailable:
@@ -239,7 +241,7 @@ class DeployWatches:
         self._store.transact("watch_followed", run)
 
     def _retry_later(self, item: WorkItem, error: str) -> None:
-        """Retry a failed step later. If it is dead-lettered, end its watch or its follow-up too."""
+        """Retry a failed step later. After its last attempt, end its watch or its follow-up too."""
 
         def run(tx: Tx) -> None:
             if retry_later(tx, item, error):
@@ -259,7 +261,7 @@ class DeployWatches:
 
 
 class _Batch:
-    """One transaction's steps."""
+    """Steps several watches in one transaction, on one observation."""
 
     def __init__(
         self,
@@ -285,6 +287,7 @@ class _Batch:
         self._same: dict[tuple[bool, bool], list[int]] = defaultdict(list)
 
     def run(self, items: Sequence[WorkItem], watches: Mapping[int, DeployWatch]) -> list[tuple[WorkItem, DeployWatch]]:
+        """Step each item's watch, and return the failed watches that need a follow-up."""
         follow = []
         for item in items:
             watch = watches.get(_watch_seq(item) or 0)
@@ -305,62 +308,80 @@ class _Batch:
     def _step_watch(self, item: WorkItem, watch: DeployWatch) -> DeployWatch | None:
         """Step a running watch. Return it if it failed and needs a follow-up."""
         service = self._fleet.services.get(watch.service)
-        now = self._now
-        adopted = (
-            watch if watch.poll else self._surroundings.adopted(self._tx, self._adopted(watch, service), self._fleet)
-        )
-        first = adopted is not watch
-        checks = service.watch.checks if service is not None and service.watch is not None else ()
-        checks = () if watch.findings.unchecked else checks
-        if first and checks and watch.kind in versions.ROLLOUTS:
-            request = None if watch.action_seq is None else self._tx.outbox.get(watch.action_seq).request
-            self._baselines.pin(watch, watch.started if request is None else request.evidence.observed_at or 0)
-        if first and now < adopted.deadline:
-            self._tx.watches.change(adopted)
-            self._later(item, adopted)
+        checks: Sequence[SignalCheck] = ()
+        if service is not None and service.watch is not None and not watch.findings.unchecked:
+            checks = service.watch.checks
+        first = not watch.poll
+        if first:
+            watch = self._begun(watch, service, has_checks=bool(checks))
+        if first and self._now < watch.deadline:
+            self._tx.watches.change(watch)
+            self._later(item, watch)
             return None
-        adopted, outage = self._with_dependencies(adopted, service)
-        probe = probe_observation(adopted, self._seen.get(watch.service), now)
-        if not adopted.version and probe.version and SEVERAL not in probe.version:
-            adopted = _of_version(adopted, service, probe.version)
-        probe, findings = with_crashes(adopted, probe, self._seen.get(watch.service))
-        values = self._values.get(watch.service, {})
-        probe, states = checked(adopted, probe, checks, values, self._baselines.of(adopted))
-        findings = msgspec.structs.replace(findings, checks=states)
-        if outage and probe.sight.usable and probe.sight is not Sight.HEALTHY:
-            probe = msgspec.structs.replace(probe, sight=Sight.AWAY, detail=outage)
-        if interrupted := self._caused_by_next_action(adopted, probe):
-            findings = adopted.findings
-            probe = Probe(at=now, sight=Sight.AWAY, detail="the next action is stopping its replicas")
-        last = adopted.probes[-1] if adopted.probes else None
-        changed = last is None or not _same(last, probe)
-        after = _counted(adopted, probe, findings, changed=changed)
+        watch, outage = self._with_dependencies(watch, service)
+        watch, probe, findings = self._probed(watch, service, checks, outage)
+        interrupted = self._caused_by_next_action(watch, probe)
+        if interrupted:
+            findings = watch.findings
+            probe = Probe(at=self._now, sight=Sight.AWAY, detail="the next action is stopping its replicas")
+        changed = not watch.probes or not _same(watch.probes[-1], probe)
+        after = _counted(watch, probe, findings, changed=changed)
         after, ends = self._surroundings.judged(self._tx, after, self._fleet, self._seen, self._responses)
-        after = self._outlasting_doubt(adopted, after, service)
-        new = changed or (after.findings, after.deadline) != (adopted.findings, adopted.deadline) or bool(outage)
-        earliest_end = now + PROBES_AFTER_ROLLOUT * after.poll
-        undecided = now >= after.deadline and not (after.healthy and after.serves)
-        if after.deadline < earliest_end and _progressing(service, self._seen.get(watch.service), undecided=undecided):
-            after, new = self._extended(after, earliest_end), True
-        if after.deadline < earliest_end and interrupted and after.changes_version:  # that action's watch takes it over
-            after, new = msgspec.structs.replace(after, deadline=earliest_end), True
-        if (ends := ends or verdict(after, now, checks)) is not None:
+        after = self._outlasting_doubt(watch, after, service)
+        after = self._outlasting_rollout(after, service, interrupted=interrupted)
+        ends = ends or verdict(after, self._now, checks)
+        if ends is not None:
             ended = end_watch(self._tx, after, self._explained(after, ends, service))
             if ended.follow_up == PENDING:
                 return ended
             self._done(item, ended.status.value, ended.reason)
             return None
-        if new or first:
+        if first or changed or outage or (after.findings, after.deadline) != (watch.findings, watch.deadline):
             self._tx.watches.change(after)
-        else:
+        else:  # only its counters move, which one statement does for the whole batch
             self._same[probe.sight.usable, probe.sight is Sight.HEALTHY].append(watch.seq)
         self._later(item, after)
         return None
 
-    def _with_dependencies(self, watch: DeployWatch, service: Service | None) -> tuple[DeployWatch, str]:
-        """Extend its grace past the outage of a dependency, which is returned too, or a restart since the release.
+    def _begun(self, watch: DeployWatch, service: Service | None, *, has_checks: bool) -> DeployWatch:
+        """Return the watch as its first step sets it up, and fix the baseline of a rollout's checks."""
+        begun = self._surroundings.adopted(self._tx, self._adopted(watch, service), self._fleet)
+        if has_checks and watch.kind in versions.ROLLOUTS:
+            request = None if watch.action_seq is None else self._tx.outbox.get(watch.action_seq).request
+            self._baselines.pin(watch, watch.started if request is None else request.evidence.observed_at or 0)
+        return begun
 
-        After a gap in its observations, such a dependency may only just have returned.
+    def _probed(
+        self, watch: DeployWatch, service: Service | None, checks: Sequence[SignalCheck], outage: str
+    ) -> tuple[DeployWatch, Probe, Findings]:
+        """Return the watch, with its version if that was unknown, and the probe and findings of this step."""
+        observed = self._seen.get(watch.service)
+        probe = probe_observation(watch, observed, self._now)
+        if not watch.version and probe.version and SEVERAL not in probe.version:
+            watch = _of_version(watch, service, probe.version)
+        probe, findings = with_crashes(watch, probe, observed)
+        probe, states = checked(watch, probe, checks, self._values.get(watch.service, {}), self._baselines.of(watch))
+        if outage and probe.sight.usable and probe.sight is not Sight.HEALTHY:
+            probe = msgspec.structs.replace(probe, sight=Sight.AWAY, detail=outage)
+        return watch, probe, msgspec.structs.replace(findings, checks=states)
+
+    def _outlasting_rollout(self, watch: DeployWatch, service: Service | None, *, interrupted: bool) -> DeployWatch:
+        """Return the watch with time for a few more probes while replicas are still being replaced or started."""
+        earliest_end = self._now + PROBES_AFTER_ROLLOUT * watch.poll
+        if watch.deadline >= earliest_end:
+            return watch
+        undecided = self._now >= watch.deadline and not (watch.healthy and watch.serves)
+        if _progressing(service, self._seen.get(watch.service), undecided=undecided):
+            return self._extended(watch, earliest_end)
+        if interrupted and watch.changes_version:  # the watch of the next action takes it over
+            return msgspec.structs.replace(watch, deadline=earliest_end)
+        return watch
+
+    def _with_dependencies(self, watch: DeployWatch, service: Service | None) -> tuple[DeployWatch, str]:
+        """Return the watch with its grace period extended past a dependency's outage, and that outage or "".
+
+        A dependency's restart since the release counts as an outage that has just ended. So does a gap in the watch's
+        observations after such a restart.
         """
         if service is None or not service.depends_on:
             return watch, ""
@@ -376,6 +397,7 @@ class _Batch:
         return watch, outage
 
     def _explained(self, watch: DeployWatch, ends: WatchVerdict, service: Service | None) -> WatchVerdict:
+        """Return the verdict with what its reason lacks: an ignored `watch.http`, or the error of a failed pull."""
         unjudged = (
             watch.changes_version and service and service.watch and service.watch.http and not watch.findings.http
         )
@@ -384,7 +406,10 @@ class _Batch:
         return with_pull_error(watch, ends, self._seen.get(watch.service))
 
     def _outlasting_doubt(self, before: DeployWatch, watch: DeployWatch, service: Service | None) -> DeployWatch:
-        """Extend it to half a window after uncounted crashes, and while a URL or dependant is failing at its end."""
+        """Return the watch with a later deadline if a verdict would be premature.
+
+        Crashes that did not count add half a window. A URL or dependant that is failing at the end adds one poll.
+        """
         window = int(self._window_s(service) * SECOND)
         if has_uncounted_crashes(before.findings, watch.findings):
             watch = msgspec.structs.replace(watch, deadline=max(watch.deadline, self._now + window // 2))
@@ -397,7 +422,7 @@ class _Batch:
         return ((service and service.watch) or _AS_DECLARED).window_s or self._terms.window_s
 
     def _extended(self, watch: DeployWatch, deadline: Micros) -> DeployWatch:
-        """The platform is still at work. A release that has no ready replica by the end of its window is reported."""
+        """Return the watch with this later deadline. Warn once if the release has no ready replica after its window."""
         service, observed = self._fleet.services[watch.service], self._seen[watch.service]
         window_s = self._window_s(service)
         overdue = watch.changes_version and self._now >= watch.settled + int(window_s * SECOND)
@@ -444,7 +469,7 @@ class _Batch:
         self._tx.work.complete(item.seq, item.token, {"status": status, "note": note, "service": item.target})
 
     def _adopted(self, watch: DeployWatch, service: Service | None) -> DeployWatch:
-        """Apply the service's watch settings. This happens only on the first step, which pins them."""
+        """Return the watch with its service's settings. They are read on the first step, and then stay fixed."""
         block = _AS_DECLARED if service is None or service.watch is None else service.watch
         terms = self._terms
         window = watch.deadline - watch.settled
@@ -464,7 +489,7 @@ class _Batch:
 
 
 def _of_version(watch: DeployWatch, service: Service | None, version: str) -> DeployWatch:
-    """Adopt the first observed version, for an action that did not specify one."""
+    """Return the watch with the first version that it has observed, for an action that named none."""
     made_from = "" if service is None else versions.definition(service, version)
     return msgspec.structs.replace(watch, version=version, definition=watch.definition or made_from)
 
@@ -480,7 +505,9 @@ def _progressing(service: Service | None, observed: ObservedService | None, *, u
         return True
     starting = undecided and any(replica.status is InstanceStatus.STARTING for replica in observed.instances)
     grace_s = max([service.start_grace_s, *(replica.start_grace_s for replica in observed.instances)])
-    limit_s = service.capabilities.progress_deadline_s if observed.rolling_out else starting * grace_s
+    limit_s = grace_s if starting else 0.0
+    if observed.rolling_out:
+        limit_s = service.capabilities.progress_deadline_s
     newest = max((replica.started_at or 0 for replica in observed.instances), default=0)
     return max(0, observed.observed_at - newest) < limit_s * SECOND
 
@@ -502,6 +529,7 @@ def _same(probe: Probe, other: Probe) -> bool:
 
 
 def _counted(watch: DeployWatch, probe: Probe, findings: Findings, *, changed: bool) -> DeployWatch:
+    """Return the watch with this probe counted. The probe itself is kept only if it has `changed`."""
     return msgspec.structs.replace(
         watch,
         made=watch.made + 1,

@@ -20,7 +20,7 @@ __all__ = ["Application", "Member", "application_of", "in_order", "request_of_me
 
 
 class Member(Record, omit_defaults=True):
-    """`version` is "" in a rollback. `after` are the members that it depends on, also indirectly."""
+    """One service of an application. `after` names its dependencies, also indirect. A rollback has no `version`."""
 
     name: str
     version: str = ""
@@ -32,7 +32,7 @@ class Member(Record, omit_defaults=True):
 
 
 class Application(Record):
-    """`id` is unique to the release. With `stops_for_s`, all stop for a snapshot, which may take so long."""
+    """The services of one release, whose `id` is unique. With `stops_for_s`, all stop that long for a snapshot."""
 
     id: str
     members: tuple[Member, ...]
@@ -47,16 +47,18 @@ class Application(Record):
 
 
 def application_of(request: ActionRequest) -> Application | None:
+    """Return the application that the request is a part of, or None if its service moves alone."""
     return msgspec.convert(request.application, Application) if request.application else None
 
 
 def with_application(request: ActionRequest, application: Application) -> ActionRequest:
+    """Return the request with the application in its evidence."""
     facts = {**request.evidence.facts, APPLICATION: msgspec.json.decode(msgspec.json.encode(application))}
     return replace(request, evidence=replace(request.evidence, facts=facts))
 
 
 def request_of_member(first: ActionRequest, member: Member, service: Service) -> ActionRequest:
-    """As far as the request of the first member predicts it."""
+    """Return the request that a later member will make, as far as the first member's request predicts it."""
     return replace(
         first,
         target=member.name,
@@ -72,10 +74,11 @@ def request_of_member(first: ActionRequest, member: Member, service: Service) ->
 def in_order(
     members: Sequence[Member], services: Mapping[str, Service], checked: set[str], *, one_first: bool
 ) -> tuple[Member, ...]:
-    """Sort by dependencies, and name them. `checked` have a health check.
+    """Return the members in the order of their rollout, each with the members that it waits for.
 
-    Nothing shows whether a member without one can work, so it waits for the others, unless they need it. With
-    `one_first` all wait for the first, so that only that one runs until the release has been ready.
+    `checked` names the members with a health check. Nothing shows whether any other member works, so such a member
+    waits for the checked ones, unless they need it. With `one_first`, all wait for the first member, so that only one
+    runs the release until it has been ready.
     """
     by_name = {each.name: each for each in members}
     after = {name: [each for each in _needs(name, services) if each in by_name] for name in by_name}
@@ -93,6 +96,7 @@ def in_order(
 
 
 def _needs(name: str, services: Mapping[str, Service]) -> list[str]:
+    """Return the names of the service's dependencies, also indirect."""
     found = list(services[name].depends_on)
     for each in filter(services.__contains__, found):  # grows while it is walked
         found += [other for other in services[each].depends_on if other not in found]

@@ -23,10 +23,11 @@ _NEW = CheckState()
 
 
 class Poll(Record):
-    """The circumstances of a poll. Samples up to `since` are ignored.
+    """How the readings of one poll are judged.
 
-    A failure is counted unless it is `excused`, and at most once in `spacing`. `stable` has the other versions that
-    still run. After a rollback, `inherits_all` excuses any value until one is within bounds.
+    Samples up to `since` are ignored. A failure counts at most once in `spacing`, and never if it is `excused`.
+    `stable` has the other versions that still run. After a rollback, `inherits_all` excuses every value until one is
+    within bounds.
     """
 
     since: Micros
@@ -40,7 +41,7 @@ class Poll(Record):
 def polled(
     states: Mapping[str, CheckState], checks: Sequence[SignalCheck], readings: Mapping[str, Reading], poll: Poll
 ) -> dict[str, CheckState]:
-    """The states by signal after these readings."""
+    """Return the state of each check after these readings, by signal."""
     after = {}
     for check in checks:
         state, reading = states.get(check.signal, _NEW), readings.get(check.signal)
@@ -53,7 +54,7 @@ def polled(
 
 
 def violation(states: Mapping[str, CheckState], checks: Sequence[SignalCheck]) -> str:
-    """The problem of a check that has failed more polls than it tolerates, or ""."""
+    """Return the problem of a check that has failed more polls than it tolerates, or "" if none has."""
     for check in checks:
         if (state := states.get(check.signal, _NEW)).failed_polls > check.failure_limit:
             return state.problem + (f" ({state.failed_polls} failed polls)" if check.failure_limit else "")
@@ -61,6 +62,7 @@ def violation(states: Mapping[str, CheckState], checks: Sequence[SignalCheck]) -
 
 
 def _judged(state: CheckState, check: SignalCheck, sample: Sample, poll: Poll) -> CheckState:
+    """Return the check's state after a sample. A problem that the release shares or has inherited does not count."""
     value, stable = sample.value, None
     if check.compare:
         own = _part(sample, [poll.version])
@@ -87,7 +89,7 @@ def _judged(state: CheckState, check: SignalCheck, sample: Sample, poll: Poll) -
 
 
 def _part(sample: Sample, versions: Collection[str]) -> float | None:
-    """The mean value of these versions. An image reference may be reported by its tag alone."""
+    """Return the sample's mean value for these versions, or None. A source may name an image by its tag alone."""
     names = {name for version in versions for name in (version, version.rpartition(":")[2]) if name}
     values = [value for name, value in sample.by_version.items() if name in names]
     return sum(values) / len(values) if values else None

@@ -23,14 +23,16 @@ _WORDS = re.compile(
 
 
 def is_image(version: str) -> bool:
+    """Whether the version is an image reference."""
     return (":" in version or "/" in version) and parse_reference(version) is not None
 
 
 def names_of(history: History, labels: Mapping[str, str], requested: Collection[str] = ()) -> dict[str, str]:
-    """`labels` are those of its images, by version, and `requested` the versions that a deploy is pending for.
+    """Return a short name for each version in the history, in `labels` and in `requested`.
 
-    Of two images with one name the earlier keeps it. An image from a repository that has never worked here has none,
-    since that repository may be the cause.
+    `labels` has the version labels of images, by version, and `requested` the versions that a deploy is pending for. If
+    two images have one name, the earlier keeps it. An image from a repository that has never worked here gets no name,
+    since that repository may be the cause of its failure.
     """
     versions = dict.fromkeys([*(each.revision.version for each in reversed(history.releases)), *labels, *requested])
     references = {each: found for each in versions if is_image(each) and (found := parse_reference(each))}
@@ -52,7 +54,7 @@ def names_of(history: History, labels: Mapping[str, str], requested: Collection[
 
 
 def _names_by_image(history: History, names: Names) -> dict[str, str]:
-    """For each `with_image_id`. A tag that has had only one image keeps its own name."""
+    """Return a name for each version that `with_image_id` has extended. A tag with one image keeps its own name."""
     found: dict[str, str] = {}
     owners: dict[str, str] = {}  # by name: the id of its image
     images = {(each.revision.version, image_in(each.revision.definition)) for each in history.releases}
@@ -73,7 +75,7 @@ def _names_by_image(history: History, names: Names) -> dict[str, str]:
 
 
 def with_running(names: Names, history: History, requested: Collection[str], label: str) -> Names:
-    """For a view of the present: name a tag that another tool has moved after the image that it runs now."""
+    """Return the names for a view of the present, where a tag that has moved is named after the image that runs."""
     if (current := history.current) is None or (tag := current.revision.version) in requested or tag not in names:
         return names
     reference, label = parse_reference(tag), label or current.label
@@ -85,13 +87,13 @@ def with_running(names: Names, history: History, requested: Collection[str], lab
 
 
 def _image_of(history: History, version: str) -> str:
-    """The id of the image that every release of this version ran, or ""."""
+    """Return the id of the image that every release of this version ran, or "" if they differ."""
     images = {image_in(each.revision.definition) for each in history.releases if each.revision.version == version}
     return images.pop() if len(images) == 1 else ""
 
 
 def _named_one_image(history: History, tag: str) -> bool:
-    """A tag that has been released may have moved."""
+    """Whether the tag has named only one image here. A tag that has been released again may have moved."""
     own = [each for each in history.releases if each.revision.version == tag]
     if _image_of(history, tag) and any(each.origin is Origin.FOUND for each in own):
         return True
@@ -101,7 +103,7 @@ def _named_one_image(history: History, tag: str) -> bool:
 
 
 def _name(reference: Reference, label: str, digest: str) -> str:
-    """The image's version label, or a tag such as 3.5.0, or else the reference without its registry and owner."""
+    """Return the image's version label, or a tag such as 3.5.0, or else its reference without registry and owner."""
     if _DOTTED.match(reference.tag) and not label.removeprefix("v").startswith(reference.tag.removeprefix("v")):
         return reference.tag
     if label and len(label) <= LABEL_MAX and label != reference.tag and not re.search(r"[^\w.+-]", label):
@@ -113,7 +115,7 @@ def _name(reference: Reference, label: str, digest: str) -> str:
 
 
 def names_among(subject: str, services: Iterable[str], names: Mapping[str, Names]) -> Names:
-    """For a text about several services. A tag that has different names among them takes its subject's, or none."""
+    """Return the names for a text about several services. Where they disagree, `subject` decides, or none applies."""
     merged: dict[str, str] = {}
     for version, name in (item for service in services for item in names.get(service, {}).items()):
         merged[version] = name if merged.get(version, name) == name else version
@@ -121,7 +123,7 @@ def names_among(subject: str, services: Iterable[str], names: Mapping[str, Names
 
 
 def named(text: str, names: Names) -> str:
-    """The text with these names in place of their versions: `shop 16` rather than `shop shop:16`."""
+    """Return the text with these names in place of their versions: `shop 16` rather than `shop shop:16`."""
 
     def name_of(word: re.Match[str]) -> str:
         image, _, tag = names.get(word[0], "").partition(":")
@@ -132,12 +134,12 @@ def named(text: str, names: Names) -> str:
 
 
 def short(text: str, names: Names) -> str:
-    """`named`, with the remaining digests abbreviated."""
+    """Return the text with these names in place of their versions, and with the remaining digests abbreviated."""
     return abbreviated(named(text, names))
 
 
 def version_named(name: str, names: Names, restorable: Collection[str] = ()) -> str:
-    """The version with this name, or else the name. A tag that may have moved counts only if it is `restorable`."""
+    """Return the version that has this name, or else the name. A movable tag counts only if it is `restorable`."""
     own = [version for version, short_name in names.items() if short_name == name]
     fixed = (each for each in own if abbreviated(each) != each or each.endswith(f":{name}"))
     by_image = (each for each in own if each.partition("@")[0] in restorable)

@@ -36,7 +36,7 @@ def rollback_effect(revision: Revision, service: Service, observed: ObservedServ
 
 
 def _restore_point(revision: Revision, observed: ObservedService) -> RestorePoint | None:
-    """Return the latest restore point that the revision names. None if it runs, or the substrate reports nothing."""
+    """Return the latest restore point of the revision. None if that revision runs, or has no restore point."""
     running = _running(observed)
     named = [each for each in observed.restore_points if _names(revision, each.revision)]
     if earlier := [each for each in named if not any(map(each.revision.matches, running))]:
@@ -47,7 +47,7 @@ def _restore_point(revision: Revision, observed: ObservedService) -> RestorePoin
 
 
 def _names(wanted: Revision, known: Revision) -> bool:
-    """A whole definition covers the image, whose version may be spelled with or without its digest."""
+    """Whether `wanted` names the known revision. Equal definitions suffice, since a version may lack its digest."""
     return wanted.matches(known) or wanted.definition == known.definition != ""
 
 

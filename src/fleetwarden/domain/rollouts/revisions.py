@@ -49,7 +49,7 @@ DIGEST = "digest"  # in the evidence: that of the running image, where the subst
 
 
 class Known(Record, gc=False):
-    """A revision that runs or ran. `stored` says that the substrate can start it whatever is declared now."""
+    """A revision that runs or ran, with its replicas. With `stored`, the substrate can start it as it ran."""
 
     revision: Revision
     replicas: int = 0
@@ -62,13 +62,13 @@ class Known(Record, gc=False):
 
 
 def known_in(observed: ObservedService) -> list[Known]:
-    """The revisions of the observed replicas, in their order, then the other stored ones, the latest first."""
+    """Return the revisions of the observed replicas in their order, and then the other stored ones, latest first."""
     replicas = ((each.version, each.definition, each.status) for each in observed.instances)
     return _counted(replicas, observed.revisions)
 
 
 def known_from(facts: Mapping[str, JsonValue]) -> list[Known]:
-    """Like `known_in`, from a request's evidence."""
+    """Return the same as `known_in`, from a request's evidence."""
     if FACT in facts:
         return [
             Known(revision=_revision(each), replicas=each["replicas"], ready=each["ready"], stored=each["stored"])
@@ -85,6 +85,7 @@ def _revision(fact: Mapping[str, JsonValue]) -> Revision:
 
 
 def _counted(replicas: Iterable[tuple[str, str, str]], stored: Sequence[Revision]) -> list[Known]:
+    """Return each revision with its counts of replicas, given as (version, definition, status)."""
     total, ready = Counter[Revision](), Counter[Revision]()
     for version, digest, status in replicas:
         if version or digest:
@@ -98,12 +99,15 @@ def _counted(replicas: Iterable[tuple[str, str, str]], stored: Sequence[Revision
 
 
 def declared(service: Service, version: str) -> Revision:
-    """That version as the registry defines it now."""
+    """Return the revision that the registry defines for this version now."""
     return Revision(version=version, definition=definition(service, version))
 
 
 def as_rebuilt(service: Service, observed: ObservedService | None) -> Service:
-    """The service without the hold on its declared version, if that now names a revision that has not failed."""
+    """Return the service without the hold on its declared version, if that version now names a sound image.
+
+    A tag that is rebuilt after a failure names a new revision, which the old quarantine does not cover.
+    """
     if not service.quarantined or observed is None:
         return service
     present = (*observed.deployable, *(each.revision for each in known_in(observed) if each.replicas))
@@ -114,9 +118,9 @@ def as_rebuilt(service: Service, observed: ObservedService | None) -> Service:
 
 
 def current(request: ActionRequest, service: Service) -> Revision | None:
-    """The service's own revision: the most stable that runs, or else the last that ran. None if there never was one.
+    """Return the service's own revision: the most stable one that runs, or else the last that ran, or None.
 
-    A stop or start leaves only this one running, so it cannot prefer another to an irreversible one.
+    A stop or start leaves only this revision running, so an irreversible one comes first for those.
     """
     facts = request.evidence.facts
     known, version = known_from(facts), str(facts.get("version") or "")
@@ -142,18 +146,21 @@ def current(request: ActionRequest, service: Service) -> Revision | None:
 
 
 def earlier(service: Service, facts: Mapping[str, JsonValue], version: str) -> Revision:
-    """That version as it last ran without failing if the substrate has it stored, or else as declared."""
+    """Return the revision that a rollback to this version runs: a stored one that has not failed, if possible."""
     stored = [each.revision for each in known_from(facts) if each.stored and each.revision.version == version]
     return min(stored, key=lambda each: bool(service.quarantine_of(each)), default=declared(service, version))
 
 
 def rollback_params(revision: Revision) -> dict[str, JsonValue]:
-    """The parameters of a rollback to exactly this revision."""
+    """Return the parameters of a rollback to exactly this revision."""
     return {**({"version": revision.version} if revision.version else {}), DEFINITION: revision.definition}
 
 
 def releases_edit(request: ActionRequest) -> bool:
-    """Whether a restart is watched like a deploy: a repair tries an edit, or a whole, healthy service gets one."""
+    """Whether a restart brings an edited definition, and so is watched like a deploy.
+
+    Either a repair tries the edit, or a whole, healthy service is restarted with it.
+    """
     facts, revision = request.evidence.facts, request.revision
     if request.kind == Kind.RESTART and DEFINITION in request.params:
         return True
@@ -171,14 +178,14 @@ def applies_edits(request: ActionRequest) -> bool:
 
 
 def is_edited_in_place(service: Service, version: str) -> bool:
-    """Whether edits apply to replicas of this version. While another is declared, they belong to its deploy."""
+    """Whether edits apply to replicas of this version. While another version is declared, they await its deploy."""
     return not (version and service.version) or (version == service.version and not service.quarantined)
 
 
 def to_run(request: ActionRequest, service: Service) -> Revision | None:
-    """The revision of the replicas that the request starts, or that a stopped service comes back in.
+    """Return the revision of the replicas that the request starts, or that a stopped service comes back in.
 
-    None if each replica keeps its own, or if nothing identifies one.
+    Return None if each replica keeps its own revision, or if nothing identifies one.
     """
     facts, kind = request.evidence.facts, request.kind
     if kind == Kind.DEPLOY:
@@ -209,7 +216,7 @@ def to_run(request: ActionRequest, service: Service) -> Revision | None:
 
 
 def to_watch(request: ActionRequest) -> Revision | None:
-    """The revision that runs afterwards. A start of replicas that are all ready applies no edit."""
+    """Return the revision that runs after the request. A start of replicas that are all ready applies no edit."""
     facts, count = request.evidence.facts, request.params.get("replicas")
     if request.kind != Kind.START or type(count) is not int or facts.get("ready", 0) < count:
         return request.revision
@@ -219,43 +226,65 @@ def to_watch(request: ActionRequest) -> Revision | None:
 
 
 def _restarted(request: ActionRequest) -> list[Revision]:
-    """The revisions of the replicas that a restart replaces."""
+    """Return the revisions of the replicas that a restart replaces."""
     facts, replica = request.evidence.facts, str(request.params.get("replica"))
     named = known_from({"instances": [each for each in facts.get("instances", ()) if each.get("id") == replica]})
     return [each.revision for each in named or known_from(facts) if each.replicas]
 
 
 def states(request: ActionRequest, service: Service, last_count: int | None) -> tuple[State, State, State]:
-    """The service before and after a request that names its revision, and as declared.
+    """Return the service's state before the request, after it, and as declared, for policy to compare.
 
     `last_count` is the last count that an action set. Before its first start, a service counts as declared.
     """
-    facts, kind = request.evidence.facts, request.kind
-    total, count = facts.get("total"), request.params.get("replicas")
-    files = service.replicas if service.declared_replicas is None else service.declared_replicas
-    running = facts.get("presence", Presence.STARTED) == Presence.STARTED and total != 0
-    if total is None:  # no observation
-        running = kind != Kind.START
-    at_zero = kind == Kind.SCALE and facts.get("presence", Presence.STARTED) == Presence.STARTED
-    count_before = total if running or at_zero else facts.get("stopped_from") or total or last_count or files
-    dead = [each for each in facts.get("instances", ()) if each.get("status") == InstanceStatus.DOWN]
-    same = kind in ROLLOUTS and all(each.revision == request.revision for each in known_from(facts) if each.replicas)
-    repairs = (kind == Kind.START or (same and not service.capabilities.async_rollout)) and running and bool(dead)
-    replaced = _restarted(request) if kind == Kind.RESTART else []
-    replaced += [each.revision for each in known_from({"instances": dead})] if repairs else []
-    revision = next((each for each in replaced if each != request.revision), None) or (
-        request.revision if replaced else current(request, service)
-    )
-    if revision is None and kind == Kind.ROLLBACK:
-        revision = declared(service, service.version)
-    before = State(running=running, count=count_before, revision=revision, failed=repairs)
+    kind, count = request.kind, request.params.get("replicas")
+    declared_count = service.replicas if service.declared_replicas is None else service.declared_replicas
+    before = _state_before(request, service, last_count or declared_count)
+    if kind == Kind.SCALE:
+        runs_afterwards = count != 0
+    elif kind in (Kind.START, Kind.STOP):
+        runs_afterwards = kind == Kind.START
+    else:
+        runs_afterwards = before.running
     sets_count = kind in (Kind.START, Kind.SCALE) and type(count) is int
     after = State(
-        running=count != 0 if kind == Kind.SCALE else kind == Kind.START or (running and kind != Kind.STOP),
-        count=count if sets_count else count_before,
+        running=runs_afterwards,
+        count=count if sets_count else before.count,
         revision=request.revision if starts_replicas(request) else None,
     )
-    return before, after, State(running=True, count=files)
+    return before, after, State(running=True, count=declared_count)
+
+
+def _state_before(request: ActionRequest, service: Service, usual_count: int) -> State:
+    """Return the state that the request's evidence shows. A stopped service without a known count has `usual_count`."""
+    facts, kind = request.evidence.facts, request.kind
+    total = facts.get("total")
+    started = facts.get("presence", Presence.STARTED) == Presence.STARTED
+    running = kind != Kind.START if total is None else started and total != 0  # None: there was no observation
+    count_when_stopped = facts.get("stopped_from") or total or usual_count
+    counts_as_observed = running or (started and kind == Kind.SCALE)  # a scale from 0 begins at 0
+    count = total if counts_as_observed else count_when_stopped
+    dead = [each for each in facts.get("instances", ()) if each.get("status") == InstanceStatus.DOWN]
+    repairs = running and bool(dead) and _replaces_only_dead(request, service)
+    replaced = _restarted(request) if kind == Kind.RESTART else []
+    if repairs:
+        replaced += [each.revision for each in known_from({"instances": dead})]
+    if replaced:
+        revision = next((each for each in replaced if each != request.revision), request.revision)
+    else:
+        revision = current(request, service)
+    if revision is None and kind == Kind.ROLLBACK:
+        revision = declared(service, service.version)
+    return State(running=running, count=count, revision=revision, failed=repairs)
+
+
+def _replaces_only_dead(request: ActionRequest, service: Service) -> bool:
+    """Whether the request leaves live replicas alone: it is a start, or a rollout of the revision that they run."""
+    if request.kind == Kind.START:
+        return True
+    if request.kind not in ROLLOUTS or service.capabilities.async_rollout:
+        return False
+    return all(each.revision == request.revision for each in known_from(request.evidence.facts) if each.replicas)
 
 
 def starts_replicas(request: ActionRequest) -> bool:

@@ -70,26 +70,26 @@ UNCOVERED_DATA = "the data of its dependencies is not in the snapshot, and is no
 BACKS_UP = "a backup runs first"
 BEFORE_REPLICAS = "before it replaces a replica"  # ends the side effect that names the jobs of a deploy
 IMAGE_MISSING = "image_missing"  # the code of a rollout that could not pull its image, and so changed nothing
-BACKUP_FAILED, BACKUP_LATER = "backup_failed", "backup_later"  # as that, after its backup
-JOB_UNAVAILABLE = "job_unavailable"  # as that, since a job could not be created
-SNAPSHOT_FAILED = "snapshot_failed"  # as that, since its data could not be copied
+BACKUP_FAILED, BACKUP_LATER = "backup_failed", "backup_later"  # the codes of a rollout that its backup has ended
+JOB_UNAVAILABLE = "job_unavailable"  # the code of a rollout that could not create a job
+SNAPSHOT_FAILED = "snapshot_failed"  # the code of a rollout that could not copy its data
 SNAPSHOT = "snapshot"  # its id: in the evidence of the deploy that has made it, and the params of a rollback to it
-INCOMPLETE = "incomplete"  # as that, since another service of its application did not begin
+INCOMPLETE = "incomplete"  # the code of a rollout whose application has a member that did not begin
 
 
 def runnable(service: Service, version: str) -> bool:
-    """Whether a replica of that version can be started: it is listed, or there is no list and one command for all."""
+    """Whether a replica of this version can be started: the service lists it, or has one command for all versions."""
     return not service.versions or version in service.versions
 
 
 def listed(service: Service) -> list[str]:
-    """The versions that can be rolled out to.  Without a list only the declared version is known."""
+    """Return the versions that can be deployed. Without a list, only the declared version is known."""
     given = list(service.versions) or [service.version]
     return [version for version in given if version]
 
 
 def unknown_version(service: Service, version: str) -> str | None:
-    """Why that version cannot be rolled out to, or None."""
+    """Return why this version cannot be deployed, or None if it can."""
     known = listed(service)
     if version in known:
         return None
@@ -97,7 +97,7 @@ def unknown_version(service: Service, version: str) -> str | None:
 
 
 def definition(service: Service, version: str) -> str:
-    """See `SubstrateSpec.definition`."""
+    """Return the digest of the version's declared definition, or "" if the substrate keeps definitions itself."""
     return "" if service.spec is None else service.spec.definition(version)
 
 
@@ -109,7 +109,7 @@ def running(observed: ObservedService) -> Sequence[str]:
 
 
 def deployed(service: Service, observed: ObservedService) -> Sequence[str]:
-    """The versions that a rollout would change.  An orchestrator that has accepted one needs no second request."""
+    """Return the versions that a rollout would replace. On an orchestrator, that is the one it has accepted."""
     return [observed.version] if service.capabilities.async_rollout and observed.version else running(observed)
 
 
@@ -125,6 +125,7 @@ def not_up(outcome: Outcome) -> bool:
 
 
 def failed_by(outcome: Outcome, *causes: str) -> bool:
+    """Whether the action has failed with one of these codes."""
     codes = outcome.evidence.get("failures")
     return not outcome.ok and isinstance(codes, Sequence) and any(cause in codes for cause in causes)
 
@@ -149,6 +150,7 @@ def older_definition(service: Service, observed: ObservedService) -> str | None:
 
 
 def _is_older(service: Service, instance: ObservedInstance) -> bool:
+    """Whether a live replica runs the declared version with a definition that has since been edited."""
     alive = instance.status in (InstanceStatus.UP, InstanceStatus.STARTING)
     own = instance.version in ("", service.version) or not service.version  # edits belong to the declared version
     return alive and own and definition(service, instance.version) not in ("", instance.definition)
