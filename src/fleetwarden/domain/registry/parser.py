@@ -17,6 +17,7 @@ from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import close, described, is_version_1, quoted, whole, word
 from fleetwarden.domain.reconciliation.dependencies import refuse_cycles, refuse_unknown
 from fleetwarden.domain.registry.contract import contract_of
+from fleetwarden.domain.registry.foreign_keys import without_foreign_keys
 from fleetwarden.domain.registry.selectors import read_selectors
 from fleetwarden.domain.registry.service import Entry, Group, build_service, invalid_entry, read_entry
 from fleetwarden.domain.registry.substrates import SubstrateParser
@@ -44,8 +45,8 @@ def read_fleet(
     parsers.
     """
     top = Findings()
-    keys = _top_level(top, registry, ("version", "groups", "services", "discover", *CONTRACT))
-    services = _entries(top, registry, keys)
+    keys = _top_level(top, registry, ("version", "groups", "services", "discover", "defaults", *CONTRACT))
+    services = without_foreign_keys(top, keys.get("defaults"), _entries(top, registry, keys))
     layers: Sequence[Entry] = ()
     if override is not None:
         layer_keys = _top_level(top, override, ("version", "services"))
