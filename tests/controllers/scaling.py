@@ -50,6 +50,7 @@ class Scaling:
         self.declare(*(services or (scaled(),)), policy=policy)
         self.desk = IntentWriter(bench.store, bench.files, bench.wakes, bench.gate.texts)
         self.actions_max = actions_max
+        self.refusal = lambda _request, _service: None
         self.restart()
 
     def restart(self) -> None:
@@ -65,6 +66,7 @@ class Scaling:
             declared=lambda _service, signal: self.declared.get(signal),
             acting=frozenset({""}),
             actions_max=self.actions_max,
+            refusal=self.refusal,
         )
 
     def declare(self, *services: Service, policy: Policy | None = None) -> None:

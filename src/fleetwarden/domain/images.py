@@ -19,6 +19,7 @@ __all__ = [
     "digest_in",
     "image_in",
     "image_label",
+    "names_of_version",
     "parse_reference",
     "printable",
     "same_repository",
@@ -79,6 +80,14 @@ class RunningImage(Record):
 
 
 @lru_cache(maxsize=4_096)
+def names_of_version(version: str) -> set[str]:
+    """Return the texts by which a metric's label may name this version: the version, or the tag of its image."""
+    reference = parse_reference(version) if ":" in version else None
+    if reference is None or not reference.tag:
+        return {version}
+    return {version, reference.tag, f"{reference.name}:{reference.tag}"}
+
+
 def parse_reference(text: str) -> Reference | None:
     """None unless the text names an image in a repository."""
     found = _REFERENCE.fullmatch(text) if len(text) <= 512 and not DIGEST.fullmatch(text) else None

@@ -319,3 +319,28 @@ def test_a_label_set_that_is_returned_twice_is_no_data():
     answer = prometheus._ANSWER.decode(json.dumps({"data": {"result": twice}}))
     [reading] = prometheus._readings(USAGE["cpu"], [Pair(service="web", signal="cpu")], answer, "main").values()
     assert reading.reason == "the response repeats a label set"
+
+
+@pytest.mark.parametrize(("labels", "series"), [({"pod": "web-1"}, 1), ({}, 4)])
+def test_a_replica_that_has_no_rate_yet_is_not_counted(labels, series):
+    scraped = {"metric": {"service": "web", MARK: "count"}, "value": [NOW, "4"]}
+    with answering([value("web", "3", **labels), at("web", str(NOW)), scraped]) as url:
+        found, _ = ask(url, definition(aggregation=Aggregation.PER_REPLICA), "web")
+    assert (found["web"].value, found["web"].series) == (3, series)
+
+
+@pytest.mark.parametrize(
+    ("label", "running", "partial"),
+    [
+        ("1.2", "localhost:5000/web:1.2", False),
+        ("1.2", f"localhost/web:1.2@sha256:{'a' * 64}", False),
+        ("1.2", "1.2", False),
+        ("1.1", "localhost/web:1.2", True),
+        ("1.1+1.2", "localhost/web:1.2", True),
+    ],
+)
+def test_a_version_label_may_be_the_tag_of_the_running_image(label, running, partial):
+    with answering([value("web", "3", version=label), at("web", str(NOW))]) as url:
+        found, _ = ask(url, definition(), "web")
+    seen = ObservedService(name="web", observed_at=1, source="test", status=ServiceStatus.UP, version=running)
+    assert _is_partial(found["web"], definition(), seen) is partial

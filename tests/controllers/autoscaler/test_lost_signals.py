@@ -57,3 +57,44 @@ def test_a_service_that_is_not_scaled_needs_no_signal(site, scaling, fields):
     start(site, scaling, fields)
     assert site.plane.configuration.current().fleet.services["web"].scaling
     assert after(site, 7) == []
+
+
+def test_the_outage_of_a_source_is_one_notification_that_counts_its_services(site):
+    def fail(*_):
+        raise Retryable("connection refused")
+
+    names = ("web", "api", "mail")
+    site.declare(f", scaling: {{min: 2, max: 2, {ONE}}}", names)
+    for name in names:
+        site.substrate.boot(name, 2)
+    site.restart()
+    site.signals.signal_values = fail
+    site.run(420, step=60)
+    site.restart()
+    site.run(420, step=60)
+    entries = site.plane.store.read(lambda tx: tx.journal.list(Page(kind="notice", limit=50)))
+    [summary] = [entry.summary for entry in entries if "scaling signal" in entry.summary]
+    assert summary.startswith(f"the source {site.signals.name} has failed")
+    assert summary.endswith("3 services lack a scaling signal (api, mail, web): connection refused")
+    site.signals.signal_values = FakeSignals({(name, "q"): 1 for name in names}).signal_values
+    site.run(420, step=60)
+    assert [resolved for _, resolved in alerts(site.plane.store, "no_signal")] == [False, True]
+
+
+@pytest.mark.parametrize("pace", ["scale_down_step: 9", "behavior: {scaleDown: {stabilizationWindowSeconds: 0}}"])
+@pytest.mark.parametrize("source_fails", [False, True])
+@pytest.mark.parametrize(("count", "without_signal"), [(2, 4), (6, 6)])
+def test_a_fallback_is_a_minimum_while_the_signal_is_lost(site, pace, source_fails, count, without_signal):
+    def lost(pairs, now):
+        if source_fails:
+            raise Retryable("connection refused")
+        return FakeSignals().signal_values(pairs, now)
+
+    site.declare(f", scaling: {{min: 1, max: 8, {ONE}, cooldown_s: 0, {pace}, fallback: {{replicas: 4, after_s: 60}}}}")
+    site.substrate.boot("web", count)
+    site.signals.signal_values = lost
+    site.restart()
+    assert site.run(40) == count
+    assert site.run(60) == without_signal
+    site.signals.signal_values = FakeSignals({("web", "q"): 1}).signal_values
+    assert site.run(120) == 1

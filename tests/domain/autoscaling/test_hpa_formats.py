@@ -97,7 +97,21 @@ def test_keda_options_are_converted_or_named():
     )
     window = {"hours": "08:00-17:30", "zone": "Europe/Berlin", "days": ["mon", "tue", "wed", "thu", "fri"]}
     assert block.raw["schedules"] == [{"window": window, "min": 4}]
-    assert all(f"{key} is not converted" in result.text() for key in ("fallback", "authModes"))
+    assert "authModes is not converted" in result.text()
+
+
+@pytest.mark.parametrize(
+    ("fallback", "converted"),
+    [
+        ({"replicas": 3, "failureThreshold": 4}, {"replicas": 3, "after_s": 120}),
+        ({"replicas": 300, "behavior": "currentReplicasIfHigher"}, {"replicas": 100}),
+        ({"replicas": 3, "behavior": "currentReplicasIfLower"}, None),
+    ],
+)
+def test_a_fallback_is_converted_where_it_can_add_replicas(fallback, converted):
+    result = convert(keda(prometheus(), fallback=fallback))
+    assert printed(result).raw.get("fallback") == converted
+    assert ("fallback is not converted" in result.text()) is (converted is None)
 
 
 def test_a_night_window_may_end_on_the_next_day():

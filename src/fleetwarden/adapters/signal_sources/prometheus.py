@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import math
 import re
+from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 
@@ -18,6 +19,7 @@ import structlog
 
 from fleetwarden.adapters.signal_sources.batches import QUERY_S, BatchedSource, no_sample
 from fleetwarden.adapters.signal_sources.http_client import HttpClient
+from fleetwarden.domain.autoscaling.averages import REPLICA_LABELS
 from fleetwarden.domain.errors import Retryable
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.signals.attestation import Rejection
@@ -243,11 +245,20 @@ def _readings(definition: Definition, pairs: Sequence[Pair], answer: _Response, 
             values.setdefault(key, []).append(number)
             if "version" in entry.metric:
                 versions.setdefault(key, {}).setdefault(entry.metric["version"], []).append(number)
+    if definition.aggregation is Aggregation.PER_REPLICA:
+        counts = _with_value(counts, series, definition.by)
     return {
         pair: _reading(definition, pair, key, values, times, versions, counts, source)
         for pair in pairs
         for key in ((pair.service if definition.by else ""),)
     }
+
+
+def _with_value(counts: Mapping[str, int], series: Sequence[_Series], by: str) -> dict[str, int]:
+    """Lower each service's count of series to its replicas that have a value: one that was scraped once has no rate."""
+    of_replicas = (entry for entry in series if not REPLICA_LABELS.isdisjoint(entry.metric))
+    valued = Counter(entry.metric.get(by, "") for entry in of_replicas if entry.metric.get(MARK) not in ("at", "count"))
+    return {key: min(count, valued.get(key, count)) for key, count in counts.items()}
 
 
 def _reading(

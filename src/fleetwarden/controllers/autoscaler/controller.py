@@ -15,6 +15,7 @@ import msgspec
 import numpy as np
 import structlog
 
+from fleetwarden.controllers.autoscaler.fallbacks import Fallbacks
 from fleetwarden.controllers.autoscaler.inputs import OF_THE_SOURCE, Declared, TickInputs, collect_inputs
 from fleetwarden.controllers.autoscaler.intent_writer import IntentWriter, WriteResult, WriteStatus
 from fleetwarden.controllers.autoscaler.lost_signals import LostSignalNotifier
@@ -104,6 +105,7 @@ class Autoscaler:
         self.shadowing, self._missing = ShadowRecorder(store), MissingReplicaDetector(store)
         self._shortfalls = ShortfallNotifier(store)
         self._lost_signals = LostSignalNotifier(store)
+        self._fallbacks = Fallbacks()
         self._lock = Lock()
         self._fleet: Fleet | None = None
         self._handovers: Mapping[str, str] = {}
@@ -181,6 +183,7 @@ class Autoscaler:
             self._memory,
             observation.at,
             watched,
+            self._fallbacks,
         )
         self._begin_windows(inputs, observation.at)
         verdicts = evaluate(self._table, inputs.columns, self._memory, observation.at)

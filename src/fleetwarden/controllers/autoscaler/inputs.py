@@ -9,11 +9,13 @@ from collections.abc import Callable, Mapping, Sequence
 
 import msgspec
 
+from fleetwarden.controllers.autoscaler.fallbacks import Fallbacks
 from fleetwarden.domain.autoscaling import averages
 from fleetwarden.domain.autoscaling.tracking.columns import BlockTable, Reason, Seen, Verdicts, Words
 from fleetwarden.domain.autoscaling.tracking.state import Ints, TrackingState
 from fleetwarden.domain.fleet import DesiredState, ObservedService, Service, ServiceStatus
 from fleetwarden.domain.identifiers import Micros
+from fleetwarden.domain.images import names_of_version
 from fleetwarden.domain.reconciliation.planner import in_service
 from fleetwarden.domain.rollouts import versions
 from fleetwarden.domain.signals.model import (
@@ -110,6 +112,7 @@ def collect_inputs(
     memory: TrackingState,
     now: Micros,
     watched: Mapping[str, str] = {},
+    fallbacks: Fallbacks | None = None,
 ) -> TickInputs:
     """Fill the columns.  `rollouts`: by service, the rollout that is under way; samples used are noted in `memory`."""
     columns = Seen.blank(table)
@@ -161,6 +164,8 @@ def collect_inputs(
             columns.fault[number] = 2
         elif reading.fault in OF_THE_SOURCE:
             failed.add(int(table.pair_row[number]))
+    if fallbacks is not None:
+        fallbacks.apply(table, columns, now)
     _hold(table, columns, failed, now)
     inputs.used = memory.last_used.copy()
     return inputs
@@ -192,7 +197,7 @@ def _collect_services(
 
 def _hold(table: BlockTable, columns: Seen, failed: set[int], now: Micros) -> None:
     """If a row's source failed and it has no other sample, only a floor moves its count."""
-    floors = table.floors(now)
+    floors = columns.floors(table, now)
     for row in failed:
         evaluated = columns.reason[row] == _OPEN and columns.status[row] >= Words.DEGRADED
         if evaluated and columns.current[row] >= floors[row] and columns.fault[table.pairs_of(row)].all():
@@ -367,7 +372,7 @@ def _is_partial(sample: Sample, definition: Definition | None, seen: ObservedSer
     """Whether the sample omits some replicas or comes from another version."""
     if seen is None:
         return True
-    if sample.version and seen.version and sample.version != seen.version:
+    if sample.version and seen.version and sample.version not in names_of_version(seen.version):
         return True
     omits = sample.aggregation is Aggregation.PER_REPLICA and 0 < sample.series < seen.ready
     return omits and (definition is None or not definition.aggregated)

@@ -6,6 +6,7 @@ restart does not repeat a notification.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
 from typing import Final
@@ -65,29 +66,43 @@ class LastingAlerts:
         rows: Sequence[int],
         services: Mapping[str, Service],
         fence: LeaseFence,
-        describe: Callable[[ServiceEvaluation, int], Description],
+        describe: Callable[[Sequence[ServiceEvaluation], int], Description],
         reportable: Callable[[int], bool] = lambda _: True,
+        cause_of: Callable[[int], str] = lambda _: "",
     ) -> None:
-        """`rows` have the condition now, and `describe` receives its minutes. Raises Fenced or StoreUnavailable."""
+        """Notify the conditions that have lasted, and resolve those that are over. Raises Fenced or StoreUnavailable.
+
+        `rows` have the condition now. Rows with the same `cause_of` share one notification, whose subject is that
+        cause. `describe` receives the services of one notification, and the minutes that their condition has lasted.
+        """
         if self._notified is None:
             self._notified = dict.fromkeys(filter(covered_by(fence), self._store.read(self._stored)), tick.at)
-        notified, active = self._notified, self._track(tick, rows, services)
-        notified |= dict.fromkeys(self._since.keys() & notified.keys(), tick.at)
-        over = [name for name, last in notified.items() if tick.at - last >= LASTING]
-        lasting = [
-            name
-            for name, row in active.items()
-            if name not in notified and tick.at - self._since[name] >= LASTING and reportable(row)
-        ]
-        due = {
-            name: describe(evaluation, int(seconds(tick.at - self._since[name]) // 60))
-            for name in lasting[:NOTICES_MAX]
-            if (evaluation := tick.of(name))
-        }
+        active = self._track(tick, rows, services)
+        subjects = self._by_subject({name: cause_of(row) for name, row in active.items()}, self._notified)
+        notified = self._notified
+        notified |= dict.fromkeys((self._since.keys() | subjects.keys()) & notified.keys(), tick.at)
+        over = [subject for subject, last in notified.items() if tick.at - last >= LASTING]
+        due: dict[str, Description] = {}
+        for subject, names in subjects.items():
+            since = min(self._since[name] for name in names)
+            if subject in notified or tick.at - since < LASTING or len(due) >= NOTICES_MAX:
+                continue
+            if evaluations := [each for name in names if reportable(active[name]) and (each := tick.of(name))]:
+                summary, detail = describe(evaluations, int(seconds(tick.at - since) // 60))
+                due[subject] = summary, {"since": rfc3339(since), **detail}
         if over or due:
             self._store.transact(self._name, partial(self._write, fence, over, due))
             self._notified = {name: last for name, last in notified.items() if name not in over}
             self._notified |= dict.fromkeys(due, tick.at)
+
+    @staticmethod
+    def _by_subject(causes: Mapping[str, str], notified: Collection[str]) -> dict[str, list[str]]:
+        """Group services by their cause if they share it, or if it has been notified. Others are their own subject."""
+        counts, subjects = Counter(causes.values()), dict[str, list[str]]()
+        for name, cause in causes.items():
+            is_shared = bool(cause) and (counts[cause] > 1 or cause in notified)
+            subjects.setdefault(cause if is_shared else name, []).append(name)
+        return subjects
 
     def _track(self, tick: TickSnapshot, rows: Sequence[int], services: Mapping[str, Service]) -> dict[str, int]:
         """Update the timers, and return the rows that count."""
@@ -117,7 +132,8 @@ class LastingAlerts:
         kept = [name for name in stored if name not in over]
         for name in sorted(set(stored) - set(kept)):
             write(subject=name, summary=f"{name} {self._ended}", detail=self._kind.resolves(name))
+        due = {name: each for name, each in due.items() if name not in kept}  # another shard may share a cause
         tx.facts.put(self._fact, [*due, *kept][:SERVICES_MAX])
         for name, (summary, detail) in due.items():
-            opens = {**self._kind.opens(name), "incident": self._kind.value, "since": rfc3339(self._since[name])}
+            opens = {**self._kind.opens(name), "incident": self._kind.value}
             write(subject=name, severity="warning", summary=summary, detail={**opens, **detail})

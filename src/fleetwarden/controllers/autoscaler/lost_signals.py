@@ -1,13 +1,12 @@
-"""Notifies once when a service's scaling signal stays unusable, whatever its source and the cause."""
+"""Notify once when a service's scaling signal stays unusable. The outage of a source is one notification for all."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Final
 
-import numpy as np
-
-from fleetwarden.controllers.autoscaler.inputs import TickInputs
+from fleetwarden.controllers.autoscaler.fallbacks import rows_without_signal
+from fleetwarden.controllers.autoscaler.inputs import OF_THE_SOURCE, TickInputs
 from fleetwarden.controllers.autoscaler.lasting_alerts import Description, LastingAlerts
 from fleetwarden.controllers.autoscaler.report import ServiceEvaluation
 from fleetwarden.controllers.autoscaler.status import TickSnapshot
@@ -15,13 +14,13 @@ from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.autoscaling.tracking.columns import Reason
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.notifications.kinds import NoticeKind
-from fleetwarden.domain.signals.model import NoSample
+from fleetwarden.domain.signals.model import NoSample, Reading
 from fleetwarden.ports.stores import Store
 
 __all__ = ["LostSignalNotifier"]
 
 _NO_EVIDENCE: Final = (Reason.NOT_ASKED, Reason.SKIP_UNOBSERVED, Reason.SKIP_UNKNOWN, Reason.SKIP_DOWN)
-_UNUSABLE: Final = 1  # in the column `fault`
+NAMED_MAX: Final = 5
 
 
 class LostSignalNotifier(LastingAlerts):
@@ -33,23 +32,48 @@ class LostSignalNotifier(LastingAlerts):
 
     def note(self, tick: TickSnapshot, inputs: TickInputs, services: Mapping[str, Service], fence: LeaseFence) -> None:
         """Raises Fenced or StoreUnavailable."""
-        table, columns = tick.table, inputs.columns
-        unusable = columns.fault == _UNUSABLE
+        table = tick.table
         rows = [
             row
-            for row in np.unique(table.pair_row[unusable]).tolist()
+            for row in rows_without_signal(table, inputs.columns)
             if row not in inputs.skipped or row in inputs.grow_only
-            # Without a ready replica nothing reports usage. At zero, one usable signal can start the service.
-            if columns.ready[row] or (not columns.current[row] and unusable[table.pairs_of(row)].all())
             if int(tick.verdicts.reason[row]) not in _NO_EVIDENCE
         ]
 
-        def describe(evaluation: ServiceEvaluation, minutes: int) -> Description:
-            name = evaluation.service
-            readings = inputs.of(table, table.index[name])
-            causes = [f"{each.signal}: {each.reason}" for each in readings if isinstance(each, NoSample)]
-            effect = "is not autoscaled" if len(causes) == len(readings) else "only scales up, on its other signals"
-            summary = f"{name} has lacked a scaling signal for {minutes} minutes, and {effect}: {'; '.join(causes)}"
-            return summary, {"command": f"fleetwarden explain {name}", "replicas": evaluation.current}
+        def describe(evaluations: Sequence[ServiceEvaluation], minutes: int) -> Description:
+            row = table.index[evaluations[0].service]
+            if len(evaluations) > 1:
+                return _of_source([each.service for each in evaluations], inputs.of(table, row), minutes)
+            return _of_service(evaluations[0], inputs.of(table, row), int(inputs.columns.floor[row]), minutes)
 
-        self.update(tick, rows, services, fence, describe)
+        self.update(tick, rows, services, fence, describe, cause_of=lambda row: _failed_source(inputs.of(table, row)))
+
+
+def _lost(readings: Sequence[Reading]) -> list[NoSample]:
+    return [each for each in readings if isinstance(each, NoSample)]
+
+
+def _failed_source(readings: Sequence[Reading]) -> str:
+    """Name the source whose failure explains all of a service's lost signals, or return ""."""
+    lost = _lost(readings)
+    if len({each.source for each in lost}) != 1 or any(each.fault not in OF_THE_SOURCE for each in lost):
+        return ""
+    return f"the source {lost[0].source}"  # no service can have this name
+
+
+def _of_source(names: Sequence[str], readings: Sequence[Reading], minutes: int) -> Description:
+    more = f" and {len(names) - NAMED_MAX} more" if len(names) > NAMED_MAX else ""
+    summary = (
+        f"{_failed_source(readings)} has failed for {minutes} minutes, and {len(names)} services lack a scaling signal "
+        f"({', '.join(names[:NAMED_MAX])}{more}): {_lost(readings)[0].reason}"
+    )
+    return summary, {"command": "fleetwarden signals check", "services": len(names)}
+
+
+def _of_service(evaluation: ServiceEvaluation, readings: Sequence[Reading], fallback: int, minutes: int) -> Description:
+    name, causes = evaluation.service, [f"{each.signal}: {each.reason}" for each in _lost(readings)]
+    effect = "is not autoscaled" if len(causes) == len(readings) else "only scales up, on its other signals"
+    if fallback:
+        effect = f"has its fallback of {fallback} replicas as its minimum"
+    summary = f"{name} has lacked a scaling signal for {minutes} minutes, and {effect}: {'; '.join(causes)}"
+    return summary, {"command": f"fleetwarden explain {name}", "replicas": evaluation.current}

@@ -6,6 +6,7 @@ autoscaler and bound to the service's declaration, observation and signal values
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Callable, Mapping, Sequence
 
 from fleetwarden.controllers.autoscaler.evidence import EvidenceBuilder
@@ -99,7 +100,7 @@ class ProposalBuilder:
         names = [table.names[row] for row in chosen]
         with_behavior = [table.names[row] for row in chosen if table.with_behavior[row]]
         last, unsettled, changes = self._store.read(lambda tx: _ledger(tx, names, with_behavior, look.at))
-        floors = table.floors(look.at)
+        floors = inputs.columns.floors(table, look.at)
         found: dict[str, ScaleCandidate] = {}
         for row in chosen:
             name, block = table.names[row], table.blocks[row]
@@ -123,6 +124,10 @@ class ProposalBuilder:
             verdicts.desired[row], verdicts.reason[row] = desired, reason
             if desired == current:
                 continue
+            if desired < current:
+                desired = verdicts.desired[row] = self._lowest_allowed(
+                    services[name], look.seen[name], desired, current
+                )
             if (blocked := self._blocked(services[name], look.seen[name], desired)) is not None:
                 _hold(verdicts, inputs, row, blocked[0])
                 inputs.skipped[row] = blocked[1]
@@ -142,6 +147,17 @@ class ProposalBuilder:
         if wait_s is not None:
             at = now + round(wait_s * SECOND)
             self.retry_at = min(at, self.retry_at or at)
+
+    def _lowest_allowed(self, service: Service, seen: ObservedService, desired: int, current: int) -> int:
+        """Return how far towards `desired` the orchestrator lets the service shrink, as under a disruption budget.
+
+        If it allows no reduction at all, return `desired`, so that the refusal names the count that the load needs.
+        """
+        if self._blocked(service, seen, desired) is None:
+            return desired
+        counts = range(desired + 1, current)
+        first = bisect_left(counts, 1, key=lambda count: self._blocked(service, seen, count) is None)
+        return counts[first] if first < len(counts) else desired
 
     def _blocked(self, service: Service, seen: ObservedService, count: int) -> tuple[Reason, str] | None:
         """Why an orchestrator cannot take this count now.  Otherwise every tick would write a rejected intent."""
@@ -287,6 +303,8 @@ def _reason(mover: ScaleCandidate) -> str:
         for reading, target in zip(mover.readings, mover.targets, strict=True)
         if isinstance(reading, Sample)
     ]
-    bound = "below its minimum or a scheduled floor" if mover.desired > mover.current else "above its maximum"
+    bound = (
+        "below its minimum, a scheduled floor or its fallback" if mover.desired > mover.current else "above its maximum"
+    )
     detail = ", ".join(parts) or f"the count is {bound}; no sample is usable"
     return f"{mover.current} → {mover.desired} replicas: {detail}"

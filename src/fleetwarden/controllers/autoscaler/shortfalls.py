@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 import numpy as np
@@ -49,7 +49,8 @@ class ShortfallNotifier(LastingAlerts):
         self.update(tick, rows, services, fence, _describe, lambda row: tick.code(row) in (*_CAUSES, _SILENT_REPLICAS))
 
 
-def _describe(evaluation: ServiceEvaluation, minutes: int) -> Description:
+def _describe(evaluations: Sequence[ServiceEvaluation], minutes: int) -> Description:
+    [evaluation] = evaluations
     summary = f"{evaluation.service} has not scaled up for {minutes} minutes: {evaluation.reason}"
     if evaluation.code in _CAUSES:
         limit, remedy = _CAUSES[evaluation.code]

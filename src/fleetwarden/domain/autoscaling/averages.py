@@ -13,8 +13,10 @@ from typing import Final
 from fleetwarden.domain.fleet import InstanceStatus, ObservedService
 from fleetwarden.domain.signals.model import Definition, Sample, SignalKind
 
-__all__ = ["aggregates", "corrected", "is_pushed_mean", "names_replica", "reporting", "with_silent"]
+__all__ = ["REPLICA_LABELS", "aggregates", "corrected", "is_pushed_mean", "names_replica", "reporting", "with_silent"]
 
+REPLICA_LABELS: Final = frozenset({"pod", "instance"})  # Prometheus tells the replicas of a service apart by these
+_GROUPING: Final = re.compile(r"(?i)\b(by|without)\s*\(([^)]*)\)")
 _NOT_NAMES: Final = re.compile(r""""(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|`[^`]*`|#.*|\[[^]]*]""")
 _AGGREGATION: Final = re.compile(r"(?i)\b(?:sum|avg|min|max|count|quantile|median|topk)\s*(?:\(|by\b|without\b)|:")
 
@@ -66,12 +68,22 @@ def with_silent(sample: Sample, target: float, ready: int) -> float:
 
 
 def _is_mean_of_all(sample: Sample, definition: Definition | None) -> bool:
-    if definition is not None and definition.aggregated:
-        return True
+    if definition is not None and (definition.aggregated or definition.unaggregated):
+        return definition.aggregated
     return sample.series == 1 and (definition is None or aggregates(definition.query))
 
 
 @lru_cache(maxsize=4096)
 def aggregates(query: str) -> bool:
-    """Whether the PromQL has an aggregation operator or reads a recording rule."""
-    return _AGGREGATION.search(_NOT_NAMES.sub("", query)) is not None
+    """Whether the PromQL may merge the series of several replicas, by an aggregation or a recording rule."""
+    code = _NOT_NAMES.sub("", query)
+    operators, groupings = _AGGREGATION.findall(code), _GROUPING.findall(code)
+    if ":" in operators or len(groupings) != len(operators):
+        return bool(operators)
+    return not all(_keeps_replicas(*each) for each in groupings)
+
+
+def _keeps_replicas(keyword: str, labels: str) -> bool:
+    """Whether an aggregation with this clause, such as `by (pod)`, still has one series for each replica."""
+    names_replica_label = not REPLICA_LABELS.isdisjoint(re.findall(r"\w+", labels))
+    return names_replica_label if keyword.lower() == "by" else not names_replica_label

@@ -10,11 +10,11 @@ from collections.abc import Callable
 from decimal import Decimal
 
 from fleetwarden.domain.parsing.nodes import Findings, Node
-from fleetwarden.domain.parsing.values import close, described, problem_of_whole, quoted
-from fleetwarden.domain.specs.scaling import CostCeiling, Schedule, SignalTarget, Step
+from fleetwarden.domain.parsing.values import close, described, problem_of_number, problem_of_whole, quoted
+from fleetwarden.domain.specs.scaling import CostCeiling, Fallback, Schedule, SignalTarget, Step
 from fleetwarden.domain.specs.windows import read_window
 
-__all__ = ["PartProblem", "read_cost", "read_mapping", "read_schedules", "read_signals", "read_step"]
+__all__ = ["PartProblem", "read_cost", "read_fallback", "read_mapping", "read_schedules", "read_signals", "read_step"]
 
 SCHEDULES_MAX = 32
 _MONEY = re.compile(r"[0-9]{1,9}(?:\.[0-9]{1,9})?")
@@ -94,6 +94,18 @@ def read_schedules(node: Node, *, low: int, high: int) -> tuple[Schedule, ...]:
             raise PartProblem(keys["window"], f"{field}.window", findings.problems[0].reason)
         found.append(Schedule(window=window, min=int(keys["min"].value)))
     return tuple(found)
+
+
+def read_fallback(node: Node, *, high: int) -> Fallback:
+    """Parse `{replicas: 4, after_s: 60}`. `high` is the block's maximum."""
+    keys = read_mapping(node, "fallback", ("replicas", "after_s"), ("replicas",))
+    if problem := problem_of_whole(keys["replicas"], 1, high):
+        raise PartProblem(keys["replicas"], "fallback.replicas", f"{problem} (the upper limit is max)")
+    if "after_s" not in keys:
+        return Fallback(replicas=keys["replicas"].value)
+    if problem := problem_of_number(keys["after_s"], 0, 86_400):
+        raise PartProblem(keys["after_s"], "fallback.after_s", problem)
+    return Fallback(replicas=keys["replicas"].value, after_s=float(keys["after_s"].value))
 
 
 def read_cost(node: Node) -> CostCeiling:

@@ -19,7 +19,6 @@ _NOT_CONVERTED = {
     "cooldownPeriod": "scaling to zero follows behavior.scaleDown",
     "initialCooldownPeriod": "scaling to zero follows behavior.scaleDown",
     "idleReplicaCount": "the service stays at min when idle",
-    "fallback": "without data the count is kept",
     "restoreToOriginalReplicaCount": "a handover keeps the count",
     "useCachedMetrics": "every tick reads the source",
     "ignoreNullValues": "an empty result is no data, never zero",
@@ -30,7 +29,7 @@ _NOT_CONVERTED = {
         ("customHeaders", "cortexOrgID", "namespace", "queryParameters"), "check the source in signals.yml"
     ),
 }
-KEDA_FIELDS = ("minReplicaCount", "maxReplicaCount", "advanced", *_NOT_CONVERTED)
+KEDA_FIELDS = ("minReplicaCount", "maxReplicaCount", "advanced", "fallback", *_NOT_CONVERTED)
 _DAYS = ("sun", "mon", "tue", "wed", "thu", "fri", "sat")
 _CRON = re.compile(r"([0-5]?[0-9])\s+([01]?[0-9]|2[0-3])\s+[*?]\s+\*\s+(\S+)")
 # In PromQL: strings, ranges, label lists, functions, keywords and numbers, which are skipped; then a metric selector.
@@ -62,6 +61,8 @@ def convert_scaled_object(result: Conversion, spec: Mapping[str, Node]) -> Node 
         result.scaling.pop("activation", None)
     if not result.signals and not result.problems:
         result.problem(spec["triggers"], "spec.triggers is empty")
+    if "fallback" in spec:
+        _fallback(result, spec)
     if "advanced" not in spec:
         return None
     config = "horizontalPodAutoscalerConfig"
@@ -72,6 +73,25 @@ def convert_scaled_object(result: Conversion, spec: Mapping[str, Node]) -> Node 
     if config not in advanced:
         return None
     return result.fields(f"spec.advanced.{config}", advanced[config], (), ("name", "behavior")).get("behavior")
+
+
+def _fallback(result: Conversion, spec: Mapping[str, Node]) -> None:
+    """Convert the count for a failing trigger. Here it is a minimum, so it never removes a replica."""
+    keys = result.fields("spec.fallback", spec["fallback"], ("replicas",), ("failureThreshold", "behavior"))
+    if not keys:
+        return
+    behavior = keys["behavior"].text if "behavior" in keys else "static"
+    if behavior not in ("static", "currentReplicasIfHigher") or keys["replicas"].value == 0:
+        result.notes.append("spec.fallback is not converted: it adds no replica, and without data the count is kept")
+        return
+    replicas, most = keys["replicas"].plain(), result.scaling["max"]
+    fallback = {"replicas": min(replicas, most) if isinstance(replicas, int) and isinstance(most, int) else replicas}
+    if "failureThreshold" in keys:
+        poll_s = result.quantity("spec.pollingInterval", spec["pollingInterval"]) if "pollingInterval" in spec else 30
+        fallback["after_s"] = poll_s * result.quantity("spec.fallback.failureThreshold", keys["failureThreshold"])
+    result.scaling["fallback"] = fallback
+    if behavior == "static":
+        result.notes.append("unlike in KEDA, fallback never lowers the count")
 
 
 def _note_unconverted(result: Conversion, label: str, keys: Iterable[str]) -> None:

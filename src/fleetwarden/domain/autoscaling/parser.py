@@ -11,7 +11,14 @@ from collections.abc import Callable, Mapping
 from typing import Final
 
 from fleetwarden.domain.autoscaling.behavior import read_behavior
-from fleetwarden.domain.autoscaling.fields import PartProblem, read_cost, read_schedules, read_signals, read_step
+from fleetwarden.domain.autoscaling.fields import (
+    PartProblem,
+    read_cost,
+    read_fallback,
+    read_schedules,
+    read_signals,
+    read_step,
+)
 from fleetwarden.domain.fleet import ScalingError
 from fleetwarden.domain.parsing.nodes import Node
 from fleetwarden.domain.parsing.values import (
@@ -145,6 +152,7 @@ def _build(node: Node, found: Mapping[str, Node]) -> ScalingBlock:
         cost=read_cost(found["cost"]) if "cost" in found else None,
         warmup_s=number("warmup_s", 0.0),
         paused=bool(found["paused"].value) if "paused" in found else False,
+        fallback=read_fallback(found["fallback"], high=high) if "fallback" in found else None,
     )
 
 
@@ -223,5 +231,6 @@ _CHECKS: Final[Mapping[str, Callable[[Node], str | None]]] = {
     "cost": _mapping,
     "warmup_s": _number(0, WINDOW_S_MAX),
     "paused": _switch,
+    "fallback": _mapping,
 }
 FIELDS = tuple(_CHECKS)

@@ -11,6 +11,7 @@ from collections.abc import Collection, Mapping, Sequence
 from msgspec.structs import replace
 
 from fleetwarden.domain.identifiers import Micros
+from fleetwarden.domain.images import names_of_version
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollout_state import CheckState
 from fleetwarden.domain.signals.model import Reading, Sample
@@ -90,6 +91,6 @@ def _judged(state: CheckState, check: SignalCheck, sample: Sample, poll: Poll) -
 
 def _part(sample: Sample, versions: Collection[str]) -> float | None:
     """Return the sample's mean value for these versions, or None. A source may name an image by its tag alone."""
-    names = {name for version in versions for name in (version, version.rpartition(":")[2]) if name}
+    names = {name for version in versions for name in names_of_version(version) if name}
     values = [value for name, value in sample.by_version.items() if name in names]
     return sum(values) / len(values) if values else None

@@ -190,8 +190,6 @@ def _definition(own: Findings, name: str, node: Node, sources: Mapping[str, Sour
         own.problem(keys["aggregated"], f"{path}.aggregated: it applies to aggregation: per_replica only; remove it")
     scope = choices.get("scope") or SignalScope.SERVICE.value
     unlabelled = not (by or direct or source == PUSHED)
-    if not own.problems and choices["aggregation"] == Aggregation.PER_REPLICA.value and unlabelled:
-        own.problem(node, f"{path}: per_replica needs by, the label that identifies the service of a series")
     if not own.problems and unlabelled and len(services) != 1:
         own.problem(node, f"{path}: without by it applies to exactly one service: services: [{{name}}]")
     if own.problems or unit is None:

@@ -18,6 +18,7 @@ __all__ = [
     "HPA_BEHAVIOR",
     "Behavior",
     "CostCeiling",
+    "Fallback",
     "PolicyType",
     "RatePolicy",
     "Rules",
@@ -54,6 +55,13 @@ class Schedule(Record, frozen=True):
 
     window: MaintenanceWindow
     min: int
+
+
+class Fallback(Record):
+    """A minimum replica count that applies once a signal has been lost for `after_s`, until the signal is back."""
+
+    replicas: int
+    after_s: float = 60.0
 
 
 class CostCeiling(Record):
@@ -144,6 +152,7 @@ class ScalingBlock(Record):
     cost: CostCeiling | None = None
     warmup_s: float = 0.0
     paused: bool = False
+    fallback: Fallback | None = None
 
     def cooldown_s(self, *, up: bool) -> float:
         """Return the cooldown for scaling in this direction."""

@@ -123,6 +123,11 @@ class Seen:
     no_down: Bools  # by pair: usable, but not for scaling down (too few series, or another version)
     again: Bools  # by pair: usable, and used by an earlier tick already
     youngest_us: Ints
+    floor: Ints  # a minimum for this tick only, such as the fallback for a lost signal
+
+    def floors(self, table: BlockTable, now: Micros) -> Ints:
+        """Return the lowest count of each row in this tick."""
+        return np.maximum(table.floors(now), self.floor)
 
     @classmethod
     def blank(cls, table: BlockTable) -> Seen:
@@ -139,6 +144,7 @@ class Seen:
             fault=np.ones(pairs, np.uint8),
             no_down=np.zeros(pairs, np.bool_),
             again=np.zeros(pairs, np.bool_),
+            floor=np.zeros(rows, np.int64),
             youngest_us=np.full(rows, np.iinfo(np.int64).max, np.int64),
         )
 

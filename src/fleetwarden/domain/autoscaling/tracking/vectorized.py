@@ -155,7 +155,7 @@ def _windowed(table: BlockTable, seen: Seen, memory: TrackingState, found: _Reco
 def _decide(
     table: BlockTable, seen: Seen, memory: TrackingState, found: _Recommended, held: Ints, now: Micros
 ) -> Verdicts:
-    current, low = seen.current, table.floors(now)
+    current, low = seen.current, seen.floors(table, now)
     bounded = np.minimum(np.maximum(held, low), table.high)
     outside = (current < low) | (current > table.high)
     direction = (bounded > current).view(np.int8) - (bounded < current).view(np.int8)
