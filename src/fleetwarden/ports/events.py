@@ -57,6 +57,12 @@ class Events(Protocol):
         Reminders, out-of-order events and duplicates are excluded.
         """
 
+    def unmatched(self, since: Micros, *, limit: int) -> Sequence[StoredEvent]:
+        """Return the firing events above severity `info` that have no service and were delivered after `since`.
+
+        The newest come first.
+        """
+
     def outages(self, service: str, since: Micros) -> int:
         """Count the outages in the latest 200 down events.
 

@@ -15,6 +15,7 @@ import msgspec
 
 from fleetwarden.domain.events.classification import CLASS_LABEL
 from fleetwarden.domain.events.matching import DEFAULT_LABELS
+from fleetwarden.domain.events.workloads import WORKLOAD_LABELS
 from fleetwarden.domain.identifiers import Micros, instant
 from fleetwarden.domain.redaction import MASK, redact
 from fleetwarden.domain.secret_values import names_secret
@@ -57,7 +58,9 @@ SUBJECTS: Final = (
     "node",
     "alertname",
 )
-FIRST_KEPT: Final = frozenset({*SUBJECTS, *DEFAULT_LABELS, CLASS_LABEL, "severity", "priority", "level"})
+FIRST_KEPT: Final = frozenset(
+    {*SUBJECTS, *DEFAULT_LABELS, *WORKLOAD_LABELS, CLASS_LABEL, "severity", "priority", "level"}
+)
 SHORT: Final = 128
 _KNOWN_MAX = 8192
 _NO_SECRET: set[str] = set()  # cache of short texts that need no redaction, since labels repeat

@@ -12,6 +12,7 @@ from typing import Literal, Protocol, TypeAlias, TypeVar
 
 from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.auth.rotation import OLD
+from fleetwarden.app.diagnostics.alerts import unmatched_alerts
 from fleetwarden.controllers.cluster.shards import ShardMember
 from fleetwarden.controllers.observation.health import DependencyHealthMonitor
 from fleetwarden.controllers.runtime.scheduler import TickState
@@ -101,7 +102,13 @@ def examine_store(store: Readable, clock: Clock) -> list[Finding]:
 def _in_store(tx: Tx, clock: Clock) -> list[Finding]:
     now = tx.now()
     of_plane = [*_skew(now, clock.now()), *_freezes(tx), *_queue(tx, now), *_unknown(tx), *_tokens(tx, now)]
-    return [*_incidents(tx), *failed_releases(tx), *of_plane]
+    return [*_incidents(tx), *failed_releases(tx), *_alerts(tx), *of_plane]
+
+
+def _alerts(tx: Tx) -> list[Finding]:
+    message = unmatched_alerts(tx)
+    hint = "if one is about a service, compare its labels (fleetwarden events show ID) with that service's match"
+    return [Finding(check="alerts", level="warning", told=message, hint=hint)] if message else []
 
 
 def _incidents(tx: Tx) -> list[Finding]:

@@ -14,6 +14,7 @@ from fleetwarden.app.diagnostics.upgrades import release_number
 from fleetwarden.domain.actions import Source
 from fleetwarden.domain.autoscaling import averages
 from fleetwarden.domain.availability.judgement import Availability, judge
+from fleetwarden.domain.events.workloads import HasWorkload
 from fleetwarden.domain.fleet import Mode, ObservedService, Service
 from fleetwarden.domain.policy.commands import addresses_operators
 from fleetwarden.domain.records import Record
@@ -618,6 +619,13 @@ CORRECTIONS = (
         wrong="an update waited for a person if the container had changed only the owner of its image's database file",
         right="such a file counts only if its content has changed",
         affects=lambda subject: _runs_containers(subject) and subject.service.follow is not None,
+    ),
+    Correction(
+        code="alert_namesake",
+        release="0.5.0",
+        wrong="an alert from another namespace, project or stack could match a service by its name",
+        right="an alert matches the workload that its labels name",
+        affects=lambda subject: isinstance(subject.service.spec, HasWorkload),
     ),
 )
 

@@ -1,4 +1,4 @@
-"""Matches events to services using the registry's `match:` entries.
+"""Matches events to services using the registry's `match:` entries and workloads.
 
 The index is built once per configuration snapshot. If the registry is invalid, the last valid one is used, so an
 unrelated typo does not break matching.
@@ -15,6 +15,7 @@ import msgspec
 from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.events.matching import Matcher
 from fleetwarden.domain.events.model import AlertState, FleetEvent, Phase
+from fleetwarden.domain.events.workloads import HasWorkload
 from fleetwarden.domain.fleet import Fleet
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
@@ -32,7 +33,7 @@ class EventMatcher:
         self._matcher = Matcher(())
 
     def placed(self, events: Sequence[FleetEvent]) -> list[FleetEvent]:
-        """The events, each with its service or None."""
+        """Return the events, each with its service or None."""
         matcher = self._current()
         return [msgspec.structs.replace(event, service=matcher.service_of(event)) for event in events]
 
@@ -40,9 +41,15 @@ class EventMatcher:
         fleet = self._configuration.current().last_good_fleet
         with self._lock:
             if fleet is not self._fleet:
-                self._matcher = Matcher((name, service.match) for name, service in fleet.services.items())
+                self._matcher = _matcher_of(fleet)
                 self._fleet = fleet
             return self._matcher
+
+
+def _matcher_of(fleet: Fleet) -> Matcher:
+    specs: dict[str, object] = {name: service.spec for name, service in fleet.services.items()}
+    workloads = {name: spec.workload for name, spec in specs.items() if isinstance(spec, HasWorkload)}
+    return Matcher(((name, service.match) for name, service in fleet.services.items()), workloads)
 
 
 def with_open_identity(store: Store, event: FleetEvent) -> FleetEvent:
@@ -82,7 +89,7 @@ def _of_monitor(tx: Tx, event: FleetEvent, monitor: str) -> FleetEvent:
 
 
 def _openers(tx: Tx, event: FleetEvent, states: Iterable[AlertState]) -> Iterator[FleetEvent]:
-    """The events that opened those of the alerts that still fire, and have the event's origin and format."""
+    """Yield the events that opened those of the alerts that still fire, and have the event's origin and format."""
     for state in states:
         if state.firing and state.origin == event.origin and state.alert.startswith(f"{event.format}:"):
             with suppress(NotFound):  # pruned

@@ -1,4 +1,4 @@
-"""Matches an event to a service by the registry's `match:` entries, or else by a label equal to its name.
+"""Match an event to a service: by `match:` entries, then by its workload, then by a label equal to a service's name.
 
 Any entry in the list may match, and all of that entry's label globs must. The entry with the most literal characters
 wins. A tie matches nothing, so an ambiguous event acts on neither service. Unmatched events are stored but trigger no
@@ -11,6 +11,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, TypeAlias
 
 from fleetwarden.domain.events.model import FleetEvent
+from fleetwarden.domain.events.workloads import Key, Workload, container_keys, workload_keys
 from fleetwarden.domain.globs import Glob
 from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import described, text
@@ -38,7 +39,7 @@ DEFAULT_LABELS: Final = (
 
 
 def read_match(findings: Findings, node: Node) -> tuple[Match, ...]:
-    """The list as it is written: 1 to MATCHES_MAX mappings, each of 1 to LABELS_MAX labels to texts."""
+    """Parse a `match:` list: 1 to MATCHES_MAX mappings, each of 1 to LABELS_MAX labels to texts."""
     if not node.is_list or not node.items():
         actual = "an empty list" if node.is_list else f"{described(node)}"
         findings.problem(node, f"match: {actual}, expected a list of labels such as [{{job: shop}}]")
@@ -86,9 +87,14 @@ class _Entry(Record):
 
 
 class Matcher:
-    """An index of all services' `match:` entries."""
+    """An index of all services' `match:` entries and workloads. `workloads` is by service."""
 
-    def __init__(self, declared: Iterable[tuple[str, Sequence[Match]]]) -> None:
+    def __init__(self, declared: Iterable[tuple[str, Sequence[Match]]], workloads: Mapping[str, Workload] = {}) -> None:
+        self._workloads = workloads
+        self._by_key: dict[Key, list[str]] = {}
+        for service, workload in workloads.items():
+            for key in workload.keys:
+                self._by_key.setdefault(key, []).append(service)
         self._names: dict[str, list[_Entry]] = {}
         self._exact: dict[tuple[str, str], list[_Entry]] = {}
         self._globs: dict[str, list[_Entry]] = {}  # keyed by a required label
@@ -105,23 +111,46 @@ class Matcher:
                     self._globs.setdefault(labels[0][0], []).append(entry)
 
     def service_of(self, event: FleetEvent) -> str | None:
-        """The service that the event is about, or None."""
+        """Return the service that the event is about, or None."""
         found = self._match(event, event.source)
         return found if found or event.format == event.source else self._match(event, event.format)
 
     def _match(self, event: FleetEvent, source: str) -> str | None:
         dotted = {name.translate(_UNDERSCORES): value for name, value in event.labels.items() if "." in name}
         labels = {"source": source, "subject": event.subject, **dotted, **event.labels}
+        found = self._by_entry(labels) or self._by_workload(labels) or self._by_name(labels, event.subject)
+        return found[0] if len(found) == 1 else None
+
+    def _by_entry(self, labels: Mapping[str, str]) -> list[str]:
+        """Return the services whose fitting `match:` entry has the most literal characters."""
         fitting: dict[str, int] = {}
         for name, value in labels.items():
             for entry in (*self._exact.get((name, value), ()), *self._globs.get(name, ())):
                 if all(label in labels and glob.matches(labels[label]) for label, glob in entry.labels):
                     fitting[entry.service] = max(fitting.get(entry.service, 0), entry.literals)
-        if fitting:
-            best = max(fitting.values())
-            winners = [service for service, literals in fitting.items() if literals == best]
-            return winners[0] if len(winners) == 1 else None
-        named = next((labels[name] for name in DEFAULT_LABELS if labels.get(name) in self._names), event.subject)
-        if named not in self._names or any(entry.excludes(labels) for entry in self._names[named]):
-            return None
-        return named
+        best = max(fitting.values(), default=0)
+        return [service for service, literals in fitting.items() if literals == best]
+
+    def _by_workload(self, labels: Mapping[str, str]) -> list[str]:
+        """Return the services of the workload that the labels name. The label `cluster` chooses among several."""
+        keys = workload_keys(labels)
+        if labels.get("service") not in self._names:  # `name` is too common a label to outrank `service`
+            keys += container_keys(labels)
+        for key in keys:
+            services = [service for service in self._by_key.get(key, ()) if not self._excludes(service, labels)]
+            if services:
+                cluster = labels.get("cluster")
+                return [service for service in services if self._workloads[service].cluster == cluster] or services
+        return []
+
+    def _by_name(self, labels: Mapping[str, str], subject: str) -> list[str]:
+        """Return the service whose name equals a usual label or the subject, unless the alert is about a namesake."""
+        named = next((labels[name] for name in DEFAULT_LABELS if labels.get(name) in self._names), subject)
+        return [named] if named in self._names and not self._excludes(named, labels) else []
+
+    def _excludes(self, service: str, labels: Mapping[str, str]) -> bool:
+        """Whether the labels contradict the service's workload or one of its `match:` entries."""
+        workload = self._workloads.get(service)
+        if workload is not None and workload.excludes(labels):
+            return True
+        return any(entry.excludes(labels) for entry in self._names[service])

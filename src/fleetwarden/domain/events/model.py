@@ -79,6 +79,11 @@ class FleetEvent(Record):
         return f"{self.source}:{self.fingerprint}"
 
     @property
+    def name(self) -> str:
+        """Return the name of the alerting rule, or the subject if the sender has no rules."""
+        return self.labels.get("alertname") or self.subject
+
+    @property
     def format(self) -> str:
         """The body's format. It differs from `source` for a generic body that names its sender."""
         return "generic" if self.labels.get(FORMAT_LABEL) == "generic" else self.source

@@ -11,6 +11,7 @@ import msgspec
 
 from fleetwarden.adapters.substrates.commands import Placeholders
 from fleetwarden.adapters.substrates.health.parser import read_health
+from fleetwarden.domain.events.workloads import Workload, WorkloadKind
 from fleetwarden.domain.fleet import Capabilities, HealthCheck, ObservedService, Service, VersionSpec
 from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.parsing.nodes import Findings, Node
@@ -77,6 +78,15 @@ class DockerSpec(Record):
     def application(self) -> str:
         """A stack is the prefix of its services' names."""
         return self.project or (self.swarm.partition("_")[0] if "_" in self.swarm else "")
+
+    @property
+    def workload(self) -> Workload:
+        """Return the workload as alerts name it."""
+        if self.swarm:
+            return Workload(kind=WorkloadKind.SWARM, name=self.swarm, scope=self.application)
+        if self.container:
+            return Workload(kind=WorkloadKind.CONTAINER, name=self.container)
+        return Workload(kind=WorkloadKind.COMPOSE, name=self.service, scope=self.project)
 
     def identity(self, version: str, observed: ObservedService | None) -> Mapping[str, JsonValue]:
         uid = "" if observed is None else observed.uid

@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from typing import Any, ClassVar, Self
 
 from fleetwarden.domain.autoscaling.parser import CONTROLLER_MODES
+from fleetwarden.domain.events.workloads import Workload, WorkloadKind
 from fleetwarden.domain.fleet import Capabilities, ObservedService, Service, VersionSpec
 from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.parsing.nodes import Findings, Node
@@ -55,6 +56,12 @@ class KubernetesSpec(Record):
     @property
     def application(self) -> str:
         return self.namespace
+
+    @property
+    def workload(self) -> Workload:
+        """Return the workload as alerts name it."""
+        kind = WorkloadKind(self.workload_kind.lower())
+        return Workload(kind=kind, name=self.name, scope=self.namespace, cluster=self.cluster)
 
     def __str__(self) -> str:
         return f"{self.workload_kind} {self.namespace}/{self.name}"

@@ -75,6 +75,14 @@ _OUTAGES = Statement(
     .order_by(_E.c.at.desc(), _E.c.seq.desc())
     .limit(param("limit"))
 )
+_FIRED = _E.c.phase == sa.literal_column("'firing'")
+_UNMATCHED = Statement(
+    sa.select(*_E.c)
+    .where(_E.c.service == sa.literal_column("''"), _E.c.seen_at > param("since"), _FIRED)
+    .where(_E.c.severity != sa.literal_column("'info'"))
+    .order_by(_E.c.seq.desc())
+    .limit(param("limit"))
+)
 _ALERTS_OF_SERVICES = Statement(
     sa.select(*_A.c).where(
         _A.c.service.in_(sa.select(each_of("services").c.value)), _A.c["class"] == sa.literal_column("'down'")
@@ -297,6 +305,10 @@ class StoredEvents:
     def down_events(self, service: str, since: Micros, *, limit: int = 100) -> Sequence[StoredEvent]:
         self._session.flush()
         return [_stored(row) for row in self._session.rows(_OUTAGES, service=service, since=since, limit=limit)]
+
+    def unmatched(self, since: Micros, *, limit: int) -> Sequence[StoredEvent]:
+        self._session.flush()
+        return [_stored(row) for row in self._session.rows(_UNMATCHED, since=since, limit=limit)]
 
     def outages(self, service: str, since: Micros) -> int:
         return len(outages_among(self.down_events(service, since, limit=BEGINNINGS_READ)))
