@@ -54,7 +54,7 @@ from fleetwarden.domain.notifications.wording import headline
 from fleetwarden.domain.policy.approvers import progress_of
 from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.policy.external import executed_externally
-from fleetwarden.domain.reconciliation.planner import with_evidence
+from fleetwarden.domain.reconciliation.planner import undecidable, with_evidence
 from fleetwarden.domain.rollouts.applications import application_of
 from fleetwarden.domain.rollouts.versions import unclear
 from fleetwarden.domain.sharding import covered_by
@@ -139,7 +139,8 @@ class ApprovalService:
             next_ = "may be claimed" if executed_externally(granted.request) else "will be executed on the next pass"
             if ruling.verdict is Verdict.QUEUE_APPROVAL:
                 next_ = f"it needs another approval, because {ruling.reason}"
-            waits = f"; deferred: {ruling.reason}" if ruling.verdict is Verdict.DENY else f": {next_}"
+            obstacle = ruling.reason if ruling.verdict is Verdict.DENY else _unobserved(subject)
+            waits = f"; deferred: {obstacle}" if obstacle else f": {next_}"
             return VoteResult.GRANTED, granted, f"{granted.id} is granted{waits}"
 
         return self._store.transact("grant", run)
@@ -480,6 +481,13 @@ class ApprovalService:
 def _subject(approval: ActionApproval, seen: _Seen) -> Subject:
     service, observed = seen if approval.request.kind in ACTUATED_KINDS else (seen[0], None)
     return Subject(with_evidence(approval.request, observed), declared=service, observed=observed, approval=approval)
+
+
+def _unobserved(subject: Subject) -> str | None:
+    """Return why the plane cannot execute a granted request with the observation that it has, or None."""
+    if subject.request.kind not in ACTUATED_KINDS or executed_externally(subject.request):
+        return None
+    return undecidable(subject.request, subject.observed)
 
 
 def _conclusive(

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from itertools import pairwise
+from itertools import dropwhile, pairwise
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
@@ -28,7 +28,8 @@ def each_alert_is_answered_once(facts: Facts) -> Iterator[str]:
     for event in events:
         log, shown = event["remediation_log"] or [], f"E-{event['seq']} ({event['remediation_status']})"
         kinds = Counter(line["kind"] for line in log if line.get("step") is None)
-        if (kinds["triage"], kinds["end"]) != (1, 1) or log[-1]["kind"] != "end":
+        endings = (["end"], ["end", "still_firing"])
+        if (kinds["triage"], kinds["end"]) != (1, 1) or _kinds_from_end(log) not in endings:
             yield f"{shown} was begun {kinds['triage']} times and ended {kinds['end']} times"
         if event["remediation_status"] == "running":
             yield f"{shown} was never finished"
@@ -40,6 +41,10 @@ def each_alert_is_answered_once(facts: Facts) -> Iterator[str]:
         own = [row for row in asked if row["approval_seq"] is None]
         if {f"X-{row['seq']}" for row in own} != named or len(own) > 1:
             yield f"{shown} names {sorted(named)}, its records are {[row['seq'] for row in own]}"
+
+
+def _kinds_from_end(log: Sequence[dict[str, Any]]) -> list[str]:
+    return list(dropwhile(lambda kind: kind != "end", (line["kind"] for line in log)))
 
 
 def one_restart_answers_one_loss(facts: Facts) -> Iterator[str]:

@@ -94,14 +94,14 @@ STORIES = (
         declared={"shop": 2},
         passes=(
             "events", "claim_work", "triage", "playbook_step", "playbook_end", "settle_work", "admit",
-            "commit_1", "call", "commit_2", *SPAWNED, *WATCH,
+            "commit_1", "call", "commit_2", *SPAWNED, *WATCH, "playbook_still_firing",
         ),
         expects={"succeeded": 2},
         settings={**WATCHING, "FLEET_RECONCILER": "false"},
         facts={"watch_window_s": WINDOW_S, "alerts": 1},
         deaths=(
             "events", "triage", "playbook_step#1", "playbook_step#2", "playbook_step#3", "playbook_step#4",
-            "playbook_end", "settle_work", "admit", "call", "watch_steps#1", "watch_steps#2",
+            "playbook_end", "settle_work", "admit", "call", "watch_steps#1", "watch_steps#2", "playbook_still_firing",
         ),
     ),
     Story(

@@ -6,11 +6,13 @@ from typing import Any
 
 import pytest
 
-from fleetwarden.domain.actions import Kind
+from fleetwarden.app import serializers
+from fleetwarden.cli.render.approvals import changes
+from fleetwarden.domain.actions import Kind, Tier
 from fleetwarden.domain.events.model import EventClass, FleetEvent, Phase
 from fleetwarden.domain.fleet import DesiredState, ObservedService, ServiceStatus
 from fleetwarden.domain.identifiers import SECOND
-from fleetwarden.testing import a_fleet, a_service
+from fleetwarden.testing import a_fleet, a_policy, a_service
 from tests.controllers.conftest import Bench
 from tests.domain.events.test_correlation import an_event
 from tests.store.conftest import Database, sqlite
@@ -102,13 +104,60 @@ def test_where_an_observer_is_blind_events_do_not_take_its_place(unseen: Bench) 
     assert status(unseen) is None
 
 
-def test_an_alert_is_evidence_only_as_long_as_other_evidence_is(unseen: Bench) -> None:
+def test_a_firing_alert_is_evidence_until_it_has_gone_five_hours_without_a_delivery(unseen: Bench) -> None:
     down = firing(unseen)
     tell(unseen, down)
-    unseen.clock.advance(61)
-    assert status(unseen) is None
-    tell(unseen, down)  # it was delivered again: it is said to last
+    unseen.clock.advance(5 * 3600 - 0.5)
     assert status(unseen) == "down"
+    unseen.clock.advance(1)
+    assert status(unseen) is None
+    tell(unseen, down)
+    assert status(unseen) == "down"
+
+
+def test_a_restart_that_is_granted_five_minutes_after_the_alert_runs(unseen: Bench) -> None:
+    unseen.policy(a_policy(Tier.APPROVAL_REQUIRED))
+    tell(unseen, firing(unseen))
+    unseen.settle_down()
+    [approval] = unseen.approvals()
+    unseen.clock.advance(300)
+    unseen.desk.grant(approval.seq, by="ada", reason="")
+    unseen.settle_down()
+    assert unseen.calls() == 1
+
+
+def test_a_grant_says_that_it_cannot_run_without_an_observation(unseen: Bench) -> None:
+    unseen.policy(a_policy(Tier.APPROVAL_REQUIRED))
+    tell(unseen, firing(unseen))
+    unseen.clock.advance(5 * 3600 - 10)
+    unseen.settle_down()
+    unseen.clock.advance(20)
+    _, _, message = unseen.desk.grant(unseen.approvals()[0].seq, by="ada", reason="")
+    assert message == "A-1 is granted; deferred: web cannot be observed now"
+
+
+def test_the_approval_counts_the_declared_replicas(unseen: Bench) -> None:
+    unseen.policy(a_policy(Tier.APPROVAL_REQUIRED))
+    tell(unseen, firing(unseen))
+    unseen.settle_down()
+    [approval] = unseen.approvals()
+    assert changes(serializers.approval(approval)) == "restart 2 replicas"
+
+
+def test_one_firing_justifies_one_restart_and_a_new_firing_another(unseen: Bench) -> None:
+    down = firing(unseen)
+    tell(unseen, down)
+    for _ in range(4):
+        unseen.settle_down()
+        unseen.clock.advance(1800)
+        tell(unseen, down)
+    assert (unseen.calls(), status(unseen)) == (1, "down")
+    assert told(unseen).detail == "its alert still fires after the restart X-1"
+    tell(unseen, over(unseen, down))
+    unseen.clock.advance(1)
+    tell(unseen, firing(unseen))
+    unseen.settle_down()
+    assert unseen.calls() == 2
 
 
 def test_a_service_that_only_events_know_is_restarted_once_for_one_statement(unseen: Bench) -> None:
@@ -128,7 +177,7 @@ def test_an_alert_stops_and_scales_nothing(unseen: Bench) -> None:
     unseen.settle_down()
     unseen.files.declare(fleet=a_fleet(a_service("web", replicas=7)))
     down = firing(unseen, fingerprint="f2")
-    unseen.clock.advance(61)
+    unseen.clock.advance(5 * 3600)
     tell(unseen, down, over(unseen, down))
     assert status(unseen) == ServiceStatus.UP.value
     unseen.settle_down()

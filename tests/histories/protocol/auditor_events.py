@@ -16,6 +16,7 @@ TRIAGE = "fleet_event_triage"
 FLAPPING_WINDOW_S = 1800
 FLAPPING_FROM = 3
 SAME_WITHIN_S = 300  # for this long after a resolution, an earlier firing counts as a late delivery
+RESOLVE_WITHIN_S = 180
 GAP_FROM = 3  # consecutive outages without a successful repair
 HEALED = ("succeeded", "recovered", "resolved")
 GRAVE = ("critical", "error")
@@ -128,9 +129,12 @@ class EventsAuditor:
         before, after = json.loads(old["remediation_log"]), json.loads(row["remediation_log"])
         if after[: len(before)] != before:
             self._find(f"what was done about {name} was rewritten")
-        if old["remediation_status"] not in ("", "running"):
-            self._find(f"{name} had ended as {old['remediation_status']}, and became {row['remediation_status']}")
         fresh = after[len(before) :]
+        same_status = old["remediation_status"] == row["remediation_status"]
+        if same_status and [line["kind"] for line in fresh] == ["still_firing"]:
+            self._judge_still_firing(name, before[-1], fresh[0])
+        elif old["remediation_status"] not in ("", "running"):
+            self._find(f"{name} had ended as {old['remediation_status']}, and became {row['remediation_status']}")
         for line in fresh:
             if before and line["at"] < before[-1]["at"]:
                 self._find(f"time went back in the log of {name}")
@@ -142,6 +146,11 @@ class EventsAuditor:
         if not before and row["remediation_status"] == "running":
             self._judge_answered(name, row, fresh[0])
         self._logged.append((row["seq"], fresh))
+
+    def _judge_still_firing(self, name: str, last: Mapping[str, Any], line: Mapping[str, Any]) -> None:
+        """An alert that outlasts its playbook is reported once, after it has had time to resolve."""
+        if last["kind"] != "end" or _micros(line["at"]) - _micros(last["at"]) < RESOLVE_WITHIN_S * SECOND:
+            self._find(f"{name} is reported as still firing at {line['at']}, after {last['kind']} at {last['at']}")
 
     def _judge_answered(self, name: str, row: dict[str, Any], line: Mapping[str, Any]) -> None:
         """A playbook handles only a firing, severe, open and recent alert about a service."""

@@ -627,6 +627,20 @@ CORRECTIONS = (
         right="an alert matches the workload that its labels name",
         affects=lambda subject: isinstance(subject.service.spec, HasWorkload),
     ),
+    Correction(
+        code="silenced_alert",
+        release="0.5.0",
+        wrong="a playbook could end as recovered while its alert still fired, and nobody was notified",
+        right="an alert that outlasts its playbook is reported once",
+        affects=lambda subject: bool(subject.service.match),
+    ),
+    Correction(
+        code="aged_alert",
+        release="0.5.0",
+        wrong="a firing alert stopped being evidence after a minute, so a restart that was granted later never ran",
+        right="it counts until it resolves or has not been delivered for five hours, and justifies one restart",
+        affects=lambda subject: subject.service.spec is None,
+    ),
 )
 
 

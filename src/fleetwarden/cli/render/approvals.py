@@ -90,7 +90,8 @@ def changes(approval: core.Approval) -> str:
             if replica is None
             else [instance for instance in instances if str(instance.get("id")) == str(replica)]
         )
-        which = counted(len(chosen), "replica") if replica is None else f"{approval['target']}#{replica}"
+        count = max(len(chosen), int(evidence.get("total") or 0))  # alerts name no replicas
+        which = counted(count, "replica") if replica is None else f"{approval['target']}#{replica}"
         return f"restart {which}{_places(chosen)}"
     if kind in ("deploy_service", "rollback_service") and "version" in params:
         return f"version {params['version']}" + (f" replaces {_named(instances)}" if instances else "")

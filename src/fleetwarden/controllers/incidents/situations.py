@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from fleetwarden.controllers.admission.context import PolicyInputs
 from fleetwarden.controllers.admission.preconditions import postponed
-from fleetwarden.controllers.observation.collector import SOURCE as FROM_ALERTS
+from fleetwarden.controllers.observation.from_alerts import SOURCE as FROM_ALERTS
 from fleetwarden.controllers.state.applications import parts_of, split_of
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.rollback_facts import rollback_facts

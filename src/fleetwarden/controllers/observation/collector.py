@@ -3,78 +3,30 @@
 The timestamp is read before any observer is called, so that it can be compared with commits.  A failing observer makes
 its services unobserved, never down, and alerts do not replace it.  The latest observation is cached for display only.
 
-An alert is evidence as of its last delivery, ages like any other, and is tracked by fingerprint.  Alerts carry no
-counts or versions, so `Observation.told` keeps them apart.
+Alerts carry no counts or versions, so `Observation.told` keeps them apart.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from threading import Lock
-from typing import Final
 
 import msgspec
 import structlog
 
 from fleetwarden.controllers.observation.allowances import StartAllowances
+from fleetwarden.controllers.observation.from_alerts import observed_from_events
 from fleetwarden.controllers.observation.recycling import without_recycling
 from fleetwarden.domain.actions import OutboxRecord
 from fleetwarden.domain.errors import FleetError
-from fleetwarden.domain.events.model import AlertState
-from fleetwarden.domain.fleet import ObservedService, Service, ServiceStatus
+from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, Micros
-from fleetwarden.domain.playbooks.model import FLAP_WINDOW
 from fleetwarden.domain.rollouts.coexistence import in_rollout
 from fleetwarden.ports.observation import FleetObserver
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.ports.system import Clock
 
-__all__ = ["SLOW_MIN_S", "SOURCE", "Observation", "ObservationCollector", "observed_from_events"]
-
-SOURCE: Final = "events"
-RESOLVE_WITHIN: Final[Micros] = 180 * SECOND  # a scrape, a rule evaluation and a delivery, at a minute each
-
-
-def observed_from_events(tx: Tx, services: Sequence[Service], since: Micros) -> Mapping[str, ObservedService]:
-    """Derive observations from alerts delivered at or after `since`. Services without any are omitted."""
-    named = {service.name: service for service in services}
-    alerts: dict[str, list[AlertState]] = {}
-    for alert in tx.events.alerts(list(named)):
-        if alert.seen_at >= since:
-            alerts.setdefault(alert.service, []).append(_dated(tx, alert))
-    if not alerts:
-        return {}
-    flaps = tx.events.flaps(list(alerts), tx.now() - FLAP_WINDOW)
-    return {name: _observed(named[name], found, flaps.get(name, 0)) for name, found in alerts.items()}
-
-
-def _dated(tx: Tx, alert: AlertState) -> AlertState:
-    """An alert that began before an action says nothing about it until the sender has had time to resolve it."""
-    last = tx.executions.latest_of_target(alert.service) if alert.firing else None
-    if last is None or not last.ok or last.dry_run:
-        return alert
-    lingers = alert.changed_at < last.at <= alert.seen_at < last.at + RESOLVE_WITHIN
-    return msgspec.structs.replace(alert, seen_at=last.at - 1) if lingers else alert
-
-
-def _observed(service: Service, alerts: Sequence[AlertState], flaps: int) -> ObservedService:
-    firing = [alert for alert in alerts if alert.firing]
-    newest = max(firing or alerts, key=lambda alert: (alert.seen_at, alert.event_seq))
-    detail = f"{len(firing)} alert{'s' if len(firing) != 1 else ''} of it firing" if firing else "its alerts have ended"
-    if flaps:
-        detail += f"; it began again {flaps} time{'s' if flaps != 1 else ''} within {FLAP_WINDOW // SECOND // 60} min"
-    return ObservedService(
-        name=service.name,
-        observed_at=newest.seen_at,
-        source=SOURCE,
-        status=ServiceStatus.DOWN if firing else ServiceStatus.UP,
-        ready=0 if firing else service.replicas,
-        total=service.replicas,  # alerts have no counts; the declared one avoids triggering a scale
-        version=service.version,
-        detail=detail,
-        since=min(alert.changed_at for alert in firing) if firing else newest.changed_at,
-    )
-
+__all__ = ["SLOW_MIN_S", "Observation", "ObservationCollector"]
 
 log = structlog.get_logger(__name__)
 SLOW_MIN_S = 10.0  # minimum threshold for a slow observer, however short the interval
@@ -202,7 +154,7 @@ class ObservationCollector:
         """
         if not unseen:
             return {}
-        return self._store.read(lambda tx: observed_from_events(tx, unseen, at - self._max_age))
+        return self._store.read(lambda tx: observed_from_events(tx, unseen, at, self._max_age))
 
     def _monotonic(self) -> float:
         return 0.0 if self._clock is None else self._clock.monotonic()

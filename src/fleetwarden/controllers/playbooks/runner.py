@@ -17,24 +17,30 @@ import structlog
 from fleetwarden.controllers.admission.context import PolicyInputs
 from fleetwarden.controllers.admission.escalation import escalate_failure_gap
 from fleetwarden.controllers.admission.gate import Gate
-from fleetwarden.controllers.observation.circuit_breaker import severity_in
+from fleetwarden.controllers.playbooks.notices import AlertNotices
 from fleetwarden.controllers.playbooks.steps import PlaybookRun, PlaybookSteps, StepOutcome, Wait
 from fleetwarden.controllers.runtime.worker import Step, require_claim
+from fleetwarden.controllers.state.alerts import still_fires
 from fleetwarden.domain.errors import NotFound
-from fleetwarden.domain.events.model import EventClass, StoredEvent
+from fleetwarden.domain.events.model import RESOLVE_WITHIN, EventClass, StoredEvent
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros
-from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.playbooks.model import (
     FAILURES_MAX,
     FLAP_WINDOW,
+    READY,
+    STILL_FIRING,
     End,
     Playbook,
     PlaybookEntry,
     PlaybookStep,
+    StepKind,
     built_in,
+    describe_failure,
     done_by,
     failures_in_a_row,
+    first_failure,
     inert,
+    is_unreported,
     linear,
     look_up,
 )
@@ -69,6 +75,7 @@ class PlaybookRunner:
         self._configuration = configuration
         self._gate = gate
         self._steps = steps
+        self._notices = AlertNotices(configuration, steps.seen)
         self._entries = entries
         self._written = written
 
@@ -110,7 +117,7 @@ class PlaybookRunner:
             end = inert(known, tx.now(), max_age)
             if end is not None:
                 if end.status == "too_old":
-                    self._notify(tx, known, end.reason)
+                    self._notices.write(tx, known, end.reason)
                 return tx.events.append_log(
                     known.seq, {**line, "outcome": end.status, "reason": end.reason}, status=end.status
                 )
@@ -130,7 +137,7 @@ class PlaybookRunner:
     def _next(self, item: WorkItem, event: StoredEvent) -> StoredEvent | Step:
         """Run one step. Return the updated event, or a `Step` that completes or reschedules the work."""
         if event.remediation_status != "running":
-            return Step.done(event.remediation_status, event=event.id, status=event.remediation_status)
+            return self._after_end(item, event)
         first_entry = event.remediation_log[0]
         name = str(first_entry["answered_by"])
         steps = msgspec.convert(first_entry.get("steps") or (), tuple[PlaybookStep, ...])
@@ -151,7 +158,7 @@ class PlaybookRunner:
         return Step.later(done.wait_s, f"waits {done.wait_s:g} s") if done.wait_s else fresh
 
     def _since(self, event: StoredEvent) -> float:
-        """Seconds since the last line of its log."""
+        """Return the seconds since the last entry of the event's log."""
         last = datetime.fromisoformat(str(event.remediation_log[-1]["at"]))
         return self._store.read(lambda tx: tx.now()) / SECOND - last.timestamp()
 
@@ -215,8 +222,8 @@ class PlaybookRunner:
                 tx.lock_admission(exclusive=True)
             require_claim(tx, item)
             line: dict[str, JsonValue] = {"playbook": name, "kind": "end", "outcome": end.status, "reason": end.reason}
-            if end.status in ("too_old", "failed"):
-                self._notify(tx, event, end.reason)
+            if report := _report_of(event, name, end):
+                self._notices.write(tx, event, report)
             if end.status in _NOT_WELL and event.event.service is not None:
                 known = tx.events.down_events(event.event.service, 0, limit=OUTAGES_READ)
                 failed = failures_in_a_row(known)[:FAILURES_MAX]
@@ -227,18 +234,39 @@ class PlaybookRunner:
 
         return self._store.transact("playbook_end", run)
 
-    def _notify(self, tx: Tx, event: StoredEvent, reason: str) -> None:
-        """Write a notice about the event. In a storm it is only an error, since the storm has already paged."""
-        fleet_event = event.event
-        service = self._configuration.current().last_good_fleet.services.get(fleet_event.service or "")
-        tx.journal.write(
-            topic="notice",
-            actor="triage",
-            subject=fleet_event.service or "",
-            severity=severity_in(tx, fleet_event.severity.value, "" if service is None else service.group),
-            summary=(
-                f"{fleet_event.subject}: {fleet_event.summary or fleet_event.status}: {reason} "
-                f"({fleet_event.source}, {event.id})"
-            ),
-            detail={**NoticeKind.ALERT.detail(), "event": event.id},
-        )
+    def _after_end(self, item: WorkItem, event: StoredEvent) -> Step:
+        """Give the alert of an ended playbook time to resolve, and report the alert once if it still fires."""
+        done = Step.done(event.remediation_status, event=event.id, status=event.remediation_status)
+        if not is_unreported(event) or not self._store.read(lambda tx: still_fires(tx, event)):
+            return done
+        remaining_s = RESOLVE_WITHIN / SECOND - self._since(event)
+        if remaining_s > 0:
+            return Step.later(remaining_s, "waiting for the alert to resolve")
+        end = event.remediation_log[-1]
+        text = f"the alert still fires, although the playbook {end['playbook']} has ended as {end['outcome']}"
+        text += f" ({end['reason']})" if end.get("reason") else ""
+
+        def run(tx: Tx) -> None:
+            require_claim(tx, item)
+            if not is_unreported(tx.events.get(event.seq)):
+                return
+            covered = self._notices.is_left_to_incident(tx, event.event.service or "")
+            if not covered:
+                self._notices.write(tx, event, text)
+            outcome = "left to its incident" if covered else "told"
+            tx.events.append_log(event.seq, {"playbook": end["playbook"], "kind": STILL_FIRING, "outcome": outcome})
+
+        self._store.transact("playbook_still_firing", run)
+        return done
+
+
+def _report_of(event: StoredEvent, name: str, end: End) -> str:
+    """Return what to notify of at the end of a playbook, or "" if a step has done that or nothing is wrong."""
+    taken = done_by(event.remediation_log, name)
+    failed = first_failure(taken)
+    if failed is None:
+        return end.reason if end.status in ("too_old", "failed") else ""
+    if any(entry.get("kind") == StepKind.NOTIFY for entry in taken[taken.index(failed) :]):
+        return ""
+    # An approval is only a warning, and no incident reports a service that is ready.
+    return describe_failure(failed) if end.status == "failed" or failed.get("outcome") == READY else ""

@@ -16,19 +16,19 @@ from fleetwarden.controllers.admission.gate import Admission, AdmissionResult, G
 from fleetwarden.controllers.admission.preconditions import (
     postponed,
 )
-from fleetwarden.controllers.observation.circuit_breaker import severity_in
 from fleetwarden.controllers.observation.collector import ObservationCollector
+from fleetwarden.controllers.playbooks.notices import AlertNotices
 from fleetwarden.controllers.reconciler.backoff import ProposalFilter
 from fleetwarden.controllers.reconciler.controller import request_for
 from fleetwarden.controllers.state.desired import effective_configuration
-from fleetwarden.domain.actions import ActionRequest, Evidence, Kind, Source, Verdict
+from fleetwarden.domain.actions import ActionRequest, Evidence, Kind, OutboxRecord, Source, Verdict
+from fleetwarden.domain.availability.judgement import is_healthy
 from fleetwarden.domain.blocks import Block, Cause
 from fleetwarden.domain.events.model import StoredEvent
 from fleetwarden.domain.fleet import Mode, ObservedService, Service
 from fleetwarden.domain.identifiers import JsonValue, parse_id, rfc3339, show_id
 from fleetwarden.domain.lifecycles import OPEN_RECORDS, OutboxState
-from fleetwarden.domain.notifications.kinds import NoticeKind
-from fleetwarden.domain.playbooks.model import End, PlaybookStep, StepKind
+from fleetwarden.domain.playbooks.model import READY, End, PlaybookStep, StepKind, describe_failure, first_failure
 from fleetwarden.domain.reconciliation.dependencies import dependencies_of
 from fleetwarden.domain.reconciliation.planner import NoAction, PlannedAction, converge, facts, identity
 from fleetwarden.domain.records import Record
@@ -124,6 +124,7 @@ class PlaybookSteps:
         self._refusal = refusal
         self._acting = acting
         self._unready = unready
+        self._notices = AlertNotices(configuration, self.seen)
 
     def seen(self, service: str) -> ObservedService | None:
         """Return the cached observation, for Python playbooks. Steps make their own."""
@@ -159,8 +160,13 @@ class PlaybookSteps:
         service = configuration.fleet.services.get(name)
         return configuration, service, None if service is None else self._observations.look_at(service)
 
-    def _needs(self, doing: PlaybookRun) -> tuple[PlannedAction, Service, ObservedService] | StepOutcome | Wait | End:
-        """Observe the service and plan its repair, or return the step's result if there is none."""
+    def _needs(
+        self, doing: PlaybookRun, *, expects_outage: bool
+    ) -> tuple[PlannedAction, Service, ObservedService] | StepOutcome | Wait | End:
+        """Observe the service and plan its repair, or return the step's result if there is none.
+
+        With `expects_outage`, a healthy service has recovered. Otherwise it contradicts the alert, and the step fails.
+        """
         configuration, service, seen = self._now(doing.service)
         if service is None:
             if configuration.fleet.error or doing.service in configuration.fleet.rejected:
@@ -174,6 +180,9 @@ class PlaybookSteps:
                 if doing.waited_s < LOOK_FOR_S:
                     return Wait(seconds=POLL_S, reason=need.reason)
                 return StepOutcome(word="not_confirmed", ok=False, detail={"reason": need.reason})
+            if not expects_outage and _is_ready(service, seen):
+                reason = f"{doing.service} is ready, so it is not restarted"
+                return StepOutcome(word=READY, ok=False, detail={"reason": reason})
             if need.code in _AT_REST:
                 return End(status="recovered", reason=f"{doing.service} is healthy again: {need.reason}")
             return End(status="left_alone", reason=need.reason)
@@ -185,7 +194,7 @@ class PlaybookSteps:
         return need, service, seen
 
     def _confirm(self, doing: PlaybookRun) -> StepOutcome | Wait | End:
-        found = self._needs(doing)
+        found = self._needs(doing, expects_outage=True)
         if not isinstance(found, tuple):
             return found
         need, _, seen = found
@@ -205,7 +214,9 @@ class PlaybookSteps:
             return before
         if (blind := self._unready(doing.service)) is not None:
             return Wait(seconds=POLL_S, reason=blind)
-        found = self._needs(doing)
+        confirmed = any(entry.get("kind") == StepKind.CONFIRM for entry in doing.log)
+        restarted = self._store.read(lambda tx: _restart_since_alert(tx, doing)) is not None
+        found = self._needs(doing, expects_outage=confirmed or restarted)
         if not isinstance(found, tuple):
             return found
         need, service, seen = found
@@ -265,25 +276,13 @@ class PlaybookSteps:
         return StepOutcome(word=status, ok=status == "success", detail={"action": action})
 
     def _notify(self, doing: PlaybookRun, step: PlaybookStep) -> StepOutcome:
-        """Write the step's notice. In a storm it is only an error, since the storm has already paged."""
-        fleet_event, event = doing.event.event, doing.event
-        service = self._configuration.current().last_good_fleet.services.get(doing.service)
-        group = "" if service is None else service.group
+        """Write the step's notice. After a failed step it gives the cause too, and is the only notice of that."""
         text = step.text or "no automatic action is taken"
-        summary = (
-            f"{fleet_event.subject}: {fleet_event.summary or fleet_event.status}: {text} "
-            f"({fleet_event.source}, {event.id})"
-        )
+        if (failed := first_failure(doing.log)) is not None:
+            text = f"{text}: {describe_failure(failed)}"
 
         def write(tx: Tx) -> Mapping[str, JsonValue]:
-            tx.journal.write(
-                topic="notice",
-                actor=doing.by,
-                subject=doing.service,
-                severity=severity_in(tx, fleet_event.severity.value, group),
-                summary=summary,
-                detail={**NoticeKind.ALERT.detail(), "event": event.id, "playbook": doing.playbook},
-            )
+            self._notices.write(tx, doing.event, text, playbook=doing.playbook)
             return {}
 
         return StepOutcome(word="told", write=write)
@@ -321,15 +320,16 @@ class PlaybookSteps:
         return StepOutcome(word="escalated for approval", write=write)
 
 
+def _is_ready(service: Service, seen: ObservedService | None) -> bool:
+    """Whether the service is managed, is meant to run, and serves with all its replicas."""
+    managed = service.mode is not Mode.OBSERVE and service.wanted > 0
+    return managed and seen is not None and seen.ready > 0 and is_healthy(seen)
+
+
 def _why(doing: PlaybookRun) -> str:
-    """Describe the failure for the approver."""
-    failed = next((entry for entry in reversed(doing.log) if entry.get("ok") is False), None)
-    if failed is None:
-        return f"the playbook {doing.playbook} requested it"
-    reason = str(failed.get("reason") or "")
-    return f"{failed.get('kind')} ended as {str(failed.get('outcome')).replace('_', ' ')}" + (
-        f" ({reason})" if reason else ""
-    )
+    """Return the reason for an escalation, for the approver."""
+    failed = first_failure(doing.log)
+    return f"the playbook {doing.playbook} requested it" if failed is None else describe_failure(failed)
 
 
 def _decided(tx: Tx, key: str) -> StepOutcome | None:
@@ -347,19 +347,27 @@ def _decided(tx: Tx, key: str) -> StepOutcome | None:
     return StepOutcome(word="authorised", detail={"decision": decision.id, "action": record.id})
 
 
-def _restart_of_outage(tx: Tx, run: PlaybookRun, request: ActionRequest) -> StepOutcome | None:
-    """Follow the restart that the reconciler or another alert's playbook has made since this outage began."""
-    if run.found(StepKind.DECIDE, "action"):
-        return None  # a playbook that decides twice wants a second restart
+def _restart_since_alert(tx: Tx, run: PlaybookRun) -> OutboxRecord | None:
+    """Return the service's latest restart, if that has succeeded since the alert began."""
     event = run.event
     began = event.at if event.flap else min(event.at, event.event.starts_at or event.at)
-    for record in tx.outbox.list(Page(target=request.target, kind=Kind.RESTART, limit=1)):
-        done = record.state is OutboxState.SUCCEEDED and (record.finished_at or 0) > began
-        if done and record.request_digest == request.digest() and _watched(tx, record.seq) != WatchStatus.SUCCESS:
-            detail = {"action": record.id, "reason": f"{record.id} has already restarted it for this outage"}
-            detail["decision"] = show_id("D", record.decision_seq)
-            return StepOutcome(word="authorised", detail=detail)
+    for record in tx.outbox.list(Page(target=run.service, kind=Kind.RESTART, limit=1)):
+        if record.state is OutboxState.SUCCEEDED and (record.finished_at or 0) > began:
+            return record
     return None
+
+
+def _restart_of_outage(tx: Tx, run: PlaybookRun, request: ActionRequest) -> StepOutcome | None:
+    """Follow the restart that the reconciler or another alert's playbook has made since this outage began."""
+    record = _restart_since_alert(tx, run)
+    if record is None or record.request_digest != request.digest() or _watched(tx, record.seq) == WatchStatus.SUCCESS:
+        return None
+    detail = {
+        "action": record.id,
+        "decision": show_id("D", record.decision_seq),
+        "reason": f"{record.id} has already restarted it for this outage",
+    }
+    return StepOutcome(word="authorised", detail=detail)
 
 
 def _answered(answer: Admission) -> StepOutcome | Wait:

@@ -11,12 +11,23 @@ from enum import StrEnum
 
 import msgspec
 
-from fleetwarden.domain.identifiers import JsonValue, Micros, show_id
+from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, show_id
 from fleetwarden.domain.records import Record
 
-__all__ = ["FORMAT_LABEL", "AlertState", "EventClass", "FleetEvent", "Phase", "Severity", "StoredEvent"]
+__all__ = [
+    "FORMAT_LABEL",
+    "RESOLVE_WITHIN",
+    "AlertState",
+    "EventClass",
+    "FleetEvent",
+    "Phase",
+    "Severity",
+    "StoredEvent",
+]
 
 FORMAT_LABEL = "fleetwarden_format"
+RESOLVE_WITHIN: Micros = 180 * SECOND  # a scrape, a rule evaluation and a delivery, at a minute each
+SILENT_MAX: Micros = 5 * 3600 * SECOND  # by default, Alertmanager repeats a firing alert every four hours
 
 
 class Severity(StrEnum):
@@ -145,3 +156,7 @@ class AlertState(Record):
     seen_at: Micros
     event_seq: int
     origin: str = ""  # the configured source that reported it
+
+    def fires_at(self, now: Micros) -> bool:
+        """Whether the alert fires, and was delivered recently enough to count as evidence."""
+        return self.firing and now - self.seen_at < SILENT_MAX

@@ -28,7 +28,9 @@ __all__ = [
     "FAILURES_MAX",
     "FLAPS_MIN",
     "FLAP_WINDOW",
+    "READY",
     "REMEDIATED",
+    "STILL_FIRING",
     "End",
     "Entry",
     "Playbook",
@@ -37,9 +39,12 @@ __all__ = [
     "StepKind",
     "When",
     "built_in",
+    "describe_failure",
     "done_by",
     "failures_in_a_row",
+    "first_failure",
     "inert",
+    "is_unreported",
     "linear",
     "look_up",
 ]
@@ -50,6 +55,9 @@ FAILURES_MAX = 3  # consecutive failures before escalating
 REMEDIATED = (Severity.CRITICAL, Severity.ERROR)  # a warning ends with the default playbook
 ESCALATE_KINDS = (Kind.RESTART, Kind.INVESTIGATE)
 BUILT_IN = ("service_down", "service_flapping", "resource_pressure", "tell")
+READY = "service_is_ready"  # the outcome of a decide step that may not restart a ready service
+STILL_FIRING = "still_firing"  # the kind of the log entry for an alert that has outlasted its playbook
+_REPORTED = frozenset({"running", "failed", "escalated", "notified", "too_old", "resolved", "repeat"})
 _HEALED = frozenset({"succeeded", "recovered", "resolved"})
 
 Entry = Mapping[str, JsonValue]  # one line of an event's remediation log
@@ -200,12 +208,23 @@ def done_by(log: Sequence[Entry], name: str) -> list[Entry]:
     return [entry for entry in log if entry.get("playbook") == name and entry.get("step") is not None]
 
 
+def first_failure(log: Sequence[Entry]) -> Entry | None:
+    """Return the entry of the first step that has failed, or None."""
+    return next((entry for entry in log if entry.get("ok") is False), None)
+
+
+def describe_failure(failed: Entry) -> str:
+    """Return the words for a failed step: its kind, its outcome and the reason."""
+    text = f"{failed.get('kind')} ended as {str(failed.get('outcome')).replace('_', ' ')}"
+    return f"{text} ({failed['reason']})" if failed.get("reason") else text
+
+
 def linear(steps: Sequence[PlaybookStep], log: Sequence[Entry]) -> tuple[int, PlaybookStep] | End:
     """Return the index and next step of a fixed list, given the log of completed steps.
 
     After a failure, only notify and escalate steps whose condition allows it run.
     """
-    failed = next((entry for entry in log if entry.get("ok") is False), None)
+    failed = first_failure(log)
     taken = max((entry["step"] for entry in log if isinstance(entry.get("step"), int)), default=-1)
     for place, step in enumerate(steps):
         if place > taken and _is_due(step, failed is not None):
@@ -224,8 +243,14 @@ def _is_due(step: PlaybookStep, failed: bool) -> bool:
     return step.when is When.ALWAYS or (step.when is When.FAILED) == failed
 
 
+def is_unreported(event: StoredEvent) -> bool:
+    """Whether the event's playbook has ended without telling anybody that the alert remains a problem."""
+    ended = bool(event.remediation_log) and event.remediation_log[-1].get("kind") == "end"
+    return ended and event.remediation_status not in _REPORTED
+
+
 def failures_in_a_row(outages: Sequence[StoredEvent]) -> list[StoredEvent]:
-    """One event for each of a service's latest outages that were not healed, newest first."""
+    """Return one event for each of a service's latest outages that were not healed, newest first."""
     unhealed = takewhile(lambda stored: stored.remediation_status not in _HEALED, outages)
     return [
         events[0] for events in outages_among([stored for stored in unhealed if stored.event.severity in REMEDIATED])
