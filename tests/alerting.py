@@ -1,4 +1,4 @@
-"""A private Prometheus with one rule, and a private Alertmanager that calls a webhook.
+"""A private Prometheus with alerting rules, and a private Alertmanager that calls a webhook.
 
 Both are real servers on loopback ports with their own folders, and are stopped after the test.
 """
@@ -29,11 +29,11 @@ groups:
 
 
 @contextmanager
-def alerting(folder: Path, target: int, webhook: str, token: str) -> Iterator[str]:
+def alerting(folder: Path, target: int, webhook: str, token: str, rules: str = RULES) -> Iterator[str]:
     """The address of an Alertmanager behind a Prometheus that scrapes a loopback port every second."""
     ports = {"prometheus": free_port(), "alertmanager": free_port()}
     (folder / "token").write_text(token)
-    (folder / "rules.yml").write_text(RULES)
+    (folder / "rules.yml").write_text(rules)
     (folder / "alertmanager.yml").write_text(
         "route: {receiver: fleet, group_by: [alertname], group_wait: 0s, group_interval: 1s, repeat_interval: 1h,\n"
         "  routes: [{receiver: nobody, matchers: [env=staging]}]}\n"

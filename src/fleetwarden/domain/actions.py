@@ -10,6 +10,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from enum import StrEnum
 
+from msgspec.structs import replace
+
 from fleetwarden.domain.identifiers import JsonValue, Micros, digest, show_id
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
 from fleetwarden.domain.records import Record
@@ -21,6 +23,7 @@ __all__ = [
     "KNOWN_KINDS",
     "OBSERVING_KINDS",
     "PROPOSALS",
+    "REMEDY",
     "ActionApproval",
     "ActionDecision",
     "ActionExecution",
@@ -63,6 +66,7 @@ OBSERVING_KINDS = frozenset({Kind.DIAGNOSE, Kind.NOTIFY, Kind.NOOP})  # change n
 KNOWN_KINDS = frozenset(Kind)
 _SCALE_REASONS = frozenset({"from_replicas", "direction", "signal", "value", "target"})  # params that only explain
 APPLICATION = "application"  # in a request's evidence: see `domain.rollouts.applications`
+REMEDY = "remedy"  # in a request's evidence: see `domain.playbooks.remedies`
 PROPOSALS = frozenset({Kind.INVESTIGATE, Kind.FAILURE_GAP})  # manual tasks: a grant means that someone took it on
 
 
@@ -166,11 +170,20 @@ class ActionRequest(Record, gc=False):
         return self.source in (Source.OPERATOR, Source.API)
 
     @property
+    def is_remedy(self) -> bool:
+        """Whether a playbook requests it because an alert fires, even if the service looks healthy."""
+        return self.source == Source.PLAYBOOK and REMEDY in self.evidence.facts
+
+    @property
     def application(self) -> JsonValue:
         """The release of several services that it is a part of, or None. Of a person's, only a restore has one."""
         restores = self.kind == Kind.ROLLBACK and ("snapshot" in self.params or self.source == Source.OPERATOR)
-        own = self.source in (Source.FOLLOW, Source.DEPLOY_WATCH) or restores
+        own = self.source in (Source.FOLLOW, Source.DEPLOY_WATCH) or restores or self.is_remedy
         return self.evidence.facts.get(APPLICATION) if own else None
+
+    def with_fact(self, name: str, value: JsonValue) -> ActionRequest:
+        """Return a copy whose evidence also has this fact."""
+        return replace(self, evidence=replace(self.evidence, facts={**self.evidence.facts, name: value}))
 
     def digest(self) -> str:
         """Digest of kind, target, identity and params, and of its application's members. Approvals are bound to it."""

@@ -424,6 +424,7 @@ class Fleet(Record, dict=True):
     error: str = ""
     outdated: bool = False  # newer files are invalid (see `problems`), and this is their last good content
     handovers: Mapping[str, str] = {}  # by service: the controller mode that replaces the declared one
+    minimums: tuple[str, ...] = ()  # the ids of the overrides with which playbooks have raised minimums
     catalogue: Catalogue = Catalogue()  # the scaling contract of all elastic services
     unit_problems: Mapping[str, str] = {}  # contract violations by service
     contract: Declared = Declared()  # the part of the catalogue that the file declares
@@ -434,9 +435,9 @@ class Fleet(Record, dict=True):
         """Built on first use."""
         return FleetIndex(self.services)
 
-    def overlaid(self, changed: Mapping[str, Service]) -> Fleet:
+    def overlaid(self, changed: Mapping[str, Service], *, minimums: tuple[str, ...] = ()) -> Fleet:
         """Replace some services by others with the same group, dependencies, watch and follow. It shares the index."""
-        fleet = msgspec.structs.replace(self, services={**self.services, **changed})
+        fleet = msgspec.structs.replace(self, services={**self.services, **changed}, minimums=minimums or self.minimums)
         vars(fleet)["index"] = self.index
         return fleet
 

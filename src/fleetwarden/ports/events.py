@@ -63,6 +63,9 @@ class Events(Protocol):
         The newest come first.
         """
 
+    def answered(self, *, limit: int) -> Sequence[StoredEvent]:
+        """Return the events for which a playbook was selected, newest first."""
+
     def outages(self, service: str, since: Micros) -> int:
         """Count the outages in the latest 200 down events.
 

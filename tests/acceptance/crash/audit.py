@@ -38,6 +38,7 @@ TABLES = (
     "events",
     "deploy_watches",
     "quarantines",
+    "service_overrides",
     "intents",
 )
 DOCUMENTS = ("request", "fence", "outcome", "evidence", "votes", "payload", "waives", "remediation_log")
@@ -64,6 +65,7 @@ class Facts:
     - `kept`: watches and intents after each kill.
     - `watch_window_s`: the duration of each watch, or None if the scenario does not run watches.
     - `alerts`: the number of outages that monitoring reported.
+    - `remedy`: the kind of action that the playbook of a healthy service requests.
     """
 
     tables: Mapping[str, Sequence[Row]]
@@ -80,6 +82,7 @@ class Facts:
     kept: Sequence[Mapping[str, Sequence[Row]]] = ()
     watch_window_s: float | None = None
     alerts: int = 0
+    remedy: str = ""
     outbox: Mapping[int, Row] = field(init=False)
     by_key: Mapping[str, Row] = field(init=False)
 

@@ -22,7 +22,7 @@ ENDED_WATCH = ("success", "failed", "unobserved", "replaced")
 
 def each_alert_is_answered_once(facts: Facts) -> Iterator[str]:
     """One row for each outage, one line for each step of its playbook, one end; one action, which the log names."""
-    events = facts.tables["events"]
+    events = [row for row in facts.tables["events"] if row["phase"] != "resolved"]
     if len(events) != facts.alerts:
         yield f"{len(events)} rows of events, monitoring told of {facts.alerts} outages"
     for event in events:
@@ -49,7 +49,7 @@ def _kinds_from_end(log: Sequence[dict[str, Any]]) -> list[str]:
 
 def one_restart_answers_one_loss(facts: Facts) -> Iterator[str]:
     """If only alerts trigger repairs, the number of effective restarts equals the number of lost replicas."""
-    if not facts.alerts:
+    if not facts.alerts or facts.remedy:
         return
     lost = Counter(service for service, _, _ in facts.lost)
     done = Counter(
@@ -59,6 +59,25 @@ def one_restart_answers_one_loss(facts: Facts) -> Iterator[str]:
     )
     if lost != done:
         yield f"{dict(lost)} were lost, and {dict(done)} restarts were made"
+
+
+def one_firing_has_one_remedy(facts: Facts) -> Iterator[str]:
+    """A playbook begins one action. It has helped only if its alert resolved, and is reported once otherwise."""
+    if not facts.remedy:
+        return
+    begun = [row for row in facts.tables["outbox"] if row["request"]["source"] == "playbook" and row["started_at"]]
+    if [row["kind"] for row in begun] not in ([facts.remedy], []):
+        yield f"one firing began {[row['kind'] for row in begun]}"
+    minimums = [row for row in facts.tables["service_overrides"] if row["written_by"].startswith("playbook:")]
+    if len(minimums) != (len(begun) if facts.remedy == "scale_service" else 0):
+        yield f"{len(begun)} actions have set {len(minimums)} minimums"
+    [event] = [row for row in facts.tables["events"] if row["phase"] == "firing"]
+    reports = [row for row in facts.tables["journal"] if row["topic"] == "notice" and "did not help" in row["summary"]]
+    helped = event["remediation_status"] == "succeeded"
+    if helped and not (event["ended_at"] and [row["state"] for row in begun] == ["succeeded"]):
+        yield "the remedy is said to have helped, without its action or the end of its alert"
+    if len(reports) != (0 if helped else 1):
+        yield f"the playbook ended as {event['remediation_status']}, and was reported {len(reports)} times"
 
 
 def a_window_never_moves(facts: Facts) -> Iterator[str]:
@@ -100,7 +119,8 @@ def a_failed_version_is_rolled_back_once(facts: Facts) -> Iterator[str]:
         asked = [
             row
             for row in facts.tables["decisions"]
-            if (row["kind"], row["target"], row["source"]) == ("rollback_service", service, "deploy_watch")
+            if (row["kind"], row["target"]) == ("rollback_service", service)
+            and row["source"] in ("deploy_watch", "playbook")
         ]
         lost = lost_rollbacks(_of(facts, "rollback_service", service))
         if len(asked) != len(failed) + len(lost):
@@ -178,6 +198,7 @@ def _of(facts: Facts, kind: str, target: str) -> list[dict[str, Any]]:
 RULES = (
     each_alert_is_answered_once,
     one_restart_answers_one_loss,
+    one_firing_has_one_remedy,
     a_window_never_moves,
     a_failed_version_is_rolled_back_once,
     another_system_acts_once,

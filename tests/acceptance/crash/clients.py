@@ -44,11 +44,11 @@ class People:
             request = approval.request
             self.do_ask(request.kind, request.target, **request.params)
 
-    def do_alert(self, service: str, starts_at: str) -> None:
-        """Monitoring reports a service as down, and retries until it is acknowledged."""
+    def do_alert(self, service: str, starts_at: str, status: str = "down") -> None:
+        """Monitoring reports a service as down or as up again, and retries until it is acknowledged."""
         body = {
             "service": service,
-            "status": "down",
+            "status": status,
             "severity": "critical",
             "summary": "it does not answer",
             "fingerprint": f"{service} is down",

@@ -1,10 +1,11 @@
-"""Multi-step workflows for the crash matrix: an alert, a failing deploy, an external action and autoscaling.
+"""Multi-step workflows for the crash matrix: alerts, remedies, a failing deploy, an external action and autoscaling.
 
 A story's `deaths` are its specific kill points. Those common to all actions are covered by `scenarios`.
 """
 
 from __future__ import annotations
 
+import json
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any
@@ -18,6 +19,8 @@ WINDOW_S = 60.0
 WATCHED: list[Any] = ["settle", 600.0, "deploy_watch"]
 WATCHING = {"DEPLOY_WATCH_WINDOW": f"{WINDOW_S:g}", "DEPLOY_WATCH_POLL": "15"}
 WATCH = ("claim_watches", "watch_steps")
+PLAYED = ("events", "claim_work", "triage", "playbook_step", "playbook_end", "settle_work")
+PLAYBOOK_ASKS = AUTO + "  - {kind: scale_service, target: shop, source: playbook, tier: approval_required}\n"
 SHOP = Service("shop", 2)
 LOADED = Service("shop", scaling={"min": 1, "max": 4, "signal": "backlog", "target": 100, "scale_up_step": 4})
 SIGNALS = """\
@@ -50,6 +53,34 @@ def _alert(world: World) -> Steps:
         ["take_over"],
         to_the_end,
     ]
+
+
+def _remedy(world: World, decide: dict[str, Any], *, helps: bool, before: Steps) -> Steps:
+    """A healthy service has an alert. An operator grants what needs approval, and the alert resolves or stays."""
+    steps = [{"decide": decide}, "act", {"resolved": 1200}, {"notify": {"text": "it did not help", "when": "failed"}}]
+    world.write("playbooks.yml", json.dumps({"playbooks": [{"name": "remedy", "on": ["generic"], "steps": steps}]}))
+    started_at = datetime.now(UTC).isoformat()
+    a_while: list[Any] = ["settle", 200.0, "deploy_watch"]
+    ending: Steps = [["alert", "shop", started_at, "resolved"]] if helps else [["advance", 1300]]
+    return [WATCHED, *before, ["arm"], ["alert", "shop", started_at], a_while, ["grant"], a_while, *ending, WATCHED]
+
+
+def _rollback_remedy(world: World) -> Steps:
+    released: Steps = [
+        ["write", "fleet.yml", registry(world.starts_file, [Service("shop", 2, version="1.1")])],
+        WATCHED,
+    ]
+    return _remedy(world, {"action": "rollback_service", "released_within_s": 3600}, helps=True, before=released)
+
+
+def _restart_remedy(world: World) -> Steps:
+    return _remedy(world, {"action": "restart_service", "ready": True}, helps=False, before=[])
+
+
+def _scale_remedy(world: World) -> Steps:
+    """The service has its declared count again once the minimum has expired."""
+    steps = _remedy(world, {"action": "scale_service", "add": 2, "for_s": 3600}, helps=True, before=[])
+    return [*steps, ["advance", 3700], WATCHED]
 
 
 def _failing_deploy(world: World) -> Steps:
@@ -103,6 +134,43 @@ STORIES = (
             "events", "triage", "playbook_step#1", "playbook_step#2", "playbook_step#3", "playbook_step#4",
             "playbook_end", "settle_work", "admit", "call", "watch_steps#1", "watch_steps#2", "playbook_still_firing",
         ),
+    ),
+    Story(
+        name="rollback remedy",
+        steps=_rollback_remedy,
+        stage=(Service("shop", 2, version="1.0"),),
+        declared={"shop": 2},
+        passes=(*PLAYED, *STEPPED, *STOPPED, *SPAWNED, *WATCH),
+        expects={"succeeded": 3},
+        settings=WATCHING,
+        facts={"alerts": 1, "remedy": "rollback_service"},
+        deaths=("admit", "playbook_step#1", "commit_1", "step_start", "playbook_step#2", "playbook_step#3"),
+    ),
+    Story(
+        name="restart remedy",
+        steps=_restart_remedy,
+        stage=(SHOP,),
+        declared={"shop": 2},
+        passes=(*PLAYED, *STEPPED, *STOPPED, *SPAWNED, *WATCH),
+        expects={"succeeded": 2},
+        settings=WATCHING,
+        facts={"alerts": 1, "remedy": "restart_service"},
+        deaths=("admit", "commit_1", "playbook_step#3", "playbook_step#4", "playbook_end"),
+    ),
+    Story(
+        name="scale remedy",
+        steps=_scale_remedy,
+        stage=(SHOP,),
+        policy=PLAYBOOK_ASKS,
+        declared={"shop": 2},
+        passes=(
+            *PLAYED, "admit", "grant", "drain", "admit_grant", "commit_1", "call", "commit_2", *SPAWNED,
+            "emptied_removed", "end_wishes", "slot_removing", "sigterm", "slot_removed",
+        ),
+        expects={"succeeded": 3},
+        settings=WATCHING,
+        facts={"alerts": 1, "remedy": "scale_service"},
+        deaths=("admit", "playbook_step#1", "admit_grant", "commit_1", "call", "playbook_step#2", "end_wishes"),
     ),
     Story(
         name="failing deploy",

@@ -456,7 +456,7 @@ def test_a_playbook_in_python_is_asked_for_each_step_and_its_errors_end_it(ward:
         (PlaybookStep(kind=StepKind.WAIT, wait_s=1e9), "at most 3600 s"),
         (PlaybookStep(kind=StepKind.WAIT, wait_s=float("nan")), "at most 3600 s"),
         (PlaybookStep(kind=StepKind.ESCALATE, action=Kind.STOP), "escalate stop_service"),
-        (PlaybookStep(kind=StepKind.DECIDE, action=Kind.STOP), "restart_service only"),
+        (PlaybookStep(kind=StepKind.DECIDE, action=Kind.STOP), "may request only restart_service"),
     ],
 )
 def test_a_playbook_in_python_that_asks_for_what_is_none_ends_and_people_are_told(

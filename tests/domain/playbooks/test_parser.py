@@ -123,7 +123,7 @@ def test_what_is_registered_is_checked_like_the_file() -> None:
             ("c", [], [PlaybookStep(kind=StepKind.NOTIFY)], "no source"),
             ("d", "x", [], "0 steps"),
             ("e", "x", [PlaybookStep(kind=StepKind.ACT)], "a decide step must"),
-            ("f", "x", [PlaybookStep(kind=StepKind.DECIDE, action="stop_service")], "restart_service only"),
+            ("f", "x", [PlaybookStep(kind=StepKind.DECIDE, action="stop_service")], "may request only restart_service"),
             ("g", "x", [PlaybookStep(kind=StepKind.WAIT)], "wait 0 s"),
             ("h", "x", [PlaybookStep(kind=StepKind.ESCALATE, action="stop_service")], "escalate stop_service"),
             ("i", "x", [PlaybookStep(kind=StepKind.CONFIRM, text="why")], "takes no text and no when"),
@@ -135,3 +135,25 @@ def test_what_is_registered_is_checked_like_the_file() -> None:
         assert len(registered()[0]) == 2
     finally:
         reset()
+
+
+@pytest.mark.parametrize(
+    ("steps", "why"),
+    [
+        ("decide: rollback_service", "needs released_within_s"),
+        ("decide: {action: scale_service, add: 2}", "needs for_s"),
+        ("decide: {action: scale_service, add: 0, for_s: 1h}", "decide.add"),
+        ("decide: {action: restart_service, add: 2}", "add is an option of scale_service"),
+        ("decide: {action: restart_service, ready: maybe}", "expected true or false"),
+        ("decide: {ready: true}", "decide.action: is missing"),
+        ("confirm, decide: {action: restart_service, ready: true}", "confirm would end the playbook"),
+        ("decide: {action: scale_service, add: 2, for_s: 1h}, act, watch", "has no watch"),
+        ("decide, resolved: 10m", "an act step must come before it"),
+        ("decide, act, resolved: 2h", "out of range"),
+    ],
+)
+def test_an_incomplete_or_contradictory_remedy_is_refused(steps: str, why: str) -> None:
+    text = f"playbooks: [{{name: mine, on: [alertmanager], steps: [{steps}]}}]"
+    with pytest.raises(Misconfigured) as refused:
+        read_playbooks_file(yaml_tree.parse(text, "playbooks.yml"))
+    assert any(why in str(problem) for problem in refused.value.problems)

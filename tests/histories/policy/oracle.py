@@ -76,6 +76,7 @@ class Oracle:
     def __init__(self, authority, *, autoscaled=False):
         self.authority, self.autoscaled = authority, autoscaled
         self.declared_counts = set()  # every count that the files or an override have declared
+        self.remedies = set()  # the kinds that the playbooks of the alerts sent so far may request
         self.findings, self.seen = [], Counter()
         self._counts, self._slots, self._alive, self._logged = {Count()}, {}, set(), 0
         self._ran, self._ready, self._suspect, self._restarted = set(), [], set(), []
@@ -153,6 +154,8 @@ class Oracle:
     def _controller_would(self, action, change):
         """Controllers start what is stopped, replace what is down or outdated, and roll back what failed."""
         differs = any(old != new for old, new in change.replaced)
+        if action in self.remedies and (action == "restart" or differs):  # a playbook, for a healthy service too
+            return True
         return {
             "start": not change.before.now,
             "restart": differs or not change.healthy,

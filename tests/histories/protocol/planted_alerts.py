@@ -16,7 +16,8 @@ from fleetwarden.controllers.events.queue import IngestQueue, Ticket
 from fleetwarden.controllers.observation import circuit_breaker
 from fleetwarden.controllers.playbooks import runner
 from fleetwarden.controllers.playbooks import steps as playbooks_steps
-from fleetwarden.controllers.playbooks.steps import PlaybookRun, PlaybookSteps, StepOutcome
+from fleetwarden.controllers.playbooks.runs import PlaybookRun, StepOutcome
+from fleetwarden.controllers.playbooks.steps import PlaybookSteps
 from fleetwarden.domain.actions import Kind, Source, Tier
 from fleetwarden.domain.errors import FleetError, StoreUnavailable
 from fleetwarden.domain.events.correlation import place

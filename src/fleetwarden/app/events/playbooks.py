@@ -5,6 +5,7 @@ Playbooks come from `register_playbook` (embedding code), `PlaybookPlugin` (pack
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from threading import Lock
@@ -20,10 +21,12 @@ from fleetwarden.controllers.playbooks.steps import PlaybookSteps
 from fleetwarden.controllers.runtime.worker import Handler
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.identifiers import JsonValue
-from fleetwarden.domain.playbooks.model import BUILT_IN, Playbook, PlaybookEntry, PlaybookStep
+from fleetwarden.domain.playbooks.model import BUILT_IN, Playbook, PlaybookEntry, PlaybookStep, has_resolved
 from fleetwarden.domain.playbooks.parser import key_problem, steps_problem
 
 __all__ = ["PlaybookPlugin", "Playbooks", "register_playbook", "registered", "reset", "with_installed"]
+
+RUNS_READ = 5_000  # the latest runs, which the list of playbooks counts
 
 _lock = Lock()
 _entries: list[PlaybookEntry] = []
@@ -114,6 +117,7 @@ class Playbooks(Component):
 
     def __init__(self, parts: ComponentContext) -> None:
         self._put, self._written = with_installed(parts.settings.fleet_playbooks)
+        self._store = parts.store
         self.file = PlaybooksFile(parts.settings.config_dir)
         steps = PlaybookSteps(
             parts.store,
@@ -124,6 +128,7 @@ class Playbooks(Component):
             parts.refusal,
             acting=parts.acting,
             unready=parts.readiness.of,
+            captures=parts.captures,
         )
         triage = PlaybookRunner(
             parts.store,
@@ -152,8 +157,13 @@ class Playbooks(Component):
         self.file.refresh()
 
     def listed(self, caller: Caller) -> dict[str, JsonValue]:
-        """List custom, then built-in playbooks as `{items: [{name, on, class, services, steps, where}], problems}`."""
+        """List the custom and then the built-in playbooks, each with its runs and how many of those resolved."""
         require(caller, Role.VIEWER)
+        events = self._store.read(lambda tx: tx.events.answered(limit=RUNS_READ))
+        events = [event for event in events if event.remediation_status != "repeat"]
+        runs = Counter(event.playbook for event in events)
+        resolved = Counter(event.playbook for event in events if has_resolved(event))
+        built_in = (PlaybookEntry(name=name, on=(), where="shipped") for name in BUILT_IN)
         items: list[JsonValue] = [
             {
                 "id": entry.name,
@@ -161,13 +171,13 @@ class Playbooks(Component):
                 "on": list(entry.on),
                 "class": entry.class_ or None,
                 "services": list(entry.services),
+                "alerts": list(entry.alerts),
+                "labels": dict(entry.labels),
                 "steps": msgspec.to_builtins(entry.steps),
                 "where": entry.where,
+                "runs": runs[entry.name],
+                "resolved": resolved[entry.name],
             }
-            for entry in self.entries()
+            for entry in (*self.entries(), *built_in)
         ]
-        built_in: list[JsonValue] = [
-            {"id": name, "name": name, "on": [], "class": None, "services": [], "steps": [], "where": "shipped"}
-            for name in BUILT_IN
-        ]
-        return {"items": [*items, *built_in], "problems": [str(problem) for problem in self.file.problems]}
+        return {"items": items, "problems": [str(problem) for problem in self.file.problems]}

@@ -318,7 +318,8 @@ class PolicyContext:
         pending: int,
         budgets: BudgetLedger | None = None,
     ) -> Ruling:
-        request, facts = change.request, change.request.evidence.facts if change.request.kind in ROLLOUTS else {}
+        request = change.request
+        facts = request.evidence.facts if request.kind in ROLLOUTS or request.is_remedy else {}
         situation = msgspec.structs.replace(
             self._situation(request),
             irreversible=change.irreversible,

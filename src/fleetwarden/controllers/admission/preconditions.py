@@ -17,6 +17,7 @@ from fleetwarden.controllers.admission.drift import drift_reason
 from fleetwarden.controllers.state.applications import removed_snapshot
 from fleetwarden.controllers.state.capacity import unit_refusal
 from fleetwarden.controllers.state.intent_approvals import evidence_gone
+from fleetwarden.controllers.state.remedies import remedy_obstacle
 from fleetwarden.domain.actions import (
     ACTUATED_KINDS,
     ActionApproval,
@@ -309,6 +310,14 @@ def release_failed(context: PolicyContext, subject: Subject) -> Block | None:
     return subject.blocked(Cause.NOT_NEEDED, obstacle or removed_snapshot(context.tx, history, release) or None)
 
 
+def remedy_wanted(context: PolicyContext, subject: Subject) -> Block | None:
+    """A playbook's remedy is valid while its alert fires, and no person or other writer has taken over the count."""
+    service = _service(context, subject)
+    if service is None:
+        return None
+    return subject.blocked(Cause.NOT_NEEDED, remedy_obstacle(context.tx, subject.request, service, subject.observed))
+
+
 def samples_fresh(context: PolicyContext, subject: Subject) -> Block | None:
     row = subject.intent
     assert row is not None
@@ -383,6 +392,7 @@ CHECKS: tuple[tuple[Check, Stage], ...] = (
     (no_new_drift, _S.START),
     (action_needed, _S.REVIEW | _DECIDED),
     (release_failed, _S.REVIEW | _S.GRANT | _S.START),
+    (remedy_wanted, _S.REVIEW | _S.GRANT | _S.START),
     (samples_fresh, _INTENT),
     (cooldown_over, _S.PROPOSE | _INTENT),
     (contract_allows, _INTENT),

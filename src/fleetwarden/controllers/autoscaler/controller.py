@@ -109,6 +109,7 @@ class Autoscaler:
         self._lock = Lock()
         self._fleet: Fleet | None = None
         self._handovers: Mapping[str, str] = {}
+        self._minimums: tuple[str, ...] = ()
         self._table: BlockTable = compile_blocks([])
         self._pairs: tuple[Pair, ...] = ()
         self._memory: TrackingState = new_memory(self._table)
@@ -237,9 +238,10 @@ class Autoscaler:
 
     def _compile(self, fleet: Fleet, effective: Fleet, covered: Callable[[str], bool]) -> None:
         """Compile the table for this configuration, carrying state over by service name."""
-        if (fleet is self._fleet and effective.handovers == self._handovers) or fleet.error:
+        same_blocks = (effective.handovers, effective.minimums) == (self._handovers, self._minimums)
+        if (fleet is self._fleet and same_blocks) or fleet.error:
             return
-        self._handovers = effective.handovers
+        self._handovers, self._minimums = effective.handovers, effective.minimums
         chosen = [
             (name, service.scaling)
             for name, service in sorted(effective.services.items())

@@ -34,6 +34,7 @@ from fleetwarden.controllers.state.failure_streaks import is_retried_scale
 from fleetwarden.controllers.state.intent_chain import report_inconsistency
 from fleetwarden.controllers.state.intents import end_blocked
 from fleetwarden.controllers.state.overrides import may_pin, pin_override
+from fleetwarden.controllers.state.remedies import begin_remedy
 from fleetwarden.controllers.state.versions import restorable
 from fleetwarden.controllers.state.watch_start import retry_follow_up
 from fleetwarden.domain.actions import (
@@ -115,7 +116,8 @@ class Candidate(Record):
 
 def needs_exclusive(record: OutboxRecord, fleet: Fleet) -> bool:
     """Whether starting the record affects the checks of others. Implied kinds show only in the policy check."""
-    return record.approval_seq is not None or may_pin(record.request) or competes(fleet, record.request)
+    request = record.request
+    return record.approval_seq is not None or may_pin(request) or request.is_remedy or competes(fleet, request)
 
 
 def commit_one(
@@ -203,6 +205,7 @@ def _fence(
         request=request,
     )
     record_recall(tx, request)
+    begin_remedy(tx, started, candidate.service)
     releases.action_began(tx, started)
     call_others_back(tx, request)
     if plan.stepped:

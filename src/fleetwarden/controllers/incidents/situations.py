@@ -146,7 +146,7 @@ def _with_actions(tx: Tx, situation: Situation, record: OutboxRecord | None, las
     """Add the action in progress from its open `record`, and what follows from the `last` finished one."""
     observed = situation.observed
     running = record.request if record is not None and _is_in_progress(record, observed) else None
-    changing = running is not None and (running.is_manual or running.kind != Kind.RESTART)
+    changing = running is not None and (running.is_manual or running.is_remedy or running.kind != Kind.RESTART)
     if last is not None and _has_unobserved_effect(last, observed):
         changing = True
         if running is None and last.kind == Kind.ROLLBACK:

@@ -8,7 +8,6 @@ repeats nothing. Playbooks only propose actions.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from datetime import datetime
 from typing import Final
 
 import msgspec
@@ -18,16 +17,17 @@ from fleetwarden.controllers.admission.context import PolicyInputs
 from fleetwarden.controllers.admission.escalation import escalate_failure_gap
 from fleetwarden.controllers.admission.gate import Gate
 from fleetwarden.controllers.playbooks.notices import AlertNotices
-from fleetwarden.controllers.playbooks.steps import PlaybookRun, PlaybookSteps, StepOutcome, Wait
+from fleetwarden.controllers.playbooks.runs import PlaybookRun, StepOutcome, Wait
+from fleetwarden.controllers.playbooks.steps import PlaybookSteps
 from fleetwarden.controllers.runtime.worker import Step, require_claim
-from fleetwarden.controllers.state.alerts import still_fires
+from fleetwarden.controllers.state.alerts import firing_with, still_fires
 from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.events.model import RESOLVE_WITHIN, EventClass, StoredEvent
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros
 from fleetwarden.domain.playbooks.model import (
     FAILURES_MAX,
     FLAP_WINDOW,
-    READY,
+    RESOLVED_FIRST,
     STILL_FIRING,
     End,
     Playbook,
@@ -43,6 +43,7 @@ from fleetwarden.domain.playbooks.model import (
     is_unreported,
     linear,
     look_up,
+    rests_on_alert,
 )
 from fleetwarden.domain.playbooks.parser import asked_problem
 from fleetwarden.ports.configuration import ConfigurationSource
@@ -159,14 +160,13 @@ class PlaybookRunner:
 
     def _since(self, event: StoredEvent) -> float:
         """Return the seconds since the last entry of the event's log."""
-        last = datetime.fromisoformat(str(event.remediation_log[-1]["at"]))
-        return self._store.read(lambda tx: tx.now()) / SECOND - last.timestamp()
+        return (self._store.read(lambda tx: tx.now()) - event.logged_at) / SECOND
 
     def _over(self, event: StoredEvent) -> End | None:
         """End the playbook before any new request if the outage is over or the run has timed out."""
         proposed = any(entry.get("kind") == "decide" for entry in event.remediation_log)
         if event.ended_at is not None and not proposed:
-            return End(status="resolved", reason="the alert resolved before any action")
+            return RESOLVED_FIRST
         now, options = self._store.read(lambda tx: tx.now()), self._configuration.current().policy.options
         if not proposed and event.event.class_ is EventClass.DOWN and now - event.at > options.event_max_age_s * SECOND:
             if (recovered := self._steps.well(event.event.service or "")) is not None:
@@ -210,6 +210,8 @@ class PlaybookRunner:
                 **done.detail,
                 **more,
             }
+            if step.is_remedy:
+                line["remedy"] = step.action
             return tx.events.append_log(event.seq, line)
 
         return self._store.transact("playbook_step", run)
@@ -237,7 +239,8 @@ class PlaybookRunner:
     def _after_end(self, item: WorkItem, event: StoredEvent) -> Step:
         """Give the alert of an ended playbook time to resolve, and report the alert once if it still fires."""
         done = Step.done(event.remediation_status, event=event.id, status=event.remediation_status)
-        if not is_unreported(event) or not self._store.read(lambda tx: still_fires(tx, event)):
+        fires = firing_with if rests_on_alert(event.remediation_log) else still_fires
+        if not is_unreported(event) or not self._store.read(lambda tx: fires(tx, event)):
             return done
         remaining_s = RESOLVE_WITHIN / SECOND - self._since(event)
         if remaining_s > 0:
@@ -269,4 +272,4 @@ def _report_of(event: StoredEvent, name: str, end: End) -> str:
     if any(entry.get("kind") == StepKind.NOTIFY for entry in taken[taken.index(failed) :]):
         return ""
     # An approval is only a warning, and no incident reports a service that is ready.
-    return describe_failure(failed) if end.status == "failed" or failed.get("outcome") == READY else ""
+    return describe_failure(failed) if end.status == "failed" or rests_on_alert(taken) else ""

@@ -1,4 +1,4 @@
-"""Idempotent playbook steps: confirm, decide, act, watch, notify, escalate and wait.
+"""Idempotent playbook steps: confirm, decide, act, watch, resolved, notify, escalate and wait.
 
 A step returns an outcome for the event's log, a wait, or the end of the playbook. Its writes are keyed by the event, so
 a retry after a crash finds them instead of repeating them. Steps never call an actuator; they go through the gate and
@@ -7,8 +7,8 @@ executor.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Callable, Mapping
+from dataclasses import replace
 
 from fleetwarden.controllers.admission.context import PolicyInputs
 from fleetwarden.controllers.admission.escalation import escalate_for_approval
@@ -16,85 +16,50 @@ from fleetwarden.controllers.admission.gate import Admission, AdmissionResult, G
 from fleetwarden.controllers.admission.preconditions import (
     postponed,
 )
+from fleetwarden.controllers.observation.capture import CaptureCollector
 from fleetwarden.controllers.observation.collector import ObservationCollector
+from fleetwarden.controllers.playbooks.approvals import action_of_approval
 from fleetwarden.controllers.playbooks.notices import AlertNotices
+from fleetwarden.controllers.playbooks.remedies import RemedyRequests, already_remedied, not_possible
+from fleetwarden.controllers.playbooks.runs import POLL_S, PlaybookRun, StepOutcome, Wait
 from fleetwarden.controllers.reconciler.backoff import ProposalFilter
 from fleetwarden.controllers.reconciler.controller import request_for
+from fleetwarden.controllers.state.alerts import firing_with
 from fleetwarden.controllers.state.desired import effective_configuration
+from fleetwarden.controllers.watches.rollback import RollbackFollowUp
 from fleetwarden.domain.actions import ActionRequest, Evidence, Kind, OutboxRecord, Source, Verdict
 from fleetwarden.domain.availability.judgement import is_healthy
 from fleetwarden.domain.blocks import Block, Cause
 from fleetwarden.domain.events.model import StoredEvent
-from fleetwarden.domain.fleet import Mode, ObservedService, Service
+from fleetwarden.domain.fleet import DesiredState, Mode, ObservedService, Presence, Service, ServiceStatus
 from fleetwarden.domain.identifiers import JsonValue, parse_id, rfc3339, show_id
 from fleetwarden.domain.lifecycles import OPEN_RECORDS, OutboxState
-from fleetwarden.domain.playbooks.model import READY, End, PlaybookStep, StepKind, describe_failure, first_failure
+from fleetwarden.domain.playbooks.model import (
+    READY,
+    RESOLVED_FIRST,
+    End,
+    PlaybookStep,
+    StepKind,
+    describe_failure,
+    first_failure,
+    has_helped,
+    rests_on_alert,
+)
+from fleetwarden.domain.playbooks.remedies import Remedy, with_remedy
 from fleetwarden.domain.reconciliation.dependencies import dependencies_of
 from fleetwarden.domain.reconciliation.planner import NoAction, PlannedAction, converge, facts, identity
-from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts.watch import WatchStatus
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
 from fleetwarden.ports.stores import Page, Store, Tx
 
-__all__ = ["PlaybookRun", "PlaybookSteps", "StepOutcome", "Wait"]
+__all__ = ["PlaybookSteps"]
 
 LOOK_FOR_S = 60.0  # timeout for confirming an unobserved service
-POLL_S = 5.0
 ACT_POLL_S = 1.0
 WATCH_POLL_S = 15.0
+AWAITS_APPROVAL = "awaits_approval"
 REPLACED_MAX = 100  # limit on following a chain of replaced watches
 _AT_REST = frozenset({"as_declared", "follows_load", "scaled_to_zero", "count_not_ours"})
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class StepOutcome:
-    """A step's result, success flag and details.
-
-    `wait_s` delays the next step. `write` runs in the log entry's transaction, so that both commit together, and
-    returns further details.
-    """
-
-    word: str
-    ok: bool = True
-    detail: Mapping[str, JsonValue] = field(default_factory=dict)
-    wait_s: float = 0.0
-    write: Callable[[Tx], Mapping[str, JsonValue]] | None = None
-
-
-class Wait(Record):
-    """Retry the step after a delay."""
-
-    seconds: float
-    reason: str
-
-
-class PlaybookRun(Record):
-    """An event's progress through a playbook. `log` holds its steps so far, and `waited_s` the current step's wait."""
-
-    event: StoredEvent
-    playbook: str
-    log: Sequence[Mapping[str, JsonValue]]
-    place: int
-    waited_s: float = 0.0
-
-    @property
-    def service(self) -> str:
-        return self.event.event.service or ""
-
-    @property
-    def by(self) -> str:
-        return f"playbook {self.playbook}"
-
-    def key(self, what: str) -> str:
-        """Return this step's idempotency key."""
-        return f"playbook:{self.event.id}:{self.place}:{what}"
-
-    def found(self, kind: StepKind, name: str) -> str:
-        """Return a field from the latest log entry of this step kind, or ""."""
-        for entry in reversed(self.log):
-            if entry.get("kind") == kind and isinstance(value := entry.get(name), str):
-                return value
-        return ""
 
 
 class PlaybookSteps:
@@ -115,6 +80,7 @@ class PlaybookSteps:
         *,
         acting: frozenset[str],
         unready: Callable[[str], str | None] = lambda _: None,
+        captures: CaptureCollector | None = None,
     ) -> None:
         self._store = store
         self._configuration = configuration
@@ -124,6 +90,10 @@ class PlaybookSteps:
         self._refusal = refusal
         self._acting = acting
         self._unready = unready
+        rollbacks = RollbackFollowUp(
+            store, configuration, observations, gate, acting=acting, refusal=refusal, captures=captures
+        )
+        self._remedies = RemedyRequests(store, rollbacks, acting=acting)
         self._notices = AlertNotices(configuration, self.seen)
 
     def seen(self, service: str) -> ObservedService | None:
@@ -136,11 +106,13 @@ class PlaybookSteps:
             case StepKind.CONFIRM:
                 return self._confirm(doing)
             case StepKind.DECIDE:
-                return self._decide(doing, still)
+                return self._remedy(doing, step, still) if step.is_remedy else self._decide(doing, still)
             case StepKind.ACT:
                 return self._act(doing)
             case StepKind.WATCH:
                 return self._watch(doing)
+            case StepKind.RESOLVED:
+                return self._resolved(doing, step)
             case StepKind.NOTIFY:
                 return self._notify(doing, step)
             case StepKind.ESCALATE:
@@ -169,9 +141,7 @@ class PlaybookSteps:
         """
         configuration, service, seen = self._now(doing.service)
         if service is None:
-            if configuration.fleet.error or doing.service in configuration.fleet.rejected:
-                return Wait(seconds=POLL_S, reason=f"{doing.service} cannot be read from the registry now")
-            return End(status="left_alone", reason=f"{doing.service} is no longer in the registry")
+            return _undeclared(doing.service, configuration)
         need = converge(service, seen)
         if isinstance(need, NoAction):
             if need.code == "starting":
@@ -181,7 +151,7 @@ class PlaybookSteps:
                     return Wait(seconds=POLL_S, reason=need.reason)
                 return StepOutcome(word="not_confirmed", ok=False, detail={"reason": need.reason})
             if not expects_outage and _is_ready(service, seen):
-                reason = f"{doing.service} is ready, so it is not restarted"
+                reason = f"{doing.service} is ready, and decide restarts such a service only with ready: true"
                 return StepOutcome(word=READY, ok=False, detail={"reason": reason})
             if need.code in _AT_REST:
                 return End(status="recovered", reason=f"{doing.service} is healthy again: {need.reason}")
@@ -223,6 +193,62 @@ class PlaybookSteps:
         request = request_for(need, service, seen, key=key, source=Source.PLAYBOOK, by=doing.by, acting=self._acting)
         if (shared := self._store.read(lambda tx: _restart_of_outage(tx, doing, request))) is not None:
             return shared
+        return self._propose(request, service, seen, still)
+
+    def _remedy(
+        self, doing: PlaybookRun, step: PlaybookStep, still: Callable[[Tx], object]
+    ) -> StepOutcome | Wait | End:
+        """Propose a remedy, once for each firing. The step fails if that takes longer than an event may be old."""
+        known = self._store.read(lambda tx: _decided(tx, doing.key("decide")) or _needless(tx, doing, step))
+        result = known or self._propose_remedy(doing, step, still)
+        if isinstance(result, Wait) and doing.waited_s > self._configuration.current().policy.options.event_max_age_s:
+            return not_possible(result.reason)
+        if isinstance(result, StepOutcome) and result.word == AWAITS_APPROVAL:
+            text = f"its remedy waits for approval {result.detail['approval']}"
+            return replace(result, write=self._notice(doing, text))
+        return result
+
+    def _propose_remedy(
+        self, doing: PlaybookRun, step: PlaybookStep, still: Callable[[Tx], object]
+    ) -> StepOutcome | Wait | End:
+        if (blind := self._unready(doing.service)) is not None:
+            return Wait(seconds=POLL_S, reason=blind)
+        configuration, service, seen = self._now(doing.service)
+        if service is None:
+            return _undeclared(doing.service, configuration)
+        if service.mode is Mode.OBSERVE:
+            return not_possible(f"the mode of {service.name} is observe")
+        if seen is None or seen.status is ServiceStatus.UNKNOWN:
+            reason = f"{service.name} cannot be observed now"
+            return Wait(seconds=POLL_S, reason=reason) if doing.waited_s < LOOK_FOR_S else not_possible(reason)
+        if service.desired is DesiredState.STOPPED or seen.presence is not Presence.STARTED:
+            return End(status="left_alone", reason=f"{service.name} is not running")
+        request: ActionRequest | StepOutcome | Wait | End
+        if step.action == Kind.ROLLBACK:
+            request = self._remedies.rollback(doing, step, service, seen)
+        elif step.action == Kind.SCALE:
+            request = self._remedies.scale(doing, step, service, seen)
+        else:
+            request = self._restart_remedy(doing, service, seen)
+        return self._propose(request, service, seen, still) if isinstance(request, ActionRequest) else request
+
+    def _restart_remedy(
+        self, doing: PlaybookRun, service: Service, seen: ObservedService
+    ) -> ActionRequest | StepOutcome | Wait:
+        """Return the request for a rolling restart of a ready service, or for the usual repair of a failed one."""
+        if _is_ready(service, seen):
+            return self._remedies.restart(doing, service, seen, {})
+        need = converge(service, seen)
+        if isinstance(need, PlannedAction) and need.kind == Kind.RESTART:
+            return self._remedies.restart(doing, service, seen, need.params)
+        if isinstance(need, NoAction) and need.code in ("starting", "self_healing"):
+            return Wait(seconds=POLL_S, reason=need.reason)
+        return not_possible(need.reason)
+
+    def _propose(
+        self, request: ActionRequest, service: Service, seen: ObservedService, still: Callable[[Tx], object]
+    ) -> StepOutcome | Wait | End:
+        """Send the request to the gate, unless no actuator can execute it or it has to wait."""
         if (refusal := self._refusal(request, service)) is not None:
             return StepOutcome(word="refused", ok=False, detail={"reason": refusal})
         if (wait := self._deferral(request, service, seen)) is not None:
@@ -251,15 +277,16 @@ class PlaybookSteps:
         return Wait(seconds=2 * POLL_S if block.info.postpones else POLL_S, reason=block.reason)
 
     def _act(self, doing: PlaybookRun) -> StepOutcome | Wait | End:
-        action = doing.found(StepKind.DECIDE, "action")
-        if not action:
-            return StepOutcome(word="nothing_authorised", ok=False)
-        record = self._store.read(lambda tx: tx.outbox.get(parse_id("X", action)))
+        record = self._store.read(lambda tx: _authorised(tx, doing))
+        if not isinstance(record, OutboxRecord):
+            return record
         if record.state in OPEN_RECORDS:
             return Wait(seconds=ACT_POLL_S, reason=f"{record.id} is {record.state.value}")
         detail: dict[str, JsonValue] = {"action": record.id}
         if record.outcome is not None:
             detail |= {"reason": record.outcome.detail, "code": record.outcome.code}
+        elif record.note:
+            detail["reason"] = record.note
         if record.state is OutboxState.SIMULATED:
             return End(status="simulated", reason=f"{record.id} is a dry run: nothing was changed")
         return StepOutcome(word=record.state.value, ok=record.state is OutboxState.SUCCEEDED, detail=detail)
@@ -275,17 +302,35 @@ class PlaybookSteps:
             return End(status="recovered", reason=f"the alert resolved after {action}")
         return StepOutcome(word=status, ok=status == "success", detail={"action": action})
 
+    def _resolved(self, doing: PlaybookRun, step: PlaybookStep) -> StepOutcome | Wait:
+        """Wait until the alert has resolved and the service serves. The step fails after its timeout."""
+        problem = self._store.read(lambda tx: _why_unresolved(tx, doing.event))
+        if not problem:
+            _, _, seen = self._now(doing.service)
+            if seen is not None and seen.ready > 0 and is_healthy(seen):
+                return StepOutcome(word="helped")
+            state = "cannot be observed" if seen is None else f"has {seen.ready} of {seen.total} replicas ready"
+            problem = f"the alert has resolved, but {doing.service} {state}"
+        if doing.waited_s < step.wait_s:
+            return Wait(seconds=POLL_S, reason=problem)
+        return StepOutcome(word="not_helped", ok=False, detail={"reason": f"after {step.wait_s:g} s, {problem}"})
+
     def _notify(self, doing: PlaybookRun, step: PlaybookStep) -> StepOutcome:
         """Write the step's notice. After a failed step it gives the cause too, and is the only notice of that."""
         text = step.text or "no automatic action is taken"
         if (failed := first_failure(doing.log)) is not None:
             text = f"{text}: {describe_failure(failed)}"
+        return StepOutcome(word="told", write=self._notice(doing, text))
+
+    def _notice(self, doing: PlaybookRun, text: str) -> Callable[[Tx], Mapping[str, JsonValue]]:
+        """Return the write of a step's notice, which is only information once the alert has resolved."""
+        severity = "info" if has_helped(doing.log) and first_failure(doing.log) is None else ""
 
         def write(tx: Tx) -> Mapping[str, JsonValue]:
-            self._notices.write(tx, doing.event, text, playbook=doing.playbook)
+            self._notices.write(tx, doing.event, text, playbook=doing.playbook, severity=severity)
             return {}
 
-        return StepOutcome(word="told", write=write)
+        return write
 
     def _escalate(self, doing: PlaybookRun, step: PlaybookStep) -> StepOutcome | End:
         _, service, seen = self._now(doing.service)
@@ -311,6 +356,8 @@ class PlaybookSteps:
                 facts={} if seen is None else facts(seen),
             ),
         )
+        if step.action == Kind.RESTART and rests_on_alert(doing.log):  # a grant would be void for a ready service
+            request = with_remedy(request, Remedy(event=doing.event.seq, playbook=doing.playbook))
         inputs = PolicyInputs(self._configuration)
 
         def write(tx: Tx) -> Mapping[str, JsonValue]:
@@ -318,6 +365,37 @@ class PlaybookSteps:
             return {"approval": done.approval, "reason": done.reason}
 
         return StepOutcome(word="escalated for approval", write=write)
+
+
+def _undeclared(name: str, configuration: Configuration) -> Wait | End:
+    """Return the result of a step whose service is missing from the registry."""
+    if configuration.fleet.error or name in configuration.fleet.rejected:
+        return Wait(seconds=POLL_S, reason=f"{name} cannot be read from the registry now")
+    return End(status="left_alone", reason=f"{name} is no longer in the registry")
+
+
+def _needless(tx: Tx, run: PlaybookRun, step: PlaybookStep) -> End | None:
+    """Return the end of a run whose alert no longer fires, or whose firing has had its remedy."""
+    return RESOLVED_FIRST if firing_with(tx, run.event) is None else already_remedied(tx, run, step.action)
+
+
+def _authorised(tx: Tx, run: PlaybookRun) -> OutboxRecord | StepOutcome | Wait | End:
+    """Return the action that the decide step has led to, or else the result of the `act` step so far."""
+    if action := run.found(StepKind.DECIDE, "action"):
+        record = tx.outbox.get(parse_id("X", action))
+        dropped = record.request.is_remedy and record.state is OutboxState.ABANDONED
+        return RESOLVED_FIRST if dropped and firing_with(tx, run.event) is None else record
+    if run.found(StepKind.DECIDE, "outcome") == AWAITS_APPROVAL:
+        return action_of_approval(tx, run, parse_id("A", run.found(StepKind.DECIDE, "approval")))
+    return StepOutcome(word="nothing_authorised", ok=False)
+
+
+def _why_unresolved(tx: Tx, event: StoredEvent) -> str:
+    """Return why the event's alert does not count as resolved, or "" if it does."""
+    if (firing := firing_with(tx, event)) is not None:
+        return "the alert still fires" if firing.seq == event.seq else f"the alert fires as {firing.id}"
+    state = tx.events.standing([event.event.alert]).get(event.event.alert)
+    return "the alert has not been resolved" if state is None or state.firing else ""
 
 
 def _is_ready(service: Service, seen: ObservedService | None) -> bool:
@@ -340,6 +418,9 @@ def _decided(tx: Tx, key: str) -> StepOutcome | None:
     if decision.verdict is Verdict.DENY:
         return StepOutcome(word="denied", ok=False, detail={"decision": decision.id, "reason": decision.reason})
     record = tx.outbox.by_key(key)
+    if record is None and decision.request.is_remedy and decision.approval_seq is not None:
+        detail = {"decision": decision.id, "reason": decision.reason, "approval": show_id("A", decision.approval_seq)}
+        return StepOutcome(word=AWAITS_APPROVAL, detail=detail)
     if record is None:
         return StepOutcome(
             word="waits_for_person", ok=False, detail={"decision": decision.id, "reason": decision.reason}
@@ -371,6 +452,7 @@ def _restart_of_outage(tx: Tx, run: PlaybookRun, request: ActionRequest) -> Step
 
 
 def _answered(answer: Admission) -> StepOutcome | Wait:
+    """Return the result of a decide step for the gate's answer."""
     detail: dict[str, JsonValue] = {"reason": answer.reason}
     if answer.decision is not None:
         detail["decision"] = answer.decision.id
@@ -380,6 +462,12 @@ def _answered(answer: Admission) -> StepOutcome | Wait:
         case AdmissionResult.PREPARED | AdmissionResult.ALLOWED:
             action = {} if answer.record is None else {"action": answer.record.id}
             return StepOutcome(word="authorised", detail={**detail, **action})
+        case AdmissionResult.QUEUED if answer.request.is_remedy:
+            return StepOutcome(word=AWAITS_APPROVAL, detail=detail)
+        case AdmissionResult.WAITING if (
+            answer.request.is_remedy and answer.approval and answer.approval.request.is_remedy
+        ):
+            return Wait(seconds=POLL_S, reason=answer.reason)  # the next attempt finds out if it is the same firing
         case AdmissionResult.QUEUED | AdmissionResult.WAITING:
             return StepOutcome(word="waits_for_person", ok=False, detail=detail)
         case AdmissionResult.DENIED | AdmissionResult.REPEATED:

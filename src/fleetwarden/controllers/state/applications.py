@@ -18,7 +18,7 @@ from fleetwarden.domain.rollouts.applications import Application, Member, applic
 from fleetwarden.domain.rollouts.members import Others, Progress, others_of
 from fleetwarden.domain.rollouts.releases import FailureCause, History, Release
 from fleetwarden.domain.rollouts.splits import left_job, missed_release, split_from
-from fleetwarden.domain.rollouts.watch import OnFail, WatchStatus, WatchVerdict
+from fleetwarden.domain.rollouts.watch import DeployWatch, OnFail, WatchStatus, WatchVerdict
 from fleetwarden.ports.stores import Tx
 from fleetwarden.ports.watches import WatchDraft
 
@@ -37,6 +37,7 @@ __all__ = [
     "restores",
     "split_of",
     "take_back_others",
+    "watch_of_release",
 ]
 
 
@@ -234,24 +235,30 @@ def _end_on_others(tx: Tx, name: str, release: Release, *, restoring: bool) -> N
         if part.phase is Phase.FAILED:  # its own rollback has been proposed
             releases.left_alone(tx, member, part)
             continue
-        watch = tx.watches.running(member)
-        if watch is None or watch.seq != part.watch_seq:
-            releases.reopened(tx, member, part)
-            draft = WatchDraft(
-                service=member,
-                action_seq=None,
-                kind=Kind.DEPLOY,
-                source=Source.FOLLOW,
-                version=part.revision.version,
-                definition=part.revision.definition,
-                changes_version=True,
-                on_fail=OnFail.ROLLBACK,
-                grace_until=tx.now(),
-                deadline=tx.now(),
-            )
-            watch = open_watch(tx, draft, watch)
+        watch = watch_of_release(tx, member, part, Source.FOLLOW)
         verdict = WatchVerdict(status=WatchStatus.FAILED, reason=reason, cause=FailureCause.TOGETHER)
         tx.work.enqueue(step_of(end_watch(tx, watch, verdict), tx.now()))
+
+
+def watch_of_release(tx: Tx, service: str, release: Release, source: Source) -> DeployWatch:
+    """Return the running watch that judges the release. If there is none, withdraw its verdict and open one."""
+    watch = tx.watches.running(service)
+    if watch is not None and watch.seq == release.watch_seq:
+        return watch
+    releases.reopened(tx, service, release)
+    draft = WatchDraft(
+        service=service,
+        action_seq=None,
+        kind=Kind.DEPLOY,
+        source=source,
+        version=release.revision.version,
+        definition=release.revision.definition,
+        changes_version=True,
+        on_fail=OnFail.ROLLBACK,
+        grace_until=tx.now(),
+        deadline=tx.now(),
+    )
+    return open_watch(tx, draft, watch)
 
 
 def _running(tx: Tx, name: str, release: Release, *, restoring: bool) -> Iterator[tuple[str, Release]]:

@@ -56,7 +56,7 @@ def effective_configuration(tx: Tx, configuration: Configuration, about: Sequenc
             for name in names
             if name in fleet.services
         }
-        return fleet.overlaid(new)
+        return fleet.overlaid(new, minimums=tuple(each.id for each in overrides.values() if each.is_minimum))
 
     same = configuration.last_good_fleet is configuration.fleet
     fleet = over(configuration.fleet)

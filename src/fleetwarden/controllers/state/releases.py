@@ -27,6 +27,7 @@ __all__ = [
     "reopened",
     "reprieve_members",
     "rollback_accepted",
+    "rollback_began",
     "rollback_decided",
     "rollback_lost",
     "rollback_rejected",
@@ -111,6 +112,10 @@ def reprieve_members(tx: Tx, kept: Release) -> None:
 
 def recalled(tx: Tx, service: str) -> None:
     tx.releases.change(service, progression.recalled)
+
+
+def rollback_began(tx: Tx, service: str, number: int, rollback: Rollback) -> None:
+    tx.releases.change(service, lambda history: progression.rollback_began(history, number, rollback))
 
 
 def rollback_decided(tx: Tx, service: str, decision: Rollback) -> None:

@@ -7,6 +7,7 @@ to roll back to, or policy denies the rollback, only a notification is sent.
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 
 from msgspec.structs import replace
 
@@ -25,17 +26,15 @@ from fleetwarden.domain.availability.allowance import may_hold_data
 from fleetwarden.domain.availability.databases import all_dependencies, database_is_healthy
 from fleetwarden.domain.blocks import ON_REQUEST_ONLY
 from fleetwarden.domain.fleet import ObservedService, Service
-from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.reconciliation.impact import with_impact
 from fleetwarden.domain.reconciliation.planner import PlannedAction
 from fleetwarden.domain.redaction import split_output
 from fleetwarden.domain.rollouts.applications import with_application
-from fleetwarden.domain.rollouts.database_errors import DATABASE_UNAVAILABLE, shows_database_outage
+from fleetwarden.domain.rollouts.database_errors import shows_database_outage
 from fleetwarden.domain.rollouts.progression import ATTEMPTS_MAX
 from fleetwarden.domain.rollouts.releases import APPROVAL, FailureCause, Release
 from fleetwarden.domain.rollouts.rollback import Escalate, Nothing, Target
 from fleetwarden.domain.rollouts.rollback_decision import (
-    ApprovalCause,
     DataEffect,
     Facts,
     PolicyAnswer,
@@ -51,7 +50,7 @@ from fleetwarden.domain.sentences import listed, prose
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
 
-__all__ = ["Refusal", "RollbackFollowUp"]
+__all__ = ["Refusal", "RollbackFollowUp", "data_caveat"]
 
 Refusal = Callable[[ActionRequest, Service], str | None]
 
@@ -87,7 +86,7 @@ class RollbackFollowUp:
         release = failed.release
         if release is None or release.rollback is None:
             return failed.escalate("its release is no longer on record")
-        facts = self._facts(failed.watch, release, service, seen)
+        facts = self.facts(release, service, seen, partial(self._request, failed.watch))
         decision = decide(facts)
         if isinstance(decision, Nothing):
             return Step.done(f"no rollback is needed: {decision.reason}")
@@ -101,8 +100,14 @@ class RollbackFollowUp:
             return failed.retry(AGAIN_S, decision.reason, held=True)
         return self._propose(failed, facts, decision, fence)
 
-    def _facts(self, watch: DeployWatch, release: Release, service: Service, seen: ObservedService) -> Facts:
-        """Return the facts for the decision. The store is read in one transaction."""
+    def facts(
+        self,
+        release: Release,
+        service: Service,
+        seen: ObservedService,
+        request_to: Callable[[Facts, Target], ActionRequest],
+    ) -> Facts:
+        """Return the facts for the decision. `request_to` builds the request that policy is asked about."""
         has_data = may_hold_data(service, seen, needs_volume=self._observations.allowances.needs_volume(service))
         database_error = has_data and shows_database_outage(self._output(release, service, seen))
         database_healthy = database_error and self._database_is_healthy(service)
@@ -117,7 +122,7 @@ class RollbackFollowUp:
             target = find_target(facts)
             if not isinstance(target, Target):
                 return facts
-            request = self._request(watch, facts, target)
+            request = request_to(facts, target)
             members = replace(facts.members, approved=covering_approval(tx, request) is not None)
             return replace(facts, members=members, policy=_policy_answer(self._policy(tx, service), request))
 
@@ -151,11 +156,7 @@ class RollbackFollowUp:
 
     def _propose(self, failed: FailedWatch, facts: Facts, decision: RollBack, fence: LeaseFence) -> Step:
         """Send the rollback to the gate, unless no actuator can execute it or a freeze has to end first."""
-        request = self._request(failed.watch, facts, decision.target)
-        if decision.asks_for(ApprovalCause.DATABASE_ERROR):
-            request = _with_fact(request, DATABASE_UNAVAILABLE, value=True)
-        if decision.approval_reason is not None:
-            request = _with_fact(request, APPROVAL, value=decision.approval_reason.text)
+        request = decision.applied_to(self._request(failed.watch, facts, decision.target))
         if (refusal := self._refusal(request, facts.service)) is not None:
             return failed.escalate(refusal.removeprefix(f"{ON_REQUEST_ONLY}: "))
         blocker = self._store.read(lambda tx: postponed(self._policy(tx, facts.service), request))
@@ -170,7 +171,7 @@ def _policy_answer(policy: PolicyContext, request: ActionRequest) -> PolicyAnswe
     """Return whether policy would queue the request for approval: as it is, only with a reason, or not at all."""
     if policy.evaluate(request).verdict is Verdict.QUEUE_APPROVAL:
         return PolicyAnswer.ASKS
-    if policy.evaluate(_with_fact(request, APPROVAL, value="any reason")).verdict is Verdict.QUEUE_APPROVAL:
+    if policy.evaluate(request.with_fact(APPROVAL, "any reason")).verdict is Verdict.QUEUE_APPROVAL:
         return PolicyAnswer.ALLOWS
     return PolicyAnswer.SETTLED
 
@@ -184,10 +185,11 @@ def _reason(watch: DeployWatch, facts: Facts, target: Target) -> str:
     others = [name for name in release.members if name != facts.service.name]
     if others and release.cause is not FailureCause.TOGETHER:
         reason = prose(reason, f"it takes back {listed(others)} too")
-    return prose(reason, _data_caveat(facts))
+    return prose(reason, data_caveat(facts))
 
 
-def _data_caveat(facts: Facts) -> str:
+def data_caveat(facts: Facts) -> str:
+    """Return the warning that the rollback leaves the data as it is, or ""."""
     return DATA_STAYS if facts.data is DataEffect.KEEPS else ""
 
 
@@ -200,7 +202,7 @@ def _step_after(failed: FailedWatch, facts: Facts, decision: RollBack, admission
         return failed.retry(AGAIN_S, f"{description} waits: {admission.reason}")
     if admission.answer in (AdmissionResult.DENIED, AdmissionResult.REPEATED):
         return failed.escalate(f"{description} was not allowed: {admission.reason.removeprefix('denied, ')}")
-    caveats = decision.target.caveat, _data_caveat(facts)
+    caveats = decision.target.caveat, data_caveat(facts)
     routine = not any(caveats)
     if admission.approval is not None:
         result = failed.report(prose(f"{description} waits for approval {admission.approval.id}", *caveats))
@@ -209,7 +211,3 @@ def _step_after(failed: FailedWatch, facts: Facts, decision: RollBack, admission
         return failed.report(f"{description} goes ahead (simulated)")
     result = failed.report(prose(f"{description} goes ahead as {admission.record.id}", *caveats))
     return replace(result, action=admission.record.seq, routine=routine)
-
-
-def _with_fact(request: ActionRequest, name: str, *, value: JsonValue) -> ActionRequest:
-    return replace(request, evidence=replace(request.evidence, facts={**request.evidence.facts, name: value}))

@@ -459,7 +459,7 @@ class _Batch:
             and not watch.changes_version
         ):
             return False
-        repair = record.request.kind == Kind.RESTART and not record.request.is_manual
+        repair = record.request.kind == Kind.RESTART and not (record.request.is_manual or record.request.is_remedy)
         return record.state is OutboxState.RUNNING and not repair
 
     def _later(self, item: WorkItem, watch: DeployWatch) -> None:

@@ -7,6 +7,7 @@ again. An alert groups the firing and resolved events that share a fingerprint.
 from __future__ import annotations
 
 from collections.abc import Mapping
+from datetime import datetime
 from enum import StrEnum
 
 import msgspec
@@ -132,6 +133,18 @@ class StoredEvent(Record):
     @property
     def id(self) -> str:
         return show_id("E", self.seq)
+
+    @property
+    def playbook(self) -> str:
+        """Return the name of the playbook that has handled this event, or ""."""
+        return str(self.remediation_log[0].get("answered_by", "")) if self.remediation_log else ""
+
+    @property
+    def logged_at(self) -> Micros:
+        """Return the time of the last entry in the remediation log, or else when the event was stored."""
+        if not self.remediation_log:
+            return self.at
+        return round(datetime.fromisoformat(str(self.remediation_log[-1]["at"])).timestamp() * SECOND)
 
     @property
     def open(self) -> bool:

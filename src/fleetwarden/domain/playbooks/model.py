@@ -4,7 +4,7 @@ A playbook only proposes. Its `decide` step goes through policy like any other r
 that step. Resolved, stale and unmatched events never trigger an action.
 
 The steps are confirm (probe the service), decide (evaluate policy), act (wait for the authorised action), watch (wait
-for its result), notify, escalate (hand over to an operator) and wait.
+for its result), resolved (wait for the alert to resolve), notify, escalate (hand over to an operator) and wait.
 """
 
 from __future__ import annotations
@@ -30,6 +30,7 @@ __all__ = [
     "FLAP_WINDOW",
     "READY",
     "REMEDIATED",
+    "RESOLVED_FIRST",
     "STILL_FIRING",
     "End",
     "Entry",
@@ -43,10 +44,13 @@ __all__ = [
     "done_by",
     "failures_in_a_row",
     "first_failure",
+    "has_helped",
+    "has_resolved",
     "inert",
     "is_unreported",
     "linear",
     "look_up",
+    "rests_on_alert",
 ]
 
 FLAP_WINDOW: Micros = 1800 * SECOND
@@ -71,6 +75,7 @@ class StepKind(StrEnum):
     NOTIFY = "notify"
     ESCALATE = "escalate"
     WAIT = "wait"
+    RESOLVED = "resolved"
 
 
 class When(StrEnum):
@@ -82,13 +87,25 @@ class When(StrEnum):
 
 
 class PlaybookStep(Record):
-    """One step. `action` is the kind that decide and escalate request; `wait_s` is 0 to 3600."""
+    """One step. `action` is the kind that decide and escalate request.
+
+    `wait_s` is the duration of a wait step, or the timeout of a resolved step.
+    """
 
     kind: StepKind
     action: str = Kind.RESTART
     text: str = ""
     wait_s: float = 0.0
     when: When = When.ALWAYS
+    ready: bool = False  # a restart applies to a service that looks healthy, too
+    released_within_s: float = 0.0  # a rollback applies to a release that is at most this much older than the alert
+    add: int = 0  # the replicas that scaling adds
+    for_s: float = 0.0  # how long those stay
+
+    @property
+    def is_remedy(self) -> bool:
+        """Whether the step requests an action on the evidence of the alert alone."""
+        return self.kind is StepKind.DECIDE and (self.ready or self.action != Kind.RESTART)
 
 
 class End(Record):
@@ -98,14 +115,16 @@ class End(Record):
     reason: str = ""
 
 
+RESOLVED_FIRST = End(status="resolved", reason="the alert resolved before any action")
+
 Playbook = Callable[[StoredEvent, ObservedService | None, Sequence[Entry]], PlaybookStep | End]
 
 
 class PlaybookEntry(Record):
     """A playbook and its selectors.
 
-    `on` holds `source` or `source:severity` keys. An empty `class_` or `services` (globs) matches everything. Empty
-    `steps` denotes a Python playbook, looked up by name.
+    `on` holds `source` or `source:severity` keys. `services`, `alerts` and the values of `labels` are globs. An empty
+    selector matches everything. Empty `steps` denotes a Python playbook, looked up by name.
     """
 
     name: str
@@ -114,15 +133,22 @@ class PlaybookEntry(Record):
     services: tuple[str, ...] = ()
     steps: tuple[PlaybookStep, ...] = ()
     where: str = ""
+    alerts: tuple[str, ...] = ()
+    labels: Mapping[str, str] = {}
 
     def answers(self, event: StoredEvent, key: str) -> bool:
         """Whether this playbook matches the event under `key`."""
-        fleet_event = event.event
-        return (
-            _spelled(key) in map(_spelled, self.on)
-            and self.class_ in ("", fleet_event.class_)
-            and (not self.services or any(fnmatchcase(fleet_event.service or "", pattern) for pattern in self.services))
-        )
+        alert = event.event
+        if _spelled(key) not in map(_spelled, self.on) or self.class_ not in ("", alert.class_):
+            return False
+        if not (_selects(self.services, alert.service or "") and _selects(self.alerts, alert.name)):
+            return False
+        return all(name in alert.labels and fnmatchcase(alert.labels[name], glob) for name, glob in self.labels.items())
+
+
+def _selects(globs: Sequence[str], name: str) -> bool:
+    """Whether one of the globs matches the name, or there is none."""
+    return not globs or any(fnmatchcase(name, glob) for glob in globs)
 
 
 def _spelled(key: str) -> str:
@@ -177,7 +203,7 @@ def inert(event: StoredEvent, now: Micros, max_age: Micros) -> End | None:
     if event.repeat_of is not None:
         return End(status="repeat", reason="a repeated alert for an outage that is already handled")
     if event.ended_at is not None:
-        return End(status="resolved", reason="the alert resolved before any action")
+        return RESOLVED_FIRST
     if fleet_event.severity not in REMEDIATED:
         return End(status="triaged", reason=f"{fleet_event.severity}: only the default playbook runs")
     if fleet_event.service is None:
@@ -243,10 +269,28 @@ def _is_due(step: PlaybookStep, failed: bool) -> bool:
     return step.when is When.ALWAYS or (step.when is When.FAILED) == failed
 
 
+def rests_on_alert(log: Sequence[Entry]) -> bool:
+    """Whether only the alert shows the problem: a step has asked for a remedy, or has found the service ready."""
+    return any(entry.get("remedy") or entry.get("outcome") == READY for entry in log)
+
+
+def has_helped(log: Sequence[Entry]) -> bool:
+    """Whether a resolved step has seen the alert resolve and the service serve."""
+    return any(entry.get("kind") == StepKind.RESOLVED and entry.get("ok") for entry in log)
+
+
+def has_resolved(event: StoredEvent) -> bool:
+    """Whether the alert resolved in time: within its resolved step, or else before anybody had to be notified."""
+    if has_helped(event.remediation_log):
+        return True
+    outlasted = any(entry.get("kind") == STILL_FIRING for entry in event.remediation_log)
+    return event.ended_at is not None and event.remediation_status in ("succeeded", "recovered") and not outlasted
+
+
 def is_unreported(event: StoredEvent) -> bool:
     """Whether the event's playbook has ended without telling anybody that the alert remains a problem."""
     ended = bool(event.remediation_log) and event.remediation_log[-1].get("kind") == "end"
-    return ended and event.remediation_status not in _REPORTED
+    return ended and event.remediation_status not in _REPORTED and not has_helped(event.remediation_log)
 
 
 def failures_in_a_row(outages: Sequence[StoredEvent]) -> list[StoredEvent]:

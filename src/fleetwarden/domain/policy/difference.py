@@ -105,9 +105,10 @@ def effects(
 
 
 def restated(request: ActionRequest, kind: Kind, params: Mapping[str, JsonValue], direction: str = "") -> ActionRequest:
-    """A controller that never requests this kind, such as a playbook a deploy, is judged as the one that does."""
+    """Return the request as one of a kind that it implies, from the controller that usually requests that kind."""
     other = Source.DEPLOY_WATCH if kind == Kind.ROLLBACK else Source.RECONCILER
-    source = request.source if may_ask(request.source, kind) else other
+    is_usual = kind == Kind.RESTART if request.source == Source.PLAYBOOK else may_ask(request.source, kind)
+    source = request.source if is_usual else other
     return msgspec.structs.replace(request, kind=kind, params=params, direction=direction, source=source)
 
 

@@ -202,7 +202,7 @@ _PARAMS: Mapping[str, Mapping[str, _TypeCheck]] = {
 _MAY_ASK: Mapping[str, frozenset[str] | None] = {
     Source.RECONCILER: frozenset({Kind.RESTART, Kind.SCALE, Kind.STOP, Kind.START, Kind.DEPLOY}),
     Source.AUTOSCALER: frozenset({Kind.SCALE}),
-    Source.PLAYBOOK: frozenset({Kind.RESTART, Kind.INVESTIGATE, Kind.FAILURE_GAP}),
+    Source.PLAYBOOK: frozenset({Kind.RESTART, Kind.ROLLBACK, Kind.SCALE, Kind.INVESTIGATE, Kind.FAILURE_GAP}),
     Source.DEPLOY_WATCH: frozenset({Kind.ROLLBACK, Kind.SCALE}),
     Source.FOLLOW: frozenset({Kind.DEPLOY}),
     Source.OPERATOR: None,

@@ -20,6 +20,7 @@ from fleetwarden.domain.identifiers import JsonValue, Micros, rfc3339, show_id
 from fleetwarden.domain.records import Record
 
 __all__ = [
+    "PLAYBOOK_AUTHOR",
     "Baseline",
     "Change",
     "ForeignChange",
@@ -32,6 +33,8 @@ __all__ = [
     "layered",
     "left_by",
 ]
+
+PLAYBOOK_AUTHOR = "playbook:"  # with a playbook's name, the author of its override
 
 
 class Override(Record):
@@ -57,9 +60,16 @@ class Override(Record):
         return show_id("O", self.seq)
 
     @property
+    def is_minimum(self) -> bool:
+        """Whether a playbook has set it, so that `replicas` is a lower bound and pins nothing."""
+        return self.by.startswith(PLAYBOOK_AUTHOR) and self.until is not None and self.state is None
+
+    @property
     def words(self) -> str:
         """A description such as `3 replicas`, `stopped` or `running with 3 replicas`."""
         count = "" if self.replicas is None else f"{self.replicas} replica{'' if self.replicas == 1 else 's'}"
+        if self.is_minimum:
+            return f"at least {count}"
         state = "" if self.state is None else self.state.value
         return f"{state} with {count}" if state and count else state or count
 
@@ -137,7 +147,10 @@ def layered(service: Service, override: Override | None, changes: Sequence[Forei
     """Apply the override and the active drift `changes` (oldest first) to the service."""
     new: dict[str, Any] = {"declared_replicas": service.replicas} if service.declared_replicas is None else {}
     sources = [service.source] if service.source else []
-    if override is not None:
+    if override is not None and override.is_minimum:
+        new |= {"override": override.id, **_raised_to_minimum(service, override)}
+        sources.append(f"override {override.id} of {override.by}")
+    elif override is not None:
         origin = Wish(words=f"override {override.id} of {override.by}", person=override.by)
         new["override"] = override.id
         if override.replicas is not None:
@@ -155,6 +168,18 @@ def layered(service: Service, override: Override | None, changes: Sequence[Forei
     if any(change.pauses for change in held if not autoscaled or change.field is ForeignField.REPLICAS):
         new["paused"] = _paused(service.name, held, autoscaled=autoscaled)
     return msgspec.structs.replace(service, **new, source=", ".join(sources)) if override or changes else service
+
+
+def _raised_to_minimum(service: Service, override: Override) -> Mapping[str, Any]:
+    """Return the service fields that a playbook's minimum sets: the autoscaler's `min`, or else the count."""
+    minimum, block = override.replicas or 0, service.scaling
+    if service.controller_mode != "native":
+        return {}
+    if block is not None:
+        return {"scaling": msgspec.structs.replace(block, min=min(max(block.min, minimum), block.max))}
+    if minimum <= service.replicas:
+        return {}
+    return {"replicas": minimum, "count_wish": Wish(words=f"override {override.id} of {override.by}")}
 
 
 def _set_by(change: ForeignChange, *, follows_load: bool) -> Mapping[str, Any]:

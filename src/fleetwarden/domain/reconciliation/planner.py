@@ -12,7 +12,16 @@ from collections.abc import Mapping
 
 import msgspec
 
-from fleetwarden.domain.actions import APPLICATION, ActionRequest, Evidence, Kind, Revision, Source, stands_for_intent
+from fleetwarden.domain.actions import (
+    APPLICATION,
+    REMEDY,
+    ActionRequest,
+    Evidence,
+    Kind,
+    Revision,
+    Source,
+    stands_for_intent,
+)
 from fleetwarden.domain.availability.allowance import EXCEEDED
 from fleetwarden.domain.availability.judgement import Availability, is_stopped_by_hand, judge
 from fleetwarden.domain.fleet import (
@@ -63,6 +72,7 @@ _KEPT = (
     releases.AHEAD,
     releases.REPLACES,
     APPLICATION,
+    REMEDY,
 )  # by every observation
 DETAIL_MAX = 300  # limit on observer detail in evidence
 
@@ -400,7 +410,8 @@ def still_needed(request: ActionRequest, service: Service, observed: ObservedSer
         return f"the mode of {service.name} is now dry_run"
     if observed is None:
         return f"{service.name} cannot be observed now"
-    if request.is_manual:
+    follows_alert = request.is_remedy and "replica" not in request.params  # see `remedy_wanted` at the gate
+    if request.is_manual or follows_alert:
         return None
     if service.paused and stands_for_intent(request) and request.direction != "up":  # load must still be served
         return f"{service.name} is {service.paused}"

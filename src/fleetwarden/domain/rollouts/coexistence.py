@@ -14,7 +14,8 @@ __all__ = ["in_rollout", "may_proceed", "supersedes"]
 
 def supersedes(request: ActionRequest) -> bool:
     """Whether the request ends a rollout: it stops the service, rolls it back, or repairs all its replicas."""
-    repairs_all = request.kind == Kind.RESTART and "replica" not in request.params and not request.is_manual
+    repairs_all = request.kind == Kind.RESTART and "replica" not in request.params
+    repairs_all = repairs_all and not (request.is_manual or request.is_remedy)
     stops = request.kind == Kind.STOP or (request.kind == Kind.SCALE and request.params.get("replicas") == 0)
     return not request.dry_run and (repairs_all or stops or request.kind == Kind.ROLLBACK)
 

@@ -38,6 +38,7 @@ __all__ = [
     "recalled",
     "reopened",
     "rollback_accepted",
+    "rollback_began",
     "rollback_decided",
     "rollback_lost",
     "rollback_rejected",
@@ -462,6 +463,11 @@ def with_peers(history: History, release: Release, peers: Peers) -> History:
 def recalled(history: History) -> History:
     """Record that a person's rollback is about to end the rollout in progress."""
     return history if history.rolling is None else _with(history, replace(history.rolling, recalled=True))
+
+
+def rollback_began(history: History, number: int, rollback: Rollback) -> History:
+    """Record the rollback that a playbook has begun for the release with this number."""
+    return _each(history, lambda each: replace(each, rollback=rollback) if each.number == number else each)
 
 
 def rollback_decided(history: History, decision: Rollback) -> History:

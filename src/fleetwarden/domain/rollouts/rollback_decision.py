@@ -10,6 +10,7 @@ import math
 from collections.abc import Callable, Mapping
 from enum import Enum, auto
 
+from fleetwarden.domain.actions import ActionRequest
 from fleetwarden.domain.availability.allowance import keeps_crashing
 from fleetwarden.domain.availability.judgement import is_healthy
 from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService, Presence, Service
@@ -17,7 +18,8 @@ from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, rfc3339, s
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts import rollback, versions
 from fleetwarden.domain.rollouts.applications import Application
-from fleetwarden.domain.rollouts.releases import FailureCause, History, Origin, Release
+from fleetwarden.domain.rollouts.database_errors import DATABASE_UNAVAILABLE
+from fleetwarden.domain.rollouts.releases import APPROVAL, FailureCause, History, Origin, Release
 from fleetwarden.domain.rollouts.rollback import Escalate, Nothing, Restorable, Target
 
 __all__ = [
@@ -146,6 +148,12 @@ class RollBack(Record):
     def asks_for(self, cause: ApprovalCause) -> bool:
         """Whether the rollback requires approval for this cause."""
         return self.approval_reason is not None and self.approval_reason.cause is cause
+
+    def applied_to(self, request: ActionRequest) -> ActionRequest:
+        """Return the request for this rollback with its reason for approval, if it has one."""
+        if self.asks_for(ApprovalCause.DATABASE_ERROR):
+            request = request.with_fact(DATABASE_UNAVAILABLE, value=True)
+        return request if self.approval_reason is None else request.with_fact(APPROVAL, self.approval_reason.text)
 
     @property
     def is_provisional(self) -> bool:

@@ -18,15 +18,22 @@ router = APIRouter(tags=["events"], dependencies=[Depends(no_query)])
 
 
 class PlaybookItem(BaseModel):
-    """A playbook. `on` holds `source` or `source:severity` keys. `steps` is empty for built-in and Python playbooks."""
+    """A playbook. `on` holds `source` or `source:severity` keys. `steps` is empty for built-in and Python playbooks.
+
+    `runs` counts its stored runs, and `resolved` those after which the alert resolved in time.
+    """
 
     id: str
     name: str
     on: list[str]
     class_: str | None = Field(alias="class")
     services: list[str]
+    alerts: list[str]
+    labels: dict[str, str]
     steps: list[dict[str, Any]]
     where: str
+    runs: int
+    resolved: int
 
 
 class PlaybookList(BaseModel):

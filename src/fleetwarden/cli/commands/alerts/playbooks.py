@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
 
@@ -20,7 +20,7 @@ playbooks = group("playbooks", "list", "List and validate alert playbooks.")
 @playbooks.command("list")
 @connected
 def list_them(call: Call) -> None:
-    """List active playbooks in matching order."""
+    """List active playbooks in matching order, with how often each ran and its alert then resolved."""
     body = call.plane().get("/playbooks")
     if call.as_json:
         call.show_json(body)
@@ -28,17 +28,25 @@ def list_them(call: Call) -> None:
     rows = [
         [
             playbook["name"],
-            ", ".join(playbook["on"]) or "by the event's class",
+            _trigger(playbook),
             playbook["class"] or "–",
             ", ".join(playbook["services"]) or "–",
             " → ".join(str(step["kind"]) for step in playbook["steps"]) or "–",
+            str(playbook.get("runs", "–")),
+            str(playbook.get("resolved", "–")),
             playbook["where"],
         ]
         for playbook in body["items"]
     ]
-    call.screen.table(("PLAYBOOK", "TRIGGER", "CLASS", "SERVICES", "STEPS", "SOURCE"), rows)
+    call.screen.table(("PLAYBOOK", "TRIGGER", "CLASS", "SERVICES", "STEPS", "RUNS", "RESOLVED", "SOURCE"), rows)
     for problem in body["problems"]:
         call.screen.line(f"! playbooks.yml is rejected, the last good one stays in force: {problem}", tone="warn")
+
+
+def _trigger(playbook: dict[str, Any]) -> str:
+    """Return the sources, alert names and labels that select a playbook."""
+    labels = (f"{name}={glob}" for name, glob in playbook.get("labels", {}).items())
+    return ", ".join([*playbook["on"], *playbook.get("alerts", ()), *labels]) or "by the event's class"
 
 
 @playbooks.command("check")

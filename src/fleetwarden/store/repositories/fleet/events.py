@@ -83,6 +83,12 @@ _UNMATCHED = Statement(
     .order_by(_E.c.seq.desc())
     .limit(param("limit"))
 )
+_ANSWERED = Statement(
+    sa.select(*_E.c)
+    .where(_FIRED, _E.c.remediation_log.like(param("pattern", str)))
+    .order_by(_E.c.seq.desc())
+    .limit(param("limit"))
+)
 _ALERTS_OF_SERVICES = Statement(
     sa.select(*_A.c).where(
         _A.c.service.in_(sa.select(each_of("services").c.value)), _A.c["class"] == sa.literal_column("'down'")
@@ -309,6 +315,10 @@ class StoredEvents:
     def unmatched(self, since: Micros, *, limit: int) -> Sequence[StoredEvent]:
         self._session.flush()
         return [_stored(row) for row in self._session.rows(_UNMATCHED, since=since, limit=limit)]
+
+    def answered(self, *, limit: int) -> Sequence[StoredEvent]:
+        self._session.flush()
+        return [_stored(row) for row in self._session.rows(_ANSWERED, pattern='%"answered_by"%', limit=limit)]
 
     def outages(self, service: str, since: Micros) -> int:
         return len(outages_among(self.down_events(service, since, limit=BEGINNINGS_READ)))

@@ -1,0 +1,39 @@
+"""Follow the approval of a remedy until its action exists or the approval has ended."""
+
+from __future__ import annotations
+
+from fleetwarden.controllers.playbooks.runs import POLL_S, PlaybookRun, StepOutcome, Wait
+from fleetwarden.controllers.state.alerts import firing_with
+from fleetwarden.domain.actions import ActionApproval, OutboxRecord
+from fleetwarden.domain.lifecycles import OPEN_APPROVALS, ApprovalState
+from fleetwarden.domain.playbooks.model import RESOLVED_FIRST, End
+from fleetwarden.ports.stores import Tx
+
+__all__ = ["action_of_approval"]
+
+RENEWALS_MAX = 20
+
+
+def action_of_approval(tx: Tx, run: PlaybookRun, seq: int) -> OutboxRecord | StepOutcome | Wait | End:
+    """Return the action that the approval has authorised, or else the result of the `act` step so far."""
+    approval = _latest_renewal(tx, tx.approvals.get(seq))
+    if (record := tx.outbox.by_approval(approval.seq)) is not None:
+        return record
+    state = f"{approval.id} is {approval.status.value}"
+    if approval.status in OPEN_APPROVALS:
+        return Wait(seconds=POLL_S, reason=f"approval {state}")
+    if firing_with(tx, run.event) is None:
+        return RESOLVED_FIRST
+    if approval.status is ApprovalState.REJECTED:
+        return End(status="left_alone", reason=f"{approval.id} was {approval.note}")
+    return StepOutcome(word="not_executed", ok=False, detail={"reason": f"{state}: {approval.note}"})
+
+
+def _latest_renewal(tx: Tx, approval: ActionApproval) -> ActionApproval:
+    """Return the newest approval of the same request. A grant is requested again if policy has become stricter."""
+    for _ in range(RENEWALS_MAX):
+        successor = None if approval.superseded_by is None else tx.approvals.get(approval.superseded_by)
+        if successor is None or not successor.request.key.startswith(approval.request.key):
+            break
+        approval = successor
+    return approval
