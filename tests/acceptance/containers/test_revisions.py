@@ -92,3 +92,23 @@ def test_a_swarm_service_whose_template_is_in_quarantine_is_not_scaled_up(world,
     eventually(lambda: world.ask("/quarantines")["items"])
     assert "which is in quarantine; roll back" in propose(world, "scale", "--replicas", "3")
     assert rig.inspect(".Spec.Mode.Replicated.Replicas", "api") == ["1"]
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize("replicas", [1, 2])
+def test_a_start_first_release_that_crashes_on_swarm_fails_while_the_old_tasks_count_as_ready(world, rig, replicas):
+    health = ("--health-cmd=cat /tmp/index.html", "--health-interval=1s")
+    rig.swarm("api", "--update-order=start-first", *health, replicas=replicas)
+    entry = {"name": "web", "docker": {"swarm": "api"}, "watch": {"window_s": 600, "poll_s": 1, "grace_s": 1}}
+    world.write("fleet.yml", json.dumps({"version": 1, "services": [entry]}))
+    world.write("policy.yml", POLICY)
+    world.up()
+    eventually(lambda: web(world)["status"] == "up")
+    await_passes(world)
+    rig.docker("service", "update", "--detach", "--no-resolve-image", f"--image={rig.broken_image()}", "api")
+    eventually(lambda: world.ask("/approvals")["items"])
+    [approval] = world.ask("/approvals")["items"]
+    assert (approval["kind"], "exited with code 3" in json.dumps(approval)) == ("rollback_service", True), approval
+    assert web(world)["ready"] == replicas
+    assert world.run("approvals", "grant", approval["id"]).code == 0
+    eventually(lambda: [each["status"] for each in web(world)["instances"]] == ["up"] * replicas)

@@ -10,6 +10,7 @@ from types import SimpleNamespace
 import pytest
 
 from tests.cli.conftest import Shell
+from tests.domain.autoscaling.test_hpa_formats import keda, prometheus
 from tests.domain.autoscaling.test_hpa_import import SHOP
 
 
@@ -48,3 +49,13 @@ def test_one_bad_object_is_named_and_the_others_are_printed(shell: Shell) -> Non
 def test_a_stateful_set_is_reminded_of_its_quorum(shell: Shell) -> None:
     (shell.folder / "hpa.yml").write_text(SHOP.replace("Deployment", "StatefulSet"), encoding="utf-8")
     assert "set kubernetes.quorum: 0" in shell("import", "hpa", "hpa.yml").out
+
+
+def test_the_import_uses_the_name_that_the_registry_has_for_the_workload(shell: Shell) -> None:
+    block = {"cluster": "main", "context": "main", "name": "web", "workload_kind": "Deployment"}
+    services = [{"name": f"web.{each}", "kubernetes": {**block, "namespace": each}} for each in ("shop", "staging")]
+    (shell.folder / "fleet.yml").write_text(json.dumps({"version": 1, "services": services}))
+    manifest = keda(prometheus(), scaleTargetRef={"name": "web"}) | {"metadata": {"namespace": "shop"}}
+    (shell.folder / "hpa.yml").write_text(json.dumps(manifest))
+    body = json.loads(shell("--config", str(shell.folder), "import", "hpa", "hpa.yml", "--json").out)
+    assert [body["service"], *(each["services"] for each in body["signals"].values())] == ["web.shop", ["web.shop"]]

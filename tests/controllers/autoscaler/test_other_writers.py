@@ -15,7 +15,7 @@ from fleetwarden.domain.fleet import DesiredState
 from fleetwarden.domain.identifiers import SECOND, JsonValue
 from fleetwarden.domain.signals.model import NoSample, Pair, SampleFault
 from fleetwarden.ports.autoscale_rows import AutoscaleRow
-from fleetwarden.ports.stores import Tx
+from fleetwarden.ports.stores import Page, Tx
 from tests.controllers.autoscaler.test_scaling import override, timed
 from tests.controllers.conftest import Bench
 from tests.controllers.scaling import Scaling, scaled
@@ -144,3 +144,17 @@ def test_a_dead_source_shows_in_health_while_another_one_goes_on_scaling(
         world.load(load)
         world.round()
     assert (world.count(), timed.supervision.evidence().autoscaling_ready) == (5, False)
+
+
+def test_a_manifest_that_keeps_resetting_the_count_is_one_page_that_says_what_to_remove(timed: Bench) -> None:
+    world = Scaling(timed, scaled(cooldown_s=0))
+    for _ in range(6):
+        for _ in range(4):
+            world.load(30)
+            world.round()
+        assert world.count() == 3
+        timed.substrate.scaled("web", 1, by="argocd")
+    notices = timed.store.read(lambda tx: tx.journal.list(Page(kind="notice", limit=50)))
+    page, warning = (each for each in notices if "change" in each.detail)
+    assert (warning.severity, page.severity) == ("warning", "critical")
+    assert "remove replicas from its manifest" in page.summary

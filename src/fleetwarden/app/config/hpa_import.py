@@ -6,12 +6,17 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from fleetwarden.adapters.files import yaml_tree
 from fleetwarden.adapters.files.documents import read_document
+from fleetwarden.adapters.files.registry import load_fleet
 from fleetwarden.app.config.yaml_text import block_lines
-from fleetwarden.app.plugins.substrates import autoscaler_manifest
+from fleetwarden.app.plugins.substrates import autoscaler_manifest, providers
 from fleetwarden.domain.autoscaling.hpa_import import VERSIONS, ImportedHpa, autoscalers, import_hpa
 from fleetwarden.domain.errors import Misconfigured, Problem
+from fleetwarden.domain.events.workloads import HasWorkload
+from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.parsing.nodes import Node, located
 from fleetwarden.domain.records import Record
@@ -76,14 +81,18 @@ def read_source(source: str, environment: Mapping[str, str], context: str) -> by
     raise Misconfigured(f"{source} {problem or 'does not exist'}", hint=hint)
 
 
-def imported_hpa(name: str, content: bytes) -> Imported:
-    """Convert every autoscaler in the manifests.  Raises Misconfigured if none can be converted."""
+def imported_hpa(name: str, content: bytes, folder: Path | None = None) -> Imported:
+    """Convert every autoscaler in the manifests. Raises Misconfigured if none can be converted.
+
+    A workload that the registry in `folder` declares is called by the name of its service.
+    """
     items: list[ImportedHpa] = []
     problems: list[Problem] = []
     taken = set(USAGE)
+    fleet = Fleet() if folder is None else load_fleet(folder, providers())
     for node in _autoscalers(name, yaml_tree.decode(content, name), problems):
         try:
-            item = import_hpa(node, taken)
+            item = _as_declared(import_hpa(node, taken), fleet)
             read_signals_file(located(_signals_file([item]), name, node.line))
         except Misconfigured as error:
             problems += error.problems
@@ -94,6 +103,18 @@ def imported_hpa(name: str, content: bytes) -> Imported:
         reason = "cannot be imported" if problems else f"contains no {' or '.join(VERSIONS)}"
         raise Misconfigured(f"{name} {reason}", problems)
     return Imported(items=tuple(items), problems=tuple(problems))
+
+
+def _as_declared(item: ImportedHpa, fleet: Fleet) -> ImportedHpa:
+    """Name the service that has the autoscaler's workload, if there is exactly one."""
+    names = [name for name, service in fleet.services.items() if _is_target(service.spec, item)]
+    return replace(item, service=names[0]) if len(names) == 1 else item
+
+
+def _is_target(spec: object, item: ImportedHpa) -> bool:
+    if not isinstance(spec, HasWorkload):
+        return False
+    return spec.workload.name == item.service and item.namespace in ("", spec.workload.scope)
 
 
 def _autoscalers(name: str, text: str, problems: list[Problem]) -> Iterator[Node]:

@@ -549,6 +549,20 @@ CORRECTIONS = (
         affects=lambda subject: subject.service.scaling is not None,
     ),
     Correction(
+        code="replicas_conflict",
+        release="0.5.0",
+        wrong="each further external change of an autoscaled count resolved one page and sent another",
+        right="the first page stays open, and the further changes are only journaled",
+        affects=lambda subject: subject.service.scaling is not None,
+    ),
+    Correction(
+        code="swarm_start_first",
+        release="0.5.0",
+        wrong="in a start-first update on Swarm, the serving task was not counted, and crashes were missed",
+        right="that task is a replica of its own, and a crashing successor fails the release",
+        affects=lambda subject: subject.service.capabilities.async_rollout,
+    ),
+    Correction(
         code="crashing_release",
         release="0.5.0",
         wrong="a deploy waited for a release that kept crashing, if its output showed a database error",

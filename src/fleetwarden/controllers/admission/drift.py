@@ -225,8 +225,13 @@ class DriftDetector:
     def _record(self, tx: Tx, finding: _Finding) -> None:
         name = finding.service.name
         held = [drift for drift in tx.foreign.standing() if drift.service == name and drift.status is ForeignState.HELD]
+        autoscaled = finding.service.scaling is not None and finding.service.count_wish is None
+        conflict = next((drift for drift in held if drift.pauses and drift.field is ForeignField.REPLICAS), None)
         for change in finding.changes:
             agreed = asked_for(finding.service, change)
+            if autoscaled and conflict is not None and change.field is ForeignField.REPLICAS:
+                _note_repeat(tx, conflict, change, _writer(finding.observed, change.field))
+                continue
             second = bool(held) and not agreed
             counted = change.field is ForeignField.REPLICAS and not second
             if not agreed:
@@ -245,7 +250,18 @@ class DriftDetector:
                     status=ForeignState.AGREED if agreed else ForeignState.HELD,
                 )
             )
-            _notify(tx, recorded, autoscaled=finding.service.scaling is not None and finding.service.count_wish is None)
+            _notify(tx, recorded, autoscaled=autoscaled)
+
+
+def _note_repeat(tx: Tx, conflict: ForeignChange, change: Change, writer: str) -> None:
+    """Journal another external change of a count that the autoscaler also sets. The conflict's page stays open."""
+    tx.journal.write(
+        topic="foreign_change",
+        actor=writer or "somebody else",
+        subject=conflict.service,
+        summary=f"{conflict.service} was scaled from {change.before} to {change.after} again ({conflict.id})",
+        detail={"change": conflict.id, "field": change.field.value, "before": change.before, "after": change.after},
+    )
 
 
 def _writer(observed: ObservedService, field: ForeignField) -> str:
@@ -371,18 +387,7 @@ def _notify(tx: Tx, change: ForeignChange, *, autoscaled: bool = False) -> None:
         summary=f"{summary} ({change.id})",
         detail=detail,
     )
-    if agreed:
-        consequence = "that matches the desired state"
-    elif change.pauses:
-        consequence = "this is the second external change, so it stays until an operator decides; repairs go on"
-        consequence += ", and so does scaling up" if autoscaled else ""
-    elif autoscaled and change.field is ForeignField.REPLICAS:
-        consequence = "autoscaling continues from that count"
-    else:
-        consequence = "the change is kept for review" + (
-            "" if change.hold_until is None else f" until {rfc3339(change.hold_until)}"
-        )
-    release = "" if agreed else f"to keep it: fleetwarden adopt {name}; to revert it: fleetwarden reassert {name}"
+    consequence, release = _advice(change, autoscaled=autoscaled)
     tx.journal.write(
         topic="notice",
         actor=ACTOR,
@@ -396,6 +401,26 @@ def _notify(tx: Tx, change: ForeignChange, *, autoscaled: bool = False) -> None:
         },
     )
     log.warning("foreign change", service=name, field=change.field.value, before=change.before, after=change.after)
+
+
+def _advice(change: ForeignChange, *, autoscaled: bool) -> tuple[str, str]:
+    """Say what the plane does about the drift, and what a person can do."""
+    name, of_autoscaled_count = change.service, autoscaled and change.field is ForeignField.REPLICAS
+    decide = f"to keep it: fleetwarden adopt {name}; to revert it: fleetwarden reassert {name}"
+    if change.status is ForeignState.AGREED:
+        return "that matches the desired state", ""
+    if change.pauses and of_autoscaled_count:
+        return (
+            "this is the second external change of an autoscaled count, so the service only scales up for now",
+            f"to end that, remove replicas from its manifest or Compose file, and run: fleetwarden reassert {name}",
+        )
+    if change.pauses:
+        stays = "this is the second external change, so it stays until an operator decides; repairs go on"
+        return f"{stays}, and so does scaling up" if autoscaled else stays, decide
+    if of_autoscaled_count:
+        return "autoscaling continues from that count", decide
+    until = "" if change.hold_until is None else f" until {rfc3339(change.hold_until)}"
+    return f"the change is kept for review{until}", decide
 
 
 def expire_overrides(tx: Tx) -> int:

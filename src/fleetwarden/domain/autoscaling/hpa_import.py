@@ -40,6 +40,7 @@ class ImportedHpa(Record):
     scaling: Mapping[str, JsonValue]
     signals: tuple[ImportedSignal, ...]
     notes: tuple[str, ...]
+    namespace: str = ""
 
 
 def _at(node: Node | None, *path: str) -> Node | None:
@@ -82,7 +83,14 @@ def import_hpa(node: Node, taken: Collection[str] = ()) -> ImportedHpa:
         result.problem(top["spec"], f"the resulting scaling block is invalid: {block.field}: {block.reason}")
     result.raise_if_any(failure)
     notes = (*result.notes, "cooldown_s is 0 because HPA has no cooldown; behavior limits the rate")
-    return ImportedHpa(service=result.service, scaling=result.scaling, signals=tuple(result.signals), notes=notes)
+    namespace = _at(node, "metadata", "namespace")
+    return ImportedHpa(
+        service=result.service,
+        scaling=result.scaling,
+        signals=tuple(result.signals),
+        notes=notes,
+        namespace="" if namespace is None else namespace.text,
+    )
 
 
 def _target(result: Conversion, node: Node, namespace: Node | None) -> None:

@@ -35,13 +35,21 @@ def hpa(
     from fleetwarden.app.config.hpa_import import imported_hpa, read_source
 
     if str(file) == "-" and not context:
-        result = imported_hpa("standard input", sys.stdin.buffer.read())
+        result = imported_hpa("standard input", sys.stdin.buffer.read(), _folder(call))
     else:
         variables = {} if file.is_file() and not context else call.settings.client_variables
-        result = imported_hpa(str(file), read_source(str(file), {**os.environ, **variables}, context))
+        result = imported_hpa(str(file), read_source(str(file), {**os.environ, **variables}, context), _folder(call))
     if call.as_json:
         call.show_json(result.as_json())
         raise typer.Exit(2 if result.problems else 0)
     call.screen.raw(result.text())
     if result.problems:
         raise Misconfigured("some objects were not converted", result.problems)
+
+
+def _folder(call: Call) -> Path | None:
+    """Return the configuration folder, or None if its settings cannot be read. The import works without one."""
+    try:
+        return call.settings.config_dir
+    except Misconfigured:
+        return None

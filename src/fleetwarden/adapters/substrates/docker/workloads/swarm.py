@@ -42,6 +42,7 @@ __all__ = ["FAILED", "SwarmService", "container_of", "image_of", "read_services"
 
 FAILED = ("failed", "rejected")
 PERIOD_MIN_S = 60
+PREVIOUS = ".previous"  # ends the name of a task that serves beside its successor, as a replica of its own
 _ENDED = (*FAILED, "complete", "shutdown", "orphaned")
 _ATTEMPTED = (*FAILED, "starting", "running", "complete")  # a task in these states has or lacks its image
 _NOT_PULLED = re.compile("no such image|failed to (resolve reference|lookup digest)|pull access denied", re.IGNORECASE)
@@ -232,6 +233,7 @@ class SwarmService:
             status, detail = InstanceStatus.UNKNOWN, state
         else:
             status, detail = InstanceStatus.STARTING, task["Status"].get("Err", "")
+        being_replaced = self.update_state in ("updating", "paused") or name.endswith(PREVIOUS)
         return ObservedInstance(
             id=name,
             status=status,
@@ -246,7 +248,7 @@ class SwarmService:
             starting_since=micros(task["Status"]["Timestamp"]) if state == "starting" else None,
             start_period_s=start_period_s(self._check) if self._check else 0,
             unchecked=not self._check,
-            outdated=self.update_state in ("updating", "paused") and not self.is_current(task),
+            outdated=being_replaced and not self.is_current(task),
             incurable=status is InstanceStatus.DOWN and state == "starting",  # its successor is in its start period
         )
 
@@ -264,7 +266,7 @@ class SwarmService:
 
     def observe(self, service: Service, at: Micros, failing_since: Micros) -> ObservedService:
         instances = tuple(self._with_crash_loop(self.instance(name), at) for name in self.slots)
-        total = len(instances) if self.replicas is None else self.replicas
+        total = sum(not name.endswith(PREVIOUS) for name in self.slots) if self.replicas is None else self.replicas
         ready = sum(instance.status is InstanceStatus.UP for instance in instances)
         if ready:  # Swarm keeps replacing a failed task, and a forced update would only stop the ready ones too
             failed = (InstanceStatus.DOWN,)
@@ -325,7 +327,22 @@ class SwarmService:
             for name, (task, *_) in slots.items()
             if _wanted(task) or (task["DesiredState"] != "remove" and task["Status"]["State"] in (*FAILED, "complete"))
         ]
-        return {name: slots[name] for name in sorted(current[: self.replicas], key=lambda name: (len(name), name))}
+        found: dict[str, list[Json]] = {}
+        for name in sorted(current[: self.replicas], key=lambda name: (len(name), name)):
+            predecessor = self._predecessor(slots[name])
+            found[name] = [task for task in slots[name] if task is not predecessor]
+            if predecessor is not None:
+                found[name + PREVIOUS] = [predecessor]
+        return found
+
+    def _predecessor(self, tasks: Sequence[Json]) -> Json | None:
+        """Return the task that a start-first update keeps serving in a slot while its successor starts or fails."""
+        newest = max(tasks, key=lambda task: micros(task["CreatedAt"]))
+        serving = next(filter(_serving, tasks), None)
+        if serving is None or _serving(newest):
+            return None
+        update_has_failed_here = self.is_current(newest) and not self.is_current(serving)
+        return serving if _wanted(newest) or update_has_failed_here else None
 
 
 def _run(ended: Json) -> EndedRun:
