@@ -22,10 +22,10 @@ class SignalBaselines:
     """Remembers the recent values of each checked signal, and the values from before each watched deploy."""
 
     def __init__(self) -> None:
+        # By service and signal: the time and value of each change, oldest first.
         self._recent: dict[str, dict[str, deque[tuple[Micros, float]]]] = {}
-        self._pinned: dict[
-            str, tuple[str, Mapping[str, Sequence[float]]]
-        ] = {}  # by service: the version and its baseline
+        # By service: the watched version and its baseline.
+        self._pinned: dict[str, tuple[str, Mapping[str, Sequence[float]]]] = {}
 
     def record(self, readings: Mapping[str, Mapping[str, Reading]]) -> None:
         """Add readings by service and signal, and forget the services that have none."""
@@ -39,16 +39,31 @@ class SignalBaselines:
                     recent.append((reading.observed_at, reading.value))
 
     def pin(self, watch: DeployWatch, began: Micros) -> None:
-        """Fix the baseline of the watched version: the values as its rollout began, and shortly before."""
+        """Store the baseline of the watched version, whose rollout started at `began`.
+
+        The baseline has two values of each signal: the value `SUSTAINED` before the rollout, and the value at its
+        start.
+        """
         recent = self._recent.get(watch.service, {})
-        earlier, last = (
-            {signal: value for signal, samples in recent.items() for at, value in samples if at <= until}
-            for until in (began - SUSTAINED, began)
-        )
-        values = {signal: (value, last[signal]) for signal, value in earlier.items()}
+        earlier = _values_at(recent, began - SUSTAINED)
+        at_start = _values_at(recent, began)
+        values = {signal: (value, at_start[signal]) for signal, value in earlier.items()}
         self._pinned[watch.service] = (watch.version, values)
 
     def of(self, watch: DeployWatch) -> Mapping[str, Sequence[float]]:
-        """Return the baseline of the watched version, by signal. A watch that continues a deploy's watch has it too."""
+        """Return the baseline of the watched version, by signal. It is empty unless the watch judges that release.
+
+        A watch that has taken over from the deploy's watch gets the same baseline.
+        """
         version, values = self._pinned.get(watch.service, ("", {}))
         return values if watch.changes_version and version == watch.version else {}
+
+
+def _values_at(recent: Mapping[str, Sequence[tuple[Micros, float]]], until: Micros) -> dict[str, float]:
+    """Return the last value that each signal had at the time `until`. A signal without a value by then is left out."""
+    values = {}
+    for signal, samples in recent.items():
+        for at, value in samples:
+            if at <= until:
+                values[signal] = value
+    return values

@@ -27,7 +27,10 @@ class FailedWatch(Record):
     now: Micros
 
     def retry(self, wait_s: float, why: str, *, held: bool = False) -> Step:
-        """Return a retry after `wait_s`, or an escalation once the watch's verdict is too old to act on."""
+        """Return a retry after `wait_s`, or an escalation once the watch's verdict is too old to act on.
+
+        `held` means that a freeze, a start allowance or an approval blocks the follow-up, which may then wait longer.
+        """
         if self.watch.on_fail is OnFail.SCALE_BACK:
             patience = PATIENCE + COOLDOWN_MAX
         else:
@@ -38,7 +41,10 @@ class FailedWatch(Record):
         return Step.later(wait_s, why)
 
     def escalate(self, why: str, *, severity: str = "critical") -> FollowUpResult:
-        """Return the end of a follow-up that takes no action. Its notice may be read alone, so it names the failure."""
+        """Return the end of a follow-up that takes no action, for the reason `why`.
+
+        A person may read the notification by itself, so the notification also describes the failure.
+        """
         note = f"no action is taken: {why}"
         notice = f"{describe_failure(self.watch, self.release)}, and {note}"
         return FollowUpResult(after_s=None, note=note, severity=severity, notice=notice, refusal=why)

@@ -47,13 +47,15 @@ class WatchFollowUp:
 
         failed, fleet = self._store.read(read)
         step = self._step(failed, fleet, fence)
-        if step.after_s is not None or failed.release is None or failed.release.rollback is None:
+        is_retry = step.after_s is not None
+        if is_retry or failed.release is None or failed.release.rollback is None:
             return step
         # The key makes the watcher record this result as the decision on the release's rollback.
         result = step if isinstance(step, FollowUpResult) else FollowUpResult(after_s=None, note=step.note)
         return replace(result, key=failed.release.rollback.key)
 
     def _step(self, failed: FailedWatch, fleet: Fleet, fence: LeaseFence) -> Step:
+        """Run the scale-back or the rollback. Retry or escalate instead if the plane cannot act on the service."""
         name = failed.watch.service
         if fleet.error:
             return Step.later(AGAIN_S, f"the registry cannot be read: {fleet.error}")

@@ -129,7 +129,7 @@ class RollbackFollowUp:
         return self._store.read(read)
 
     def _output(self, release: Release, service: Service, seen: ObservedService) -> list[str]:
-        """Return the last lines that the release's replicas have printed, if the release has failed by itself."""
+        """Return the last lines that the release's replicas have printed, or none if it was halted or aborted."""
         if release.halted or release.cause is FailureCause.ABORTED:
             return []
         replicas = frozenset(each.id for each in seen.instances if each.version == release.revision.version)
@@ -168,7 +168,10 @@ class RollbackFollowUp:
 
 
 def _policy_answer(policy: PolicyContext, request: ActionRequest) -> PolicyAnswer:
-    """Return whether policy would queue the request for approval: as it is, only with a reason, or not at all."""
+    """Return whether policy requires approval of the request: always, only with a reason for approval, or never.
+
+    These three answers are ASKS, ALLOWS and SETTLED.
+    """
     if policy.evaluate(request).verdict is Verdict.QUEUE_APPROVAL:
         return PolicyAnswer.ASKS
     if policy.evaluate(request.with_fact(APPROVAL, "any reason")).verdict is Verdict.QUEUE_APPROVAL:

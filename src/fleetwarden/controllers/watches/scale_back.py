@@ -43,9 +43,11 @@ class ScaleBackFollowUp:
         count = max(scaling.min, min(watch.from_replicas, scaling.max))
         if count == seen.total:
             return failed.escalate(f"{service.name} has {count} replicas now", severity="warning")
-        if reason := _reason_to_keep_count(service, seen, count):
+        reason = _reason_to_keep_count(service, seen, count)
+        if reason:
             return failed.escalate(reason)
         latest = self._store.read(lambda tx: tx.intents.latest(service.name))
+        # Another intent that has moved since the verdict takes precedence over the scale-back.
         if latest is not None and latest.action_seq != watch.action_seq and latest.moved_at > (watch.ended_at or 0):
             return failed.escalate(f"{latest.id} superseded it", severity="warning")
         request, inputs = self._request(watch, service, seen, count), PolicyInputs(self._configuration)
@@ -67,6 +69,7 @@ class ScaleBackFollowUp:
         return _step_after(failed, description, written)
 
     def _request(self, watch: DeployWatch, service: Service, seen: ObservedService, count: int) -> ActionRequest:
+        """Return the request that scales the service back to `count` replicas."""
         need = PlannedAction(
             kind=Kind.SCALE,
             params={"replicas": count},
@@ -79,13 +82,15 @@ class ScaleBackFollowUp:
 
 def _reason_to_keep_count(service: Service, seen: ObservedService, count: int) -> str:
     """Return why the service should not go back to `count` replicas, or "" if it should."""
-    # Overload or a crash of older replicas fails the watch although the added ones work.
-    removed = () if service.capabilities.adopts else seen.instances[count:]  # an orchestrator picks for itself
+    # Going back removes the last replicas, except on an orchestrator, which chooses the replicas itself.
+    removed = () if service.capabilities.adopts else seen.instances[count:]
+    # Overload or a crash of older replicas can fail the watch although the added replicas work, so keep those.
     if seen.ready > count or any(replica.status is InstanceStatus.UP for replica in removed):
         return f"{seen.ready} replicas are ready, and going back to {count} would stop some"
     crashed = any(replica.status is InstanceStatus.DOWN and not replica.unready for replica in seen.instances)
     if count < seen.total and (seen.ready or not crashed):
-        # The autoscaler would add them again at once, and pending replicas make a node autoscaler add capacity.
+        # The autoscaler would add the removed replicas again at once. Besides, replicas that are pending make a node
+        # autoscaler add capacity.
         state = f"{seen.ready} of {seen.total} replicas are ready ({seen.detail[:300] or 'the rest are starting'})"
         return f"{state}; the count is kept while the load needs it"
     if service.unit is not None and service.unit.rollback is RollbackPolicy.MANUAL:

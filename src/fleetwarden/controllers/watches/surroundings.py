@@ -34,7 +34,8 @@ class Surroundings:
 
     def __init__(self, observations: ObservationCollector, request: Request) -> None:
         self._observations, self._request = observations, request
-        self._changes: dict[str, deque[tuple[Micros, bool]]] = {}  # by URL or dependant: when it began to work or fail
+        # By URL or dependant: the time of each change and whether it has worked since, oldest first.
+        self._changes: dict[str, deque[tuple[Micros, bool]]] = {}
 
     def sample(self, fleet: Fleet, now: Micros) -> None:
         """Note which URLs and dependants work now."""
@@ -50,9 +51,16 @@ class Surroundings:
                 changes.append((now, works[key]))
 
     def _worked(self, key: str, at: Micros) -> bool:
-        """Whether a URL or dependant was working steadily at that time."""
-        earlier = [change for change in self._changes.get(key, ()) if change[0] <= at]
-        return bool(earlier) and earlier[-1][1] and (len(earlier) == 1 or at - earlier[-1][0] >= STEADY)
+        """Whether the URL or dependant `key` was working steadily at the time `at`.
+
+        It must have worked for the duration `STEADY` by then, or ever since it was first sampled.
+        """
+        changes = [(changed_at, works) for changed_at, works in self._changes.get(key, ()) if changed_at <= at]
+        if not changes:
+            return False
+        changed_at, works = changes[-1]
+        never_changed = len(changes) == 1
+        return works and (never_changed or at - changed_at >= STEADY)
 
     def responses(self, watches: Sequence[DeployWatch], fleet: Fleet) -> Mapping[str, Response]:
         """Request the URLs of these watches, and return the responses by URL."""
@@ -60,7 +68,10 @@ class Surroundings:
         return self._request({url for name in asking if (url := _url(fleet.services.get(name)))})
 
     def adopted(self, tx: Tx, watch: DeployWatch, fleet: Fleet) -> DeployWatch:
-        """Note, at a watch's first step, whether the URL and which dependants worked before its release."""
+        """Return the watch with an empty streak for its URL and each dependant that worked before its release.
+
+        This is called at a watch's first step. A watch that has taken over such streaks from another watch keeps those.
+        """
         findings = watch.findings
         url, dependants = _url(fleet.services.get(watch.service)), fleet.index.dependants.get(watch.service, ())
         if not (url or dependants) or findings.http or findings.dependants:
@@ -80,32 +91,44 @@ class Surroundings:
         seen: Mapping[str, ObservedService],
         responses: Mapping[str, Response],
     ) -> tuple[DeployWatch, WatchVerdict | None]:
-        """Add the evidence of the URL and the dependants to a probed watch. Return it, with a verdict if one fails."""
+        """Add the evidence of the URL and the dependants to a watch that has just made its probe.
+
+        Return the watch, and a verdict if the URL or a dependant has been failing for too long, or else None.
+        """
         findings, now = watch.findings, tx.now()
+        # A failure around the service counts only while the service itself is healthy, after its grace period.
         counts = watch.last is Sight.HEALTHY and now >= watch.grace_until
-        http, failures = None, {}
-        if (url := _url(fleet.services.get(watch.service))) and (watch.changes_version or findings.http):
+        causes: dict[str, FailureCause] = {}  # by the reason of the failure, which is "" for a tolerated one
+        http = None
+        url = _url(fleet.services.get(watch.service))
+        if url and (watch.changes_version or findings.http):
             response = responses.get(url, Response(ok=None))
             http = surroundings.after_response(findings.http, response, now, counts=counts)
-            failures[surroundings.request_failure(http, response)] = FailureCause.CHECK
+            causes[surroundings.request_failure(http, response)] = FailureCause.CHECK
         dependants = {}
         for name in (each for each in fleet.index.dependants.get(watch.service, ()) if each in findings.dependants):
             streak = surroundings.after_observation(findings.dependants[name], fleet.services[name], seen, now)
-            if streak.since and (not counts or surroundings.is_changed(tx.releases.of(name), streak.worked_at)):
+            is_failing = bool(streak.since)
+            if is_failing and (not counts or surroundings.is_changed(tx.releases.of(name), streak.worked_at)):
                 streak = streak.ended
             dependants[name] = streak
-            failures[surroundings.dependant_failure(streak, seen.get(name), now)] = FailureCause.DEPENDANT
+            causes[surroundings.dependant_failure(streak, seen.get(name), now)] = FailureCause.DEPENDANT
         if (http, dependants) != (findings.http, findings.dependants):
             watch = replace(watch, findings=replace(findings, http=http, dependants=dependants))
-        if not (reason := next(filter(None, failures), "")):
+        reason = next((each for each in causes if each), "")
+        if not reason:
             return watch, None
-        # The watch of a repair must not keep a failed release, but that repair has not failed.
+        # The watch of a repair ends as unobserved: a success would keep the failed release, and a failure would
+        # blame the repair.
         status = WatchStatus.FAILED if watch.changes_version or watch.kind == RECOVERY else WatchStatus.UNOBSERVED
-        return watch, WatchVerdict(status=status, reason=reason[:DETAIL_MAX], cause=failures[reason])
+        return watch, WatchVerdict(status=status, reason=reason[:DETAIL_MAX], cause=causes[reason])
 
 
 def _with_findings_of_failed_release(tx: Tx, watch: DeployWatch) -> DeployWatch:
-    """Let a later watch of a failed release that still runs judge the same URL and dependants as its first watch."""
+    """Return the watch with the URL and the dependants that were judged in the watch that the release failed.
+
+    This applies only while a failed release still runs, and no person has accepted it. The streaks begin empty.
+    """
     release = tx.releases.of(watch.service).current
     if release is None or release.phase is not Phase.FAILED or release.accepted or not release.watch_seq:
         return watch

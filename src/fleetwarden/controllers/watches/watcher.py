@@ -78,7 +78,10 @@ class WatchDefaults(Record):
 
 
 class DeployWatches:
-    """Runs watches. `follow_up` handles a failed one, and `lease_s` must exceed the longest batch."""
+    """Runs the steps of watches.
+
+    `follow_up` handles a watch that has failed. `lease_s` must exceed the duration of the longest batch of steps.
+    """
 
     def __init__(
         self,
@@ -117,10 +120,10 @@ class DeployWatches:
             )
             if not items:
                 break
-            lost = [item for item in items if item.attempts > item.max_attempts]
-            for item in lost:  # poison items: earlier holders crashed on them
+            exhausted = [item for item in items if item.attempts > item.max_attempts]
+            for item in exhausted:  # earlier workers crashed on these items, so they are given up without a step
                 self._retry_later(item, "its worker stopped before finishing")
-            self._batch([item for item in items if item not in lost] if lost else items, fence)
+            self._batch([item for item in items if item not in exhausted], fence)
             done += len(items)
             if len(items) < BATCH_MAX:
                 break
@@ -131,7 +134,8 @@ class DeployWatches:
     def _sample(self, now: Micros) -> None:
         """Read the checked signals, URLs and dependants of all services, since a deploy may begin at any time."""
         fleet = self._configuration.current().last_good_fleet
-        blocks = [(service, service.watch) for name in fleet.index.watched if (service := fleet.services[name]).watch]
+        watched = (fleet.services[name] for name in fleet.index.watched)
+        blocks = [(service, service.watch) for service in watched if service.watch]
         polls = [block.poll_s for _, block in blocks if (block.checks or block.http) and block.poll_s is not None]
         self._sample_at = now + int(min([self._terms.poll_s, *polls]) * SECOND)
         self._baselines.record(self._values([service for service, _ in blocks], now))
@@ -144,7 +148,7 @@ class DeployWatches:
         try:
             follow = self._step(items, fence)
         except StoreUnavailable:
-            raise  # they are reclaimed when their leases expire
+            raise  # the items are reclaimed when their leases expire
         except Exception as error:  # one failing item must not block the others
             if len(items) > 1:
                 log.warning("watch batch failed; processing each watch separately", error=str(error))
@@ -160,9 +164,10 @@ class DeployWatches:
 
     def _step(self, items: Sequence[WorkItem], fence: LeaseFence) -> list[tuple[WorkItem, DeployWatch]]:
         """Step these watches with one observation and transaction. Return the failures that need a follow-up."""
-        known = {seq for item in items if (seq := _watch_seq(item)) is not None}
-        watches = self._store.read(lambda tx: tx.watches.these(sorted(known)))
-        files, names = self._configuration.current(), [watch.service for watch in watches.values()]
+        seqs = sorted({seq for seq in map(_watch_seq, items) if seq is not None})
+        watches = self._store.read(lambda tx: tx.watches.these(seqs))
+        files = self._configuration.current()
+        names = [watch.service for watch in watches.values()]
         names += [name for watch in watches.values() for name in watch.findings.dependants]
         fleet = self._store.read(lambda tx: effective_configuration(tx, files, names)).last_good_fleet
         running = [watch for watch in watches.values() if watch.status is WatchStatus.RUNNING]
@@ -170,6 +175,7 @@ class DeployWatches:
             fleet.services[name] for name in sorted({watch.service for watch in running} & fleet.services.keys())
         ]
         dependants = {name for watch in running for name in watch.findings.dependants} & fleet.services.keys()
+        # Observe the watched services and their dependants, and the dependencies that may explain a failure of either.
         needed = {
             each.name: each
             for service in (*services, *(fleet.services[name] for name in sorted(dependants)))
@@ -182,14 +188,17 @@ class DeployWatches:
 
         def run(tx: Tx) -> list[tuple[WorkItem, DeployWatch]]:
             tx.leases.check(fence)
-            fresh = tx.watches.these(sorted(known))
+            fresh = tx.watches.these(seqs)  # a watch may have ended or been replaced during the observation
             batch = _Batch(tx, fleet, seen, values, responses, self._terms, self._baselines, self._surroundings)
             return batch.run(items, fresh)
 
         return self._store.transact("watch_steps", run)
 
     def _values(self, services: Sequence[Service], at: Micros | None) -> Values:
-        """Read all checked signals in one call. If a source fails, its checks are skipped."""
+        """Return the readings of the services' checked signals, by service and signal, from one call of the provider.
+
+        The result is empty if that call fails, so that the checks are skipped.
+        """
         pairs = [
             Pair(service=service.name, signal=check.signal)
             for service in services
@@ -221,18 +230,18 @@ class DeployWatches:
             return
 
         def run(tx: Tx) -> None:
-            left_to = step.action if isinstance(step, FollowUpResult) else 0
-            if left_to and had_no_effect(tx.outbox.get(left_to)):  # it ended before this commit
-                retry_follow_up(tx, tx.outbox.get(left_to))
+            action_seq = step.action if isinstance(step, FollowUpResult) else 0
+            if action_seq and had_no_effect(tx.outbox.get(action_seq)):  # the proposed action has already ended
+                retry_follow_up(tx, tx.outbox.get(action_seq))
                 tx.work.again(item.seq, item.token, not_before=tx.now(), error=step.note, count=False)
-            elif step.after_s is None:
+            elif step.after_s is None:  # the follow-up is finished
                 tx.watches.followed(watch.seq, step.note)
                 if isinstance(step, FollowUpResult) and step.key:
                     releases.rollback_decided(tx, watch.service, step.rollback)
                 if isinstance(step, FollowUpResult) and step.notice:
                     rows = tx.quarantines.standing([watch.service]) if step.routine else ()
-                    own = next((row.id for row in rows if row.watch_seq == watch.seq), "")
-                    notify_watch(tx, watch, step.severity, step.notice, awaits=step.approval, reports=own)
+                    quarantine_id = next((row.id for row in rows if row.watch_seq == watch.seq), "")
+                    notify_watch(tx, watch, step.severity, step.notice, awaits=step.approval, reports=quarantine_id)
                 tx.work.complete(item.seq, item.token, {"status": watch.status.value, "note": step.note})
             else:
                 due = tx.now() + int(step.after_s * SECOND)
@@ -241,19 +250,20 @@ class DeployWatches:
         self._store.transact("watch_followed", run)
 
     def _retry_later(self, item: WorkItem, error: str) -> None:
-        """Retry a failed step later. After its last attempt, end its watch or its follow-up too."""
+        """Retry a failed step later. After the step's last attempt, end its watch, or refuse the watch's rollback."""
 
         def run(tx: Tx) -> None:
             if retry_later(tx, item, error):
                 return
-            watch = tx.watches.these([seq]).get(seq) if (seq := _watch_seq(item)) is not None else None
-            if watch is not None and watch.status is WatchStatus.RUNNING:
+            seq = _watch_seq(item)
+            watch = None if seq is None else tx.watches.these([seq]).get(seq)
+            if watch is None:
+                return
+            if watch.status is WatchStatus.RUNNING:
                 end_watch(tx, watch, WatchVerdict(status=WatchStatus.UNOBSERVED, reason=f"its steps failed: {error}"))
-            elif (
-                watch is not None
-                and (release := tx.releases.of(watch.service).of_watch(watch.seq))
-                and release.rollback
-            ):
+                return
+            release = tx.releases.of(watch.service).of_watch(watch.seq)
+            if release and release.rollback:
                 refusal = f"its rollback could not be proposed: {error}"
                 releases.rollback_decided(tx, watch.service, Rollback(key=release.rollback.key, refusal=refusal))
 
@@ -283,7 +293,10 @@ class _Batch:
         self._baselines = baselines
         self._responses = responses
         self._surroundings = surroundings
+        # These two collect the writes that `run` makes in bulk.
+        # By the time of their next step: the claim token of each work item, by its seq.
         self._next: dict[Micros, dict[int, int]] = defaultdict(dict)
+        # By whether their probe was usable and whether it was healthy: the watches of which only counters change.
         self._same: dict[tuple[bool, bool], list[int]] = defaultdict(list)
 
     def run(self, items: Sequence[WorkItem], watches: Mapping[int, DeployWatch]) -> list[tuple[WorkItem, DeployWatch]]:
@@ -306,12 +319,12 @@ class _Batch:
         return follow
 
     def _step_watch(self, item: WorkItem, watch: DeployWatch) -> DeployWatch | None:
-        """Step a running watch. Return it if it failed and needs a follow-up."""
+        """Probe a running watch, and end it or schedule its next step. Return the watch if it needs a follow-up."""
         service = self._fleet.services.get(watch.service)
         checks: Sequence[SignalCheck] = ()
         if service is not None and service.watch is not None and not watch.findings.unchecked:
             checks = service.watch.checks
-        first = not watch.poll
+        first = not watch.poll  # the first step sets the interval
         if first:
             watch = self._begun(watch, service, has_checks=bool(checks))
         if first and self._now < watch.deadline:
@@ -344,7 +357,7 @@ class _Batch:
         return None
 
     def _begun(self, watch: DeployWatch, service: Service | None, *, has_checks: bool) -> DeployWatch:
-        """Return the watch as its first step sets it up, and fix the baseline of a rollout's checks."""
+        """Return the watch as its first step sets it up, and store the baseline for a rollout's signal checks."""
         begun = self._surroundings.adopted(self._tx, self._adopted(watch, service), self._fleet)
         if has_checks and watch.kind in versions.ROLLOUTS:
             request = None if watch.action_seq is None else self._tx.outbox.get(watch.action_seq).request
@@ -354,11 +367,15 @@ class _Batch:
     def _probed(
         self, watch: DeployWatch, service: Service | None, checks: Sequence[SignalCheck], outage: str
     ) -> tuple[DeployWatch, Probe, Findings]:
-        """Return the watch, with its version if that was unknown, and the probe and findings of this step."""
+        """Make this step's probe, with crashes and signal checks applied, and return the watch, probe and findings.
+
+        A watch without a version takes the version that the probe finds. `outage` describes a dependency's outage, or
+        is "". During such an outage, an unhealthy probe does not count.
+        """
         observed = self._seen.get(watch.service)
         probe = probe_observation(watch, observed, self._now)
         if not watch.version and probe.version and SEVERAL not in probe.version:
-            watch = _of_version(watch, service, probe.version)
+            watch = _with_version(watch, service, probe.version)
         probe, findings = with_crashes(watch, probe, observed)
         probe, states = checked(watch, probe, checks, self._values.get(watch.service, {}), self._baselines.of(watch))
         if outage and probe.sight.usable and probe.sight is not Sight.HEALTHY:
@@ -366,49 +383,55 @@ class _Batch:
         return watch, probe, msgspec.structs.replace(findings, checks=states)
 
     def _outlasting_rollout(self, watch: DeployWatch, service: Service | None, *, interrupted: bool) -> DeployWatch:
-        """Return the watch with time for a few more probes while replicas are still being replaced or started."""
+        """Return the watch with time for a few more probes while replicas are still being replaced or started.
+
+        `interrupted` means that a later action is stopping the replicas. The watch of a release is then extended too.
+        """
         earliest_end = self._now + PROBES_AFTER_ROLLOUT * watch.poll
         if watch.deadline >= earliest_end:
             return watch
         undecided = self._now >= watch.deadline and not (watch.healthy and watch.serves)
         if _progressing(service, self._seen.get(watch.service), undecided=undecided):
             return self._extended(watch, earliest_end)
-        if interrupted and watch.changes_version:  # the watch of the next action takes it over
+        if interrupted and watch.changes_version:  # so that the next action's watch can take over the release
             return msgspec.structs.replace(watch, deadline=earliest_end)
         return watch
 
     def _with_dependencies(self, watch: DeployWatch, service: Service | None) -> tuple[DeployWatch, str]:
         """Return the watch with its grace period extended past a dependency's outage, and that outage or "".
 
-        A dependency's restart since the release counts as an outage that has just ended. So does a gap in the watch's
-        observations after such a restart.
+        A dependency's restart since the release counts as an outage that ended with the restart. After such a restart,
+        or in a repeated watch, a gap between probes may have hidden an outage, so the grace period begins again.
         """
         if service is None or not service.depends_on:
             return watch, ""
         released_at = (watch.findings.resumes or watch.started) if watch.changes_version else None
         outage = outage_among(service, self._seen, released_at=released_at)
         restarted = restarted_at(service, self._seen)
-        back = restarted if released_at is not None and restarted > released_at else 0
-        gap = watch.last in (None, Sight.BLIND) or self._now - (watch.last_at or 0) > RECONNECT + watch.poll
-        if outage or (gap and (back or watch.findings.resumes)):
-            back = self._now
-        if back and (until := back + recovery_time(self._seen.get(watch.service))) > watch.grace_until:
-            watch = msgspec.structs.replace(watch, grace_until=until)
-        return watch, outage
+        restarted_since_release = released_at is not None and restarted > released_at
+        has_gap = watch.last in (None, Sight.BLIND) or self._now - (watch.last_at or 0) > RECONNECT + watch.poll
+        if outage or (has_gap and (restarted_since_release or watch.findings.resumes)):
+            outage_until = self._now
+        elif restarted_since_release:
+            outage_until = restarted
+        else:
+            return watch, outage
+        recovered_by = outage_until + recovery_time(self._seen.get(watch.service))
+        return msgspec.structs.replace(watch, grace_until=max(watch.grace_until, recovered_by)), outage
 
     def _explained(self, watch: DeployWatch, ends: WatchVerdict, service: Service | None) -> WatchVerdict:
         """Return the verdict with what its reason lacks: an ignored `watch.http`, or the error of a failed pull."""
-        unjudged = (
-            watch.changes_version and service and service.watch and service.watch.http and not watch.findings.http
-        )
-        if ends.status is WatchStatus.SUCCESS and unjudged:
+        declares_url = service is not None and service.watch is not None and bool(service.watch.http)
+        url_never_worked = watch.changes_version and declares_url and not watch.findings.http
+        if ends.status is WatchStatus.SUCCESS and url_never_worked:
             return msgspec.structs.replace(ends, reason=f"{ends.reason}; watch.http never worked, and was ignored")
         return with_pull_error(watch, ends, self._seen.get(watch.service))
 
     def _outlasting_doubt(self, before: DeployWatch, watch: DeployWatch, service: Service | None) -> DeployWatch:
-        """Return the watch with a later deadline if a verdict would be premature.
+        """Return the watch with a later deadline if a verdict would be premature. `before` is its state a step ago.
 
-        Crashes that did not count add half a window. A URL or dependant that is failing at the end adds one poll.
+        After crashes that did not count, the watch lasts for at least another half of its window. A URL or dependant
+        that is failing at the deadline adds one poll at a time, up to a limit.
         """
         window = int(self._window_s(service) * SECOND)
         if has_uncounted_crashes(before.findings, watch.findings):
@@ -419,15 +442,18 @@ class _Batch:
         return msgspec.structs.replace(watch, deadline=max(watch.deadline, min(limit, self._now + watch.poll)))
 
     def _window_s(self, service: Service | None) -> float:
+        """Return the length of the service's watch in seconds: its own setting, or the default."""
         return ((service and service.watch) or _AS_DECLARED).window_s or self._terms.window_s
 
     def _extended(self, watch: DeployWatch, deadline: Micros) -> DeployWatch:
         """Return the watch with this later deadline. Warn once if the release has no ready replica after its window."""
         service, observed = self._fleet.services[watch.service], self._seen[watch.service]
         window_s = self._window_s(service)
-        overdue = watch.changes_version and self._now >= watch.settled + int(window_s * SECOND)
-        overdue = overdue and not watch.findings.overdue and not has_ready_replica(watch, observed)
-        if overdue and self._tx.outbox.rollout_of(watch.service) is None:  # a later rollout reports its own replicas
+        window_has_passed = self._now >= watch.settled + int(window_s * SECOND)
+        overdue = watch.changes_version and window_has_passed and not has_ready_replica(watch, observed)
+        already_warned = watch.findings.overdue
+        # A later rollout reports its own replicas, so there is no warning while one is in progress.
+        if overdue and not already_warned and self._tx.outbox.rollout_of(watch.service) is None:
             summary = (
                 f"{watch.service} has no ready replica of version {watch.version} after {window_s:g} s "
                 f"({observed.ready} of {observed.total} ready in all); it is watched until the platform gives up, "
@@ -438,38 +464,43 @@ class _Batch:
         return msgspec.structs.replace(watch, deadline=deadline)
 
     def _caused_by_next_action(self, watch: DeployWatch, probe: Probe) -> bool:
-        """Whether a probe that could decide the watch was made while a later action takes its replicas down."""
+        """Whether a later action on the service explains this unhealthy probe, which then must not decide the watch."""
         degraded = probe.sight in (Sight.DEGRADED, Sight.EARLY)
-        outbox = self._tx.outbox
         if not (degraded or probe.sight is Sight.DOWN):
             return False
+        outbox = self._tx.outbox
         record = outbox.rollout_of(watch.service) or outbox.open_of(watch.service)
-        if record is not None and record.rollout is not None and record.rollout.stopped:  # for a snapshot
+        if record is None:
+            return False
+        request, rollout = record.request, record.rollout
+        if rollout is not None and rollout.stopped:  # the action has stopped replicas for a snapshot
             return True
-        if (
-            record is None
-            or record.request.dry_run
-            or (degraded and (watch.healthy or record.request.kind == Kind.SCALE))
-        ):
+        if request.dry_run:
             return False
-        if (
-            record.rollout is not None
-            and record.rollout.wait is not None
-            and not record.rollout.replica
-            and not watch.changes_version
-        ):
+        # A degraded probe cannot fail a watch that has been healthy, and a change of the count does not excuse one.
+        if degraded and (watch.healthy or request.kind == Kind.SCALE):
             return False
-        repair = record.request.kind == Kind.RESTART and not (record.request.is_manual or record.request.is_remedy)
-        return record.state is OutboxState.RUNNING and not repair
+        waits_between_replicas = rollout is not None and rollout.wait is not None and not rollout.replica
+        if waits_between_replicas and not watch.changes_version:  # a rollout that waits there takes no replica down
+            return False
+        # A repair follows a failure, and explains none.
+        is_repair = request.kind == Kind.RESTART and not (request.is_manual or request.is_remedy)
+        return record.state is OutboxState.RUNNING and not is_repair
 
     def _later(self, item: WorkItem, watch: DeployWatch) -> None:
-        self._next[min(self._now + watch.poll, max(watch.deadline, self._now))][item.seq] = item.token
+        """Schedule the watch's next step after one poll interval, or at its deadline if that comes first."""
+        due = min(self._now + watch.poll, max(watch.deadline, self._now))
+        self._next[due][item.seq] = item.token
 
     def _done(self, item: WorkItem, status: str, note: str) -> None:
+        """Complete the work item of a watch that takes no further step."""
         self._tx.work.complete(item.seq, item.token, {"status": status, "note": note, "service": item.target})
 
     def _adopted(self, watch: DeployWatch, service: Service | None) -> DeployWatch:
-        """Return the watch with its service's settings. They are read on the first step, and then stay fixed."""
+        """Return the watch with its service's window, poll interval and grace period, which then stay fixed.
+
+        If a repair's watch has taken over a release, it keeps a later deadline and an earlier end of the grace period.
+        """
         block = _AS_DECLARED if service is None or service.watch is None else service.watch
         terms = self._terms
         window = watch.deadline - watch.settled
@@ -477,42 +508,50 @@ class _Batch:
             window = int(block.window_s * SECOND)
         poll = int((terms.poll_s if block.poll_s is None else block.poll_s) * SECOND)
         grace = int(terms.grace_s * SECOND) if block.grace_s is None else int(block.grace_s * SECOND)
-        inherited = watch.changes_version and watch.kind not in versions.ROLLOUTS and watch.action_seq is not None
-        settling = watch.settled + min(grace, window // 2)
+        took_over_release = (
+            watch.changes_version and watch.kind not in versions.ROLLOUTS and watch.action_seq is not None
+        )
+        deadline = watch.settled + window
+        grace_until = watch.settled + min(grace, window // 2)
         return msgspec.structs.replace(
             watch,
-            deadline=max(watch.settled + window, watch.deadline) if inherited else watch.settled + window,
-            grace_until=min(watch.grace_until, settling) if inherited else settling,
+            deadline=max(deadline, watch.deadline) if took_over_release else deadline,
+            grace_until=min(watch.grace_until, grace_until) if took_over_release else grace_until,
             poll=max(poll, 1),
             definition=watch.definition or ("" if service is None else versions.definition(service, watch.version)),
         )
 
 
-def _of_version(watch: DeployWatch, service: Service | None, version: str) -> DeployWatch:
+def _with_version(watch: DeployWatch, service: Service | None, version: str) -> DeployWatch:
     """Return the watch with the first version that it has observed, for an action that named none."""
     made_from = "" if service is None else versions.definition(service, version)
     return msgspec.structs.replace(watch, version=version, definition=watch.definition or made_from)
 
 
 def _progressing(service: Service | None, observed: ObservedService | None, *, undecided: bool) -> bool:
-    """Whether replicas are still being replaced or, for an `undecided` watch, within their start grace.
+    """Whether replicas are still being replaced or started, since a slow rollout must not count against its version.
 
-    A slow rollout or start must not count against its version.
+    A start counts only for an `undecided` watch, which has reached its deadline without seeing the service healthy and
+    serving. Progress ends once the newest replica is older than the platform's deadline or the start grace.
     """
     if service is None or observed is None:
         return False
-    if undecided and any(each.protected and each.status is InstanceStatus.STARTING for each in observed.instances):
+    starting = [replica for replica in observed.instances if replica.status is InstanceStatus.STARTING]
+    in_start_allowance = any(replica.protected for replica in starting)  # it may be migrating its data
+    if undecided and in_start_allowance:
         return True
-    starting = undecided and any(replica.status is InstanceStatus.STARTING for replica in observed.instances)
-    grace_s = max([service.start_grace_s, *(replica.start_grace_s for replica in observed.instances)])
-    limit_s = grace_s if starting else 0.0
     if observed.rolling_out:
         limit_s = service.capabilities.progress_deadline_s
-    newest = max((replica.started_at or 0 for replica in observed.instances), default=0)
-    return max(0, observed.observed_at - newest) < limit_s * SECOND
+    elif undecided and starting:
+        limit_s = max([service.start_grace_s, *(replica.start_grace_s for replica in observed.instances)])
+    else:
+        return False
+    last_start = max((replica.started_at or 0 for replica in observed.instances), default=0)
+    return max(0, observed.observed_at - last_start) < limit_s * SECOND
 
 
 def _watch_seq(item: WorkItem) -> int | None:
+    """Return the seq of the work item's watch, or None if the item's payload names no watch."""
     seq = item.payload.get("watch")
     return seq if type(seq) is int else None
 

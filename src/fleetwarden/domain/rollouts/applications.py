@@ -20,19 +20,26 @@ __all__ = ["Application", "Member", "application_of", "in_order", "request_of_me
 
 
 class Member(Record, omit_defaults=True):
-    """One service of an application. `after` names its dependencies, also indirect. A rollback has no `version`."""
+    """One service of an application.
+
+    `after` names the members that it depends on, directly or indirectly. In a rollback, `version` is empty.
+    """
 
     name: str
     version: str = ""
     stepped: bool = False
     workload: str = ""  # as its substrate names it
     after: tuple[str, ...] = ()
-    behind: tuple[str, ...] = ()  # those that may migrate the data in their start, so they go first unless a job has
+    # The members that may migrate the data as they start. They go first, unless a job has migrated the data.
+    behind: tuple[str, ...] = ()
     unconfirmed: str = ""  # see `ObservedService`
 
 
 class Application(Record):
-    """The services of one release, whose `id` is unique. With `stops_for_s`, all stop that long for a snapshot."""
+    """The services that take one release together. `id` is unique to that release.
+
+    If `stops_for_s` is set, all members stop for that many seconds for a snapshot.
+    """
 
     id: str
     members: tuple[Member, ...]
@@ -76,28 +83,34 @@ def in_order(
 ) -> tuple[Member, ...]:
     """Return the members in the order of their rollout, each with the members that it waits for.
 
-    `checked` names the members with a health check. Nothing shows whether any other member works, so such a member
-    waits for the checked ones, unless they need it. With `one_first`, all wait for the first member, so that only one
-    runs the release until it has been ready.
+    Every member waits for its dependencies. `checked` names the members with a health check. Nothing shows whether an
+    unchecked member works, so it also waits for the checked members, unless another member depends on it. With
+    `one_first`, all wait for the first member, so that only that member runs the release until it has been ready.
     """
     by_name = {each.name: each for each in members}
     after = {name: [each for each in _needs(name, services) if each in by_name] for name in by_name}
     needed = {name for names in after.values() for name in names}
-    behind = {name: [] if name in checked | needed else sorted(checked - {*after[name]}) for name in by_name}
+    behind: dict[str, list[str]] = {}
+    for name in by_name:
+        waits_for_checked = name not in checked and name not in needed
+        behind[name] = sorted(checked.difference(after[name])) if waits_for_checked else []
     sorter = TopologicalSorter({name: after[name] + behind[name] for name in by_name})
     sorter.prepare()
     names: list[str] = []
     while ready := sorter.get_ready():
+        # Among the members that wait for no other, those that the plane replaces in steps go first, then checked ones.
         names += sorted(ready, key=lambda name: (not by_name[name].stepped, name not in checked, name))
         sorter.done(*ready)
-    for name in names[1:] if one_first else ():
-        behind[name] = sorted({*behind[name], names[0]})
+    if one_first:
+        for name in names[1:]:
+            behind[name] = sorted({*behind[name], names[0]})
     return tuple(replace(by_name[name], after=tuple(after[name]), behind=tuple(behind[name])) for name in names)
 
 
 def _needs(name: str, services: Mapping[str, Service]) -> list[str]:
-    """Return the names of the service's dependencies, also indirect."""
+    """Return the names of the service's direct and indirect dependencies."""
     found = list(services[name].depends_on)
-    for each in filter(services.__contains__, found):  # grows while it is walked
-        found += [other for other in services[each].depends_on if other not in found]
+    for each in found:  # the loop also visits the names that it appends
+        if each in services:
+            found += [other for other in services[each].depends_on if other not in found]
     return found

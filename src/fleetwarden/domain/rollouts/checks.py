@@ -26,9 +26,11 @@ _NEW = CheckState()
 class Poll(Record):
     """How the readings of one poll are judged.
 
-    Samples up to `since` are ignored. A failure counts at most once in `spacing`, and never if it is `excused`.
-    `stable` has the other versions that still run. After a rollback, `inherits_all` excuses every value until one is
-    within bounds.
+    Samples taken up to `since` are ignored. `version` is the judged version, and `stable` has the versions that still
+    run beside it. A check's failure counts at most once in the interval `spacing`, and never if the poll is `excused`.
+
+    `inherits_all` is set after a rollback, when a signal may still show the errors of the failed release. A value out
+    of bounds is then ignored until the signal has been within bounds.
     """
 
     since: Micros
@@ -46,7 +48,7 @@ def polled(
     after = {}
     for check in checks:
         state, reading = states.get(check.signal, _NEW), readings.get(check.signal)
-        if state.failed_polls <= check.failure_limit:
+        if state.failed_polls <= check.failure_limit:  # beyond its limit, a check has failed for good
             state = replace(state, problem="", shared=False)
             if isinstance(reading, Sample) and reading.observed_at > poll.since:
                 state = _judged(state, check, reading, poll)
@@ -57,13 +59,18 @@ def polled(
 def violation(states: Mapping[str, CheckState], checks: Sequence[SignalCheck]) -> str:
     """Return the problem of a check that has failed more polls than it tolerates, or "" if none has."""
     for check in checks:
-        if (state := states.get(check.signal, _NEW)).failed_polls > check.failure_limit:
+        state = states.get(check.signal, _NEW)
+        if state.failed_polls > check.failure_limit:
             return state.problem + (f" ({state.failed_polls} failed polls)" if check.failure_limit else "")
     return ""
 
 
 def _judged(state: CheckState, check: SignalCheck, sample: Sample, poll: Poll) -> CheckState:
-    """Return the check's state after a sample. A problem that the release shares or has inherited does not count."""
+    """Return the check's state after a sample.
+
+    A value out of bounds counts as a failed poll, unless the stable replicas have the same problem, or the signal had
+    that problem before the release.
+    """
     value, stable = sample.value, None
     if check.compare:
         own = _part(sample, [poll.version])
@@ -71,7 +78,8 @@ def _judged(state: CheckState, check: SignalCheck, sample: Sample, poll: Poll) -
         if own is None and stable is not None:  # the new replicas have reported nothing yet
             return state
         value = value if own is None else own
-    if not (excess := check.excess(value)):
+    excess = check.excess(value)
+    if not excess:  # the value is within bounds
         compared = state.compared or stable is not None
         return replace(state, judged=True, passed_at=sample.observed_at, compared=compared)
     problem = check.problem(value)
@@ -79,12 +87,15 @@ def _judged(state: CheckState, check: SignalCheck, sample: Sample, poll: Poll) -
         return replace(state, problem=f"{problem}, with no stable replica left to compare", shared=True)
     if stable is not None and excess <= WORSE_FACTOR * check.excess(stable):
         return replace(state, problem=f"{problem}, and the stable replicas have {stable:g}", shared=True)
-    inherited = 0.0 if state.before is None or stable is not None else check.excess(state.before)
-    if not state.judged and (poll.inherits_all or excess <= WORSE_FACTOR * inherited):
+    # The value from before the release is an excuse only if there are no stable replicas to compare with.
+    excess_before = 0.0 if state.before is None or stable is not None else check.excess(state.before)
+    is_inherited = poll.inherits_all or excess <= WORSE_FACTOR * excess_before
+    if is_inherited and not state.judged:
         return state
     problem += "" if stable is None else f"; the stable replicas have {stable:g}"
     state = replace(state, judged=True, problem=problem)
-    if poll.excused or (state.failed_polls and sample.observed_at <= state.failed_at + poll.spacing):
+    counted_recently = state.failed_polls and sample.observed_at <= state.failed_at + poll.spacing
+    if poll.excused or counted_recently:
         return state
     return replace(state, failed_polls=state.failed_polls + 1, failed_at=sample.observed_at)
 

@@ -1,6 +1,7 @@
 """Recognise in an application's output that its database was unavailable. Pure.
 
-That needs no knowledge of the database, which may be undeclared, remote, removed, or recovering in a healthy container.
+Reading the output needs no knowledge of the database, which may be undeclared, remote, removed, or recovering in a
+healthy container.
 """
 
 from __future__ import annotations
@@ -27,12 +28,18 @@ _NO_ANSWER = re.compile(
     r"(?i)connection refused|ECONNREFUSED|\d refused|connect(ion)? (timed out|timeout|call failed)|i/o timeout|no route"
     r"|getaddrinfo E|failure in name resolution|name or service not known|no such host|UnknownHostException"
 )
-_LOOPBACK = re.compile(r"localhost|127\.0\.0\.1\b|::1\b")  # a default that shows a release's missing setting
+_LOOPBACK = re.compile(r"localhost|127\.0\.0\.1\b|::1\b")
 
 
 def shows_database_outage(lines: Iterable[str]) -> bool:
+    """Whether a line shows that a database server was starting, stopping or unreachable.
+
+    A failed connection to localhost does not count: that address is a default, and shows that the release lacks a
+    setting.
+    """
     return any(_OF_SERVER.search(line) or (_is_unreachable(line) and not _LOOPBACK.search(line)) for line in lines)
 
 
 def _is_unreachable(line: str) -> bool:
+    """Whether the line has a database client's connection error, or a network error that mentions a database."""
     return bool(_UNREACHABLE.search(line) or (_DATABASE.search(line) and _NO_ANSWER.search(line)))

@@ -1,6 +1,6 @@
 """Decide whether the repair of a failed release waits for its rollback. Pure.
 
-A restart does not cure a failed revision. So a held repair reports what holds the rollback.
+A restart does not cure a failed revision. So a repair that waits reports what blocks the rollback.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ class Repair(Record):
 
     @property
     def yields_until(self) -> Micros | None:
-        """Return until when the repair leaves time for the rollback to be proposed, or None if it no longer does."""
+        """Return until when the repair waits for the rollback to be proposed, or None if it does not wait."""
         if self.release.failure is None or not self.release.undecided:
             return None
         until = self.release.failure.at + ROLLBACK_FIRST
@@ -41,7 +41,7 @@ class Repair(Record):
 
     @property
     def restarts_bad_revision(self) -> bool:
-        """Whether the repair would start a quarantined revision, or a failed one that another tool has released."""
+        """Whether the repair would start a quarantined revision, or restart another tool's failed release in vain."""
         revision = revisions.to_run(self.request, self.service)
         return _is_useless(self) or (revision is not None and bool(self.service.quarantine_of(revision)))
 
@@ -56,7 +56,10 @@ class RollbackProgress(Record):
 
 
 class NeededRollback(Record):
-    """What holds a rollback. With `first`, the repair waits for the rollback, but no longer than `until`."""
+    """Why a rollback has not finished, and whether the repair waits for it.
+
+    With `first`, the rollback goes first, and the repair waits: until the time `until`, if that is set.
+    """
 
     block: Block
     first: bool
@@ -64,7 +67,10 @@ class NeededRollback(Record):
 
 
 def needed_rollback(repair: Repair, rollback: RollbackProgress, repair_block: Block | None) -> NeededRollback:
-    """Return the state of the rollback, and whether the repair waits for it. `repair_block` is policy's own block."""
+    """Return why the rollback has not finished, and whether the repair waits for it.
+
+    `repair_block` is the reason, if any, why policy blocks the repair itself.
+    """
     if rollback.action is not None and repair.restarts_bad_revision:
         action = rollback.action.id
         return NeededRollback(
@@ -73,7 +79,7 @@ def needed_rollback(repair: Repair, rollback: RollbackProgress, repair_block: Bl
     block = _holding(repair, rollback)
     if repair.yields_until is not None:
         return NeededRollback(block=block, first=True, until=repair.yields_until)
-    if repair_block is not None and repair_block.cause is Cause.RATE:  # more restarts would not help either
+    if repair_block is not None and repair_block.cause is Cause.RATE:  # the restarts have used up their limit
         return NeededRollback(block=block, first=True, until=repair_block.until)
     if rollback.approval is not None:
         return NeededRollback(block=block, first=_is_futile(repair))
@@ -96,6 +102,7 @@ def _holding(repair: Repair, rollback: RollbackProgress) -> Block:
 
 
 def _block(repair: Repair, rollback: RollbackProgress, cause: Cause, state: str, ref: str = "") -> Block:
+    """Return a block of the rollback. `state` ends its reason, and `ref` is the id of its action or approval."""
     reason = _reason(repair, rollback, state)
     return Block(cause=cause, reason=reason, service=repair.service.name, kind=Kind.ROLLBACK, ref=ref)
 
@@ -106,14 +113,21 @@ def _reason(repair: Repair, rollback: RollbackProgress, state: str) -> str:
 
 
 def _is_useless(repair: Repair) -> bool:
-    """Whether the repair restarts only another tool's failed release, and has no prospect of making it work."""
+    """Whether the repair would restart only another tool's failed release, with no prospect of making it work.
+
+    There is no prospect if the release has never been ready, or if the restart is an update of the whole service.
+    """
     if repair.release.origin is not Origin.EXTERNAL or not _restarts_only_failed(repair):
         return False
     return repair.release.ready_at is None or _updates_whole_service(repair.service)
 
 
 def _is_futile(repair: Repair) -> bool:
-    """Whether the repair is not worth making while the rollback awaits its approval."""
+    """Whether the repair is not worth making while the rollback awaits its approval.
+
+    That is so if the repair is useless, if it updates the whole service, or if some replicas are ready and the repair
+    would start another revision than theirs.
+    """
     if _is_useless(repair) or _updates_whole_service(repair.service):
         return True
     serving = [known.revision for known in revisions.known_from(repair.request.evidence.facts) if known.ready]
@@ -138,5 +152,8 @@ def _restarts_only_failed(repair: Repair) -> bool:
 
 
 def _updates_whole_service(service: Service) -> bool:
-    """Whether a restart is an update of the service, as on Swarm, whose own rollback would then undo only that."""
+    """Whether the platform restarts the service by updating all of it, as Swarm does.
+
+    After such a restart, the platform's own rollback would undo only the restart, and not the failed release.
+    """
     return service.capabilities.async_rollout and not service.capabilities.replica_restart

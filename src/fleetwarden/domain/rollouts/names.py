@@ -17,6 +17,7 @@ __all__ = ["Names", "is_image", "named", "names_among", "names_of", "short", "ve
 Names = Mapping[str, str]  # by version, also with an abbreviated digest
 LABEL_MAX = 32
 _DOTTED = re.compile(r"v?\d+\.\d")
+# Matches a whole command or "the tag X", so that the versions in those stay as they are, or else a single word.
 _WORDS = re.compile(
     r"(?<!outside )\b(?:fleetwarden|docker|kubectl|helm) [a-z-][^;`\n]*|\bthe tag \S+|[\w\[][\w.:/@\[\]-]*\w"
 )
@@ -28,62 +29,102 @@ def is_image(version: str) -> bool:
 
 
 def names_of(history: History, labels: Mapping[str, str], requested: Collection[str] = ()) -> dict[str, str]:
-    """Return a short name for each version in the history, in `labels` and in `requested`.
+    """Return a short name for each of a service's image versions, such as "3.5.0" for "example/shop:3.5.0".
 
-    `labels` has the version labels of images, by version, and `requested` the versions that a deploy is pending for. If
-    two images have one name, the earlier keeps it. An image from a repository that has never worked here gets no name,
-    since that repository may be the cause of its failure.
+    The versions come from the history, from `labels`, which maps a version to the version label of its image, and from
+    `requested`, the versions that a deploy is pending for.
+
+    If two images would get the same name, the earlier image keeps it, and the later one is named with its digest or in
+    full. Once a repository has worked here, an image from any other repository gets no name: the repository may be the
+    cause of a failure, so people should see it.
     """
-    versions = dict.fromkeys([*(each.revision.version for each in reversed(history.releases)), *labels, *requested])
-    references = {each: found for each in versions if is_image(each) and (found := parse_reference(each))}
-    proven = {references[each.version].repository for each in history.ready if each.version in references}
-    labels = {**{each.revision.version: each.label for each in history.releases if each.label}, **labels}
+    references = _references(history, [*labels, *requested])
+    proven_repositories = {references[each.version].repository for each in history.ready if each.version in references}
+    recorded_labels = {each.revision.version: each.label for each in history.releases if each.label}
+    all_labels = {**recorded_labels, **labels}
     names: dict[str, str] = {}
-    owners: dict[str, set[str]] = {}  # by name: the digest and id of its image
+    owners: dict[str, set[str]] = {}  # by name: the identifiers of the first image that took the name
     for version, reference in references.items():
-        if proven and reference.repository not in proven:
+        if proven_repositories and reference.repository not in proven_repositories:
             continue
-        fixed = bool(reference.digest) or (version not in requested and _named_one_image(history, version))
-        digest = digest_in(history.pinned(version) if fixed else version)
-        name = _name(reference, labels.get(version, "") if fixed else "", digest)
-        image = {digest or version, "" if version in requested else _image_of(history, version)} - {""}
-        if owners.setdefault(name, image).isdisjoint(image):
+        is_requested = version in requested
+        # A label or a recorded digest describes one image, so neither may name a tag that can mean several.
+        means_one_image = bool(reference.digest) or (not is_requested and _named_one_image(history, version))
+        digest = digest_in(history.pinned(version) if means_one_image else version)
+        label = all_labels.get(version, "") if means_one_image else ""
+        name = _name(reference, label, digest)
+
+        identifiers = {digest or version}
+        image_id = "" if is_requested else _image_of(history, version)
+        if image_id:
+            identifiers.add(image_id)
+        owner = owners.setdefault(name, identifiers)
+        if owner.isdisjoint(identifiers):  # another image has this name
             name = abbreviated(f"{name}@{digest}") if digest else version
         names[version] = names[abbreviated(version)] = name
     return _names_by_image(history, names) | names
 
 
+def _references(history: History, others: Iterable[str]) -> dict[str, Reference]:
+    """Return the parsed reference of each version that is an image: the history's, oldest first, and then `others`."""
+    released = (each.revision.version for each in reversed(history.releases))
+    references = {}
+    for version in dict.fromkeys([*released, *others]):
+        reference = parse_reference(version) if is_image(version) else None
+        if reference is not None:
+            references[version] = reference
+    return references
+
+
 def _names_by_image(history: History, names: Names) -> dict[str, str]:
-    """Return a name for each version that `with_image_id` has extended. A tag with one image keeps its own name."""
+    """Return a name for each released version in the form "tag@image-id", which `with_image_id` makes.
+
+    A tag that has run only one image keeps its name from `names`. Otherwise each image is named by its version label,
+    and its id is appended if it has no usable label or another image has taken that name.
+    """
     found: dict[str, str] = {}
-    owners: dict[str, str] = {}  # by name: the id of its image
+    owners: dict[str, str] = {}  # by name: the id of the first image that took the name
     images = {(each.revision.version, image_in(each.revision.definition)) for each in history.releases}
-    counts = Counter(version for version, image in images if image)
+    image_counts = Counter(version for version, image in images if image)
     for release in reversed(history.releases):
         version, definition = release.revision.version, release.revision.definition
-        exact, image, reference = with_image_id(version, definition), image_in(definition), parse_reference(version)
-        name, short_id = names.get(version, version), exact.rpartition("@")[2]
-        if exact == version or reference is None:
+        with_id = with_image_id(version, definition)
+        image = image_in(definition)
+        reference = parse_reference(version)
+        name = names.get(version, version)
+        if with_id == version or reference is None:  # there is no id to add, so the version only reserves its name
             owners.setdefault(name, image)
-        elif exact not in found:
-            if counts[version] > 1:
+        elif with_id not in found:
+            if image_counts[version] > 1:
                 name = _name(reference, release.label, "")
-                unique = name != _name(reference, "", "") and owners.setdefault(name, image) == image
-                name = name if unique else f"{name}@{short_id}"
-            found[exact] = name
+                comes_from_label = name != _name(reference, "", "")
+                is_unique = comes_from_label and owners.setdefault(name, image) == image
+                if not is_unique:
+                    short_id = with_id.rpartition("@")[2]
+                    name = f"{name}@{short_id}"
+            found[with_id] = name
     return found
 
 
 def with_running(names: Names, history: History, requested: Collection[str], label: str) -> Names:
-    """Return the names for a view of the present, where a tag that has moved is named after the image that runs."""
-    if (current := history.current) is None or (tag := current.revision.version) in requested or tag not in names:
+    """Return the names with the running tag named by the version label of the image that runs now.
+
+    This suits a view of the present, even if the tag has moved. `label` is that label, or "" to use the recorded one.
+    The names stay as they are if the tag may also mean another image, such as one that a deploy is pending for.
+    """
+    current = history.current
+    if current is None:
         return names
-    reference, label = parse_reference(tag), label or current.label
-    if reference is None or reference.digest or not label:
+    tag = current.revision.version
+    if tag in requested or tag not in names:
+        return names
+    reference = parse_reference(tag)
+    running_label = label or current.label
+    if reference is None or reference.digest or not running_label:
         return names
     others = (each for each in history.releases if each.revision.version == tag and each is not current)
     ambiguous = current.failure is not None or any(each.runs or each.action_seq for each in others)
-    return names if ambiguous else {**names, tag: _name(reference, label, "")}
+    return names if ambiguous else {**names, tag: _name(reference, running_label, "")}
 
 
 def _image_of(history: History, version: str) -> str:
@@ -94,41 +135,58 @@ def _image_of(history: History, version: str) -> str:
 
 def _named_one_image(history: History, tag: str) -> bool:
     """Whether the tag has named only one image here. A tag that has been released again may have moved."""
-    own = [each for each in history.releases if each.revision.version == tag]
-    if _image_of(history, tag) and any(each.origin is Origin.FOUND for each in own):
+    releases = [each for each in history.releases if each.revision.version == tag]
+    if _image_of(history, tag) and any(each.origin is Origin.FOUND for each in releases):
         return True
-    found = all(each.origin is Origin.FOUND or each.is_rollback for each in own)
-    brought = [each for each in own if not each.is_rollback] or own  # a rollback may add the digest to a definition
-    return found and len({each.revision.definition for each in brought} - {""}) <= 1
+    never_released = all(each.origin is Origin.FOUND or each.is_rollback for each in releases)
+    # A rollback may add the digest to a definition, so its definition counts only if there is no other.
+    compared = [each for each in releases if not each.is_rollback] or releases
+    definitions = {each.revision.definition for each in compared if each.revision.definition}
+    return never_released and len(definitions) <= 1
 
 
 def _name(reference: Reference, label: str, digest: str) -> str:
-    """Return the image's version label, or a tag such as 3.5.0, or else its reference without registry and owner."""
-    if _DOTTED.match(reference.tag) and not label.removeprefix("v").startswith(reference.tag.removeprefix("v")):
+    """Return the image's version label, or a tag such as 3.5.0, or else its reference without registry and owner.
+
+    A tag that is a version number wins over a label that contradicts it: 3.5.2 names the tag 3.5, and 22.04 does not.
+    """
+    tag_is_number = bool(_DOTTED.match(reference.tag))
+    label_refines_tag = label.removeprefix("v").startswith(reference.tag.removeprefix("v"))
+    if tag_is_number and not label_refines_tag:
         return reference.tag
-    if label and len(label) <= LABEL_MAX and label != reference.tag and not re.search(r"[^\w.+-]", label):
+    is_short_word = 0 < len(label) <= LABEL_MAX and not re.search(r"[^\w.+-]", label)
+    if is_short_word and label != reference.tag:
         return label
-    if _DOTTED.match(reference.tag):
+    if tag_is_number:
         return reference.tag
-    tagged = ":".join(filter(None, (reference.path.rpartition("/")[2], reference.tag)))
+    image = reference.path.rpartition("/")[2]
+    tagged = ":".join(filter(None, (image, reference.tag)))
     return abbreviated(f"{tagged}@{digest}") if digest else tagged
 
 
 def names_among(subject: str, services: Iterable[str], names: Mapping[str, Names]) -> Names:
-    """Return the names for a text about several services. Where they disagree, `subject` decides, or none applies."""
+    """Return the names for a text about several services. `names` has each service's names.
+
+    The names of the service `subject` take precedence. A version that the others name differently is left in full.
+    """
     merged: dict[str, str] = {}
-    for version, name in (item for service in services for item in names.get(service, {}).items()):
-        merged[version] = name if merged.get(version, name) == name else version
+    for service in services:
+        for version, name in names.get(service, {}).items():
+            agrees = merged.get(version, name) == name
+            merged[version] = name if agrees else version
     return {**merged, **names.get(subject, {})}
 
 
 def named(text: str, names: Names) -> str:
-    """Return the text with these names in place of their versions: `shop 16` rather than `shop shop:16`."""
+    """Return the text with these names in place of their versions.
+
+    If the word before a version is the name of its image, only the tag is written: `shop 16`, not `shop shop:16`.
+    """
 
     def name_of(word: re.Match[str]) -> str:
         image, _, tag = names.get(word[0], "").partition(":")
-        repeated = tag and f" {text[: word.start()]}".endswith(f" {image} ")
-        return tag if repeated else names.get(word[0], word[0])
+        follows_image_name = tag and f" {text[: word.start()]}".endswith(f" {image} ")
+        return tag if follows_image_name else names.get(word[0], word[0])
 
     return _WORDS.sub(name_of, text) if names else text
 
@@ -139,10 +197,18 @@ def short(text: str, names: Names) -> str:
 
 
 def version_named(name: str, names: Names, restorable: Collection[str] = ()) -> str:
-    """Return the version that has this name, or else the name. A movable tag counts only if it is `restorable`."""
-    own = [version for version, short_name in names.items() if short_name == name]
-    fixed = (each for each in own if abbreviated(each) != each or each.endswith(f":{name}"))
-    by_image = (each for each in own if each.partition("@")[0] in restorable)
-    return (
-        next((each for each in (name, *own) if each in restorable), None) or next(fixed, None) or next(by_image, name)
-    )
+    """Return the version that a person means by this short name, or the name itself if no version fits.
+
+    A tag that can move, such as `latest`, may mean another image by now. So it fits only if it is among the
+    `restorable` versions, which a rollback can return to.
+    """
+    versions = [version for version, short_name in names.items() if short_name == name]
+    exact = next((each for each in (name, *versions) if each in restorable), None)
+    if exact:
+        return exact
+    for version in versions:
+        has_digest = abbreviated(version) != version
+        if has_digest or version.endswith(f":{name}"):
+            return version
+    # What remains is "tag@image-id" with a restorable tag.
+    return next((each for each in versions if each.partition("@")[0] in restorable), name)

@@ -47,10 +47,10 @@ __all__ = [
     "with_peers",
 ]
 
-KEPT_MAX = 100  # besides those that run, and the last that can be restored
+KEPT_MAX = 100  # releases in a history, besides those that run and the last that can be restored
 TEXT_MAX = 400
 ATTEMPTS_MAX = 3  # of a rollback that has no effect
-RESUMED_MAX = 3
+RESUMED_MAX = 3  # further watches of a release whose watch gave no verdict
 WITHHELD_MAX = 20
 
 
@@ -88,18 +88,21 @@ class Running(Record):
 
     @classmethod
     def in_evidence(cls, facts: Mapping[str, JsonValue]) -> Running:
-        """Return what ran according to the evidence of a request."""
+        """Return what was running when a request was made, according to the facts in its evidence."""
         running = [each.revision for each in revisions.known_from(facts) if each.replicas]
-        healthy = facts.get("status") == ServiceStatus.UP and not (facts.get("template") and len(running) > 1)
-        if facts.get("template") or (facts.get("version") and not running):
+        has_template = bool(facts.get("template"))  # the platform makes all new replicas from one definition
+        is_rolling_out = has_template and len(running) > 1
+        healthy = facts.get("status") == ServiceStatus.UP and not is_rolling_out
+        if has_template or (facts.get("version") and not running):
             running = [Revision(version=facts.get("version", ""), definition=facts.get("template", ""))]
         return cls(revisions=tuple(running), healthy=healthy)
 
 
 def action_began(history: History, record: OutboxRecord, now: Micros, others: Collection[History] = ()) -> History:
-    """Add the release that a deploy, a rollback or the restart for an edit begins. Part of commit 1.
+    """Add the release that a deploy, a rollback or the restart for an edit begins.
 
-    `others` are the histories of the services that were released with the current release.
+    This is part of the transaction that fences the action. `others` are the histories of the services that were
+    released with the current release.
     """
     request, facts = record.request, record.request.evidence.facts
     history = observed(history, Running.in_evidence(facts), now, external=False)
@@ -108,11 +111,12 @@ def action_began(history: History, record: OutboxRecord, now: Micros, others: Co
         history = _with(history, _about_to_be_left(current, request, now, others))
     failed = history.of_rollback(request.key) if request.kind == Kind.ROLLBACK else None
     down_for_release = history.unrecovered or (current is not None and current.has_failed)
+    down_for_other_cause = not (facts.get("ready") or down_for_release)
     release = replace(
         _next(history, request.revision or Revision(), _origin(history, request, failed), Phase.ROLLING, now),
         action_seq=record.seq,
         undoes=None if failed is None else failed.number,
-        in_outage=request.source == Source.FOLLOW and not (facts.get("ready") or down_for_release),
+        in_outage=request.source == Source.FOLLOW and down_for_other_cause,
         catches_up=tuple(facts.get(AHEAD, ())),
     )
     application = application_of(request)
@@ -126,19 +130,23 @@ def action_began(history: History, record: OutboxRecord, now: Micros, others: Co
 def _about_to_be_left(current: Release, request: ActionRequest, now: Micros, others: Collection[History]) -> Release:
     """Return the running release with what a later rollback has to know, before the request replaces it."""
     if current.application and current.is_deploy:
-        parts = (each for other in others for each in other.releases if each.application == current.application)
-        current = replace(current, failed_elsewhere=any(each.is_deploy and each.has_failed for each in parts))
+        of_others = (each for other in others for each in other.releases if each.application == current.application)
+        current = replace(current, failed_elsewhere=any(each.is_deploy and each.has_failed for each in of_others))
     if request.kind == Kind.DEPLOY:
         return replace(current, pinned=_pinned_before(current, request) or current.pinned)
     if request.kind == Kind.RESTART and not (current.ready_at or current.failure):
-        return replace(current, ready_at=now)  # an edit that a repair tries may always be undone
+        # Only a release that was ready is a rollback target, and an edit that a repair tries must be reversible.
+        return replace(current, ready_at=now)
     if request.kind == Kind.ROLLBACK and current.phase is Phase.WATCHING:
         return replace(current, recalled=True)
     return current
 
 
 def _pinned_before(current: Release, deploy: ActionRequest) -> str:
-    """Return the running tag with its digest if the deploy brings another image of that tag, or else ""."""
+    """Return the running tag with its digest if the deploy brings another image of that tag, or else "".
+
+    After that deploy, the tag names the new image, so a rollback needs the digest to find the old image.
+    """
     running_digest = deploy.evidence.facts.get(revisions.DIGEST)
     reference = parse_reference(current.revision.version)
     if not running_digest or reference is None or reference.digest or deploy.revision is None:
@@ -164,22 +172,24 @@ def _origin(history: History, request: ActionRequest, failed: Release | None) ->
 def action_ended(
     history: History, record: OutboxRecord, outcome: Outcome | None, now: Micros, *, watched: bool
 ) -> History:
-    """End the rollout of the action's release. Part of commit 2.
+    """End the rollout of the action's release, as part of the transaction that settles the action.
 
     `outcome` is None if the action's call did not begin. With `watched`, a watch begins in the same transaction.
+    Without a watch, the release is cancelled, unless its rollout has ended halfway.
     """
     release, rollout = history.rolling, record.rollout
     if release is None or release.action_seq != record.seq:
         return history
     halted = rollout if outcome is None or not outcome.ok else None
-    reverted = halted is not None and halted.replacing
+    reverted = halted is not None and halted.replacing  # it halted after its first replacement had begun
     disturbed = reverted or (halted is not None and bool(halted.jobs)) or release.is_rollback
     history = replace(history, at=now, unrecovered=history.unrecovered or disturbed)
     replaced_none = rollout is not None and not rollout.replaced
     if release.is_deploy and replaced_none and (reverted or watched):
-        history = _each(history, _displaced)
+        history = _each(history, _with_rollback_displaced)  # a failed release that this deploy was to fix still runs
     if outcome is None or not (watched or outcome.code == "partial"):
-        if outcome is not None and reverted and release.in_outage:  # repeating it would only disturb its application
+        if outcome is not None and reverted and release.in_outage:
+            # Record a failure, since repeating this update would only disturb its application.
             failure = Failure(cause=FailureCause.ALREADY_DOWN, at=now, text=outcome.detail[:TEXT_MAX])
             release = replace(release, failure=failure)
         return _with(history, _moved(release, Phase.CANCELLED, runs=False, at=now))
@@ -217,6 +227,7 @@ def _with_outcome(release: Release, outcome: Outcome, rollout: Rollout | None, n
     )
     if outcome.ok:
         return release
+    # The rollout has halted, so record what it has left of the data.
     if rollout.leaves_migrated_data:
         release = replace(release, unrestored=versions.DATA_STAYS)
     if rollout.keeps_writes:
@@ -225,8 +236,12 @@ def _with_outcome(release: Release, outcome: Outcome, rollout: Rollout | None, n
     return replace(release, data=DataState.RESTORED if restored else DataState.CHANGED)
 
 
-def _displaced(release: Release) -> Release:
-    """Mark the rollback of a failed, running release as due again, unless it has begun or was refused."""
+def _with_rollback_displaced(release: Release) -> Release:
+    """Record that a deploy took the place of this release's rollback, and then replaced no replica.
+
+    The failed release still runs, so the flag `displaced` has its rollback proposed again. Any other release is
+    returned unchanged, as is one whose rollback already has an action or was refused.
+    """
     rollback = release.rollback
     if release.phase is not Phase.FAILED or not release.runs or rollback is None:
         return release
@@ -236,12 +251,14 @@ def _displaced(release: Release) -> Release:
 
 
 def _withheld(history: History, rollback: Release) -> tuple[str, ...]:
-    """Return the versions that no controller may deploy again after this rollback.
+    """Return the versions that no controller may deploy again after this rollback, newest first.
 
-    A person's rollback withholds every version that it leaves, and an automatic one only those that have failed.
+    A person's rollback adds every version that was running. An automatic rollback adds only the versions that have
+    failed or could not be pulled. The version that the rollback restores is no longer withheld.
     """
     left = [each for each in history.releases if each.runs]
-    if rollback.undoes is not None:
+    is_automatic = rollback.undoes is not None
+    if is_automatic:
         left = [each for each in left if each.has_failed or each.cause is FailureCause.NOT_PULLED]
     names = dict.fromkeys((*(each.revision.version for each in left), *history.withheld))
     return tuple(name for name in names if name != rollback.revision.version)[:WITHHELD_MAX]
@@ -258,18 +275,20 @@ def observed(history: History, running: Running, at: Micros, *, external: bool) 
     if history.rolling is not None:  # its action has ended without a record of that
         after = _with(history, _moved(history.rolling, Phase.CANCELLED, runs=False))
     unconfirmed = after.numbered(history.unconfirmed)
-    owners: set[int] = set()
+    owners: set[int] = set()  # the numbers of the releases that the running revisions belong to
     for revision in running.revisions:
         owner = _known_owner(after, revision, running, unconfirmed, owners, external=external)
         if owner is None:
             is_own = unconfirmed is not None and unconfirmed.revision.version == revision.version
-            owner = _new_owner(after, revision, at, external=external and not (is_own or running.reverted))
+            by_other_tool = external and not (is_own or running.reverted)
+            owner = _new_owner(after, revision, at, external=by_other_tool)
             after = _added(after, owner)
         after = _with(after, _seen_running(owner, revision, running, at))
         owners.add(owner.number)
     after = _closed(_each(after, lambda each: each if each.number in owners else replace(each, runs=False)))
-    if (stored := running.snapshots) is not None:
-        after = _each(after, lambda each: replace(each, snapshot_removed=each.snapshot not in ("", *stored)))
+    if running.snapshots is not None:
+        not_removed = ("", *running.snapshots)  # "" is the id of a release that made no snapshot
+        after = _each(after, lambda each: replace(each, snapshot_removed=each.snapshot not in not_removed))
     after = replace(after, unconfirmed=None, unrecovered=after.unrecovered and not running.healthy)
     return history if after == history else replace(after, at=at)
 
@@ -291,7 +310,7 @@ def _known_owner(
     for release in sorted(free, key=lambda each: each.revision != revision):  # an exact match first
         if release.revision.matches(revision):
             return release
-    skipped = False  # by the plane's rollout, as a replica that was stopped or paused meanwhile
+    skipped = False  # whether the plane's rollout has left out a replica, such as one that was stopped or paused
     if unconfirmed is not None:
         is_free = unconfirmed.number not in taken and not unconfirmed.partial
         if is_free and unconfirmed.revision.version == revision.version:
@@ -302,11 +321,17 @@ def _known_owner(
         return None
     if running.reverted or skipped:
         return earlier
-    return earlier if earlier.has_failed and not external else None  # a start has brought it back
+    # Where no other tool releases the service, only a start can have brought a failed revision back.
+    return earlier if earlier.has_failed and not external else None
 
 
 def _new_owner(history: History, revision: Revision, at: Micros, *, external: bool) -> Release:
-    """Return a release for a running revision that has none: another tool's, which is watched, or else a found one."""
+    """Return a new release for a running revision that belongs to no recorded release.
+
+    With `external`, the revision counts as another tool's release, which is due for a watch. It only counts as found if
+    its definition is unknown, if this is the service's first observation, or if the observation has already added a
+    release to watch.
+    """
     is_first_observation = not history.at
     has_one_to_watch = any(each.due and each.at == at for each in history.releases)
     if external and revision.definition and not (is_first_observation or has_one_to_watch):
@@ -319,16 +344,22 @@ def _seen_running(release: Release, revision: Revision, running: Running, at: Mi
     # The target of a rollback has proved itself, so it need not be the only revision.
     ready = running.healthy if release.origin is Origin.ROLLBACK else running.complete
     failed_at = 0 if release.failure is None else release.failure.at
-    if ready and (release.ready_at or 0) <= failed_at:
+    was_ready_since_failure = (release.ready_at or 0) > failed_at  # or at all, if the release has not failed
+    if ready and not was_ready_since_failure:
         release = replace(release, ready_at=at)
     if running.digests and release.origin in (Origin.EXTERNAL, Origin.DEPLOY) and not release.is_rollback:
         release = replace(release, digests=running.digests)
-    label = "" if release.action_seq else running.labels.get(revision.definition, release.label)
+    made_by_plane = bool(release.action_seq)
+    label = "" if made_by_plane else running.labels.get(revision.definition, release.label)
     return replace(release, revision=revision if revision.definition else release.revision, runs=True, label=label)
 
 
 def watch_began(history: History, watch: DeployWatch, replaced: DeployWatch | None) -> History:
-    """Link a watch to the release that it judges. A watch that a program has started adds that release."""
+    """Link a new watch to the release that it judges, and add that release if the history lacks it.
+
+    `replaced` is the running watch that the new one takes the place of. A watch of a failed release's recovery is not
+    linked: it only postpones the next recovery watch until its own deadline.
+    """
     if not watch.changes_version:  # it watches the recovery of a failed release
         failed = history.released
         return history if failed is None else _with(history, replace(failed, recheck_at=watch.deadline))
@@ -341,13 +372,18 @@ def watch_began(history: History, watch: DeployWatch, replaced: DeployWatch | No
     for earlier in history.before(release):
         if earlier.phase is Phase.WATCHING and not earlier.runs and earlier.revision.matches(revision):
             history = _with(history, _moved(earlier, Phase.SUPERSEDED))
-    if release.due and release.watch_seq is not None:
+    is_repeated_watch = release.due and release.watch_seq is not None
+    if is_repeated_watch:
         release = replace(release, resumed=release.resumed + 1)
     return _with(history, _moved(release, Phase.WATCHING, watch_seq=watch.seq, due=False))
 
 
 def _judged_by(history: History, watch: DeployWatch, replaced: DeployWatch | None) -> Release | None:
-    """Return the release that a new watch judges: its action's, the replaced watch's, or one that lacks a verdict."""
+    """Return the release that a new watch judges, or None if the history lacks that release.
+
+    The first choice is the release of the watch's own action. The second is the release of the `replaced` watch, which
+    the watch of a repair takes over. The last is a running release of the watched revision that lacks a verdict.
+    """
     if history.rolling is not None and history.rolling.action_seq == watch.action_seq:
         return history.rolling
     takes_over = replaced is not None and replaced.version == watch.version and watch.action_seq
@@ -360,7 +396,10 @@ def _judged_by(history: History, watch: DeployWatch, replaced: DeployWatch | Non
 
 
 def watch_ended(history: History, watch: DeployWatch, verdict: WatchVerdict, *, rolls_back: bool) -> History:
-    """Record the verdict of a watch. With `rolls_back`, a failed release gets a rollback to decide on."""
+    """Record the verdict of a watch: its release has failed, has passed, or stays unverified.
+
+    With `rolls_back`, a failed release gets a rollback, on which the watch's follow-up then decides.
+    """
     if not watch.changes_version:
         return _service_watch_ended(history, watch)
     release, now = history.of_watch(watch.seq), watch.ended_at or 0
@@ -378,7 +417,7 @@ def watch_ended(history: History, watch: DeployWatch, verdict: WatchVerdict, *, 
     passed_without_version = watch.status is WatchStatus.SUCCESS and not (watch.version or watch.findings.partial)
     if watch.proven or passed_without_version:
         return _after_success(history, _moved(release, Phase.PASSED))
-    if watch.status is WatchStatus.REPLACED:
+    if watch.status is WatchStatus.REPLACED:  # the later watch gives the verdict
         return _with(history, release)
     due = verdict.repeatable and release.resumed < RESUMED_MAX
     return _with(history, _moved(release, Phase.UNVERIFIED, due=due))
@@ -406,7 +445,10 @@ def _service_watch_ended(history: History, watch: DeployWatch) -> History:
 
 
 def _seen_ready(history: History, watch: DeployWatch) -> History:
-    """Record that a start was fully ready, which makes its revision a rollback target without a passed watch."""
+    """Record that the watch of a start has seen the service fully ready.
+
+    That makes the started revision a rollback target, even though the revision has not passed a whole watch.
+    """
     healthy = (each for each in watch.probes if each.sight is Sight.HEALTHY and each.version == watch.version)
     ready_at = next((each.at for each in healthy), None)
     if ready_at is None or watch.kind != Kind.START or not watch.version:
@@ -421,7 +463,11 @@ def _seen_ready(history: History, watch: DeployWatch) -> History:
 
 
 def _passed_again(history: History, watch: DeployWatch) -> History:
-    """Verify the running release, or keep a failed one, after the whole service has passed a watch."""
+    """Record that the whole service has passed a watch that judged no new release.
+
+    An unverified running release passes, and a failed one is kept if the watch shows that it has recovered. A revision
+    without a release gets one. During a rollout, only a recovery counts.
+    """
     now, revision = watch.ended_at or 0, Revision(version=watch.version, definition=watch.definition)
     release = next((each for each in history.releases if each.runs and each.revision.matches(revision)), None)
     recovered = watch.kind == RECOVERY and release is not None and release.may_be_kept
@@ -434,7 +480,7 @@ def _passed_again(history: History, watch: DeployWatch) -> History:
     release = replace(release, ready_at=release.ready_at or now)
     if release.phase is Phase.UNVERIFIED:
         return _after_success(history, _moved(release, Phase.PASSED, due=False))
-    # Its probes must cover half of its window: no plane may have run for the rest.
+    # The usable probes must cover half of the watch's window, since the plane may have been down for a part of it.
     attended = 2 * watch.usable * watch.poll >= watch.deadline - watch.settled
     if release.may_be_kept and attended and not watch.findings.crashes:
         return _after_success(history, _moved(release, Phase.KEPT))
@@ -450,7 +496,7 @@ def _after_success(history: History, release: Release) -> History:
 
 
 def reopened(history: History, release: Release) -> History:
-    """Withdraw the verdict on a release, so that the release gets another."""
+    """Withdraw the verdict on a release, with its failure and rollback, so that the release is watched again."""
     phase = release.phase if release.phase is Phase.WATCHING else Phase.UNVERIFIED
     return _with(history, _moved(release, phase, due=True, failure=None, rollback=None))
 
@@ -471,7 +517,7 @@ def rollback_began(history: History, number: int, rollback: Rollback) -> History
 
 
 def rollback_decided(history: History, decision: Rollback) -> History:
-    """Record the action, approval or refusal with which an attempt at a rollback was answered."""
+    """Record the result of an attempt at a rollback: its action, its pending approval or its refusal."""
     release = history.of_rollback(decision.key)
     if release is None or release.rollback is None:
         return history
@@ -486,7 +532,7 @@ def rollback_decided(history: History, decision: Rollback) -> History:
 
 
 def rollback_lost(history: History, watch: DeployWatch) -> History:
-    """Begin the next attempt at a rollback, under a new key, since the last one had no effect."""
+    """Begin the next attempt at a rollback, under a new idempotency key, since the last attempt had no effect."""
     release = history.of_watch(watch.seq)
     if release is None or release.rollback is None:
         return history
@@ -500,24 +546,33 @@ def rollback_accepted(history: History) -> History:
 
 
 def rollback_rejected(history: History) -> History:
-    """Record that a person has rejected the rollback of each failed release."""
+    """Record that a person has rejected the rollback of each failed release.
+
+    The person wants to keep the release, so `recheck_at` is reset, and a watch of its recovery may begin at once.
+    """
     return _each(
         history, lambda each: replace(each, rejected=True, recheck_at=0) if each.phase is Phase.FAILED else each
     )
 
 
 def quarantine_cleared(history: History, cleared: Collection[Revision]) -> History:
-    """Record that a person has cleared the quarantine of these revisions."""
+    """Record that a person has cleared the quarantine of these revisions, in each of their failed releases.
+
+    The person wants to keep such a release, so `recheck_at` is reset, and a watch of its recovery may begin at once.
+    """
 
     def forgiven(release: Release) -> Release:
-        named = release.failure is not None and any(map(release.revision.matches, cleared))
-        return replace(release, cleared=True, recheck_at=0) if named else release
+        is_cleared = release.failure is not None and any(map(release.revision.matches, cleared))
+        return replace(release, cleared=True, recheck_at=0) if is_cleared else release
 
     return _each(history, forgiven)
 
 
 def _key(watch: DeployWatch, attempt: int) -> str:
-    """Return the idempotency key of an attempt at the rollback after this watch. Stored actions depend on it."""
+    """Return the idempotency key of an attempt at the rollback after this watch.
+
+    Stored actions carry these keys, so the formula must not change.
+    """
     named = ["deploy_watch", watch.service, watch.seq, watch.started]
     return digest([*named, attempt] if attempt else named).removeprefix("sha256:")
 
@@ -532,14 +587,14 @@ def _closed(history: History) -> History:
             return release
         if current.number < release.number and mixed and release.rollback is not None:
             return release  # its rollback still has to bring the replicas onto one revision
-        back = current.number < release.number or current.is_rollback
-        return _moved(release, Phase.ROLLED_BACK if back else Phase.SUPERSEDED)
+        went_back = current.number < release.number or current.is_rollback
+        return _moved(release, Phase.ROLLED_BACK if went_back else Phase.SUPERSEDED)
 
     return _each(history, closed)
 
 
 def _moved(release: Release, to: Phase, **changes: object) -> Release:
-    """Return the release in this phase. Raises IllegalMove if its lifecycle forbids that."""
+    """Return the release in the phase `to`, with `changes`. Raises IllegalMove if its lifecycle forbids the move."""
     return replace(release, phase=to if to is release.phase else RELEASE.advance(release.phase, to), **changes)
 
 
@@ -557,9 +612,10 @@ def _added(history: History, release: Release) -> History:
 
 
 def _with(history: History, release: Release) -> History:
-    """Replace the release that has the same number."""
+    """Return the history with `release` in place of the stored release that has the same number."""
     return _each(history, lambda each: release if each.number == release.number else each)
 
 
 def _each(history: History, change: Callable[[Release], Release]) -> History:
+    """Return the history with `change` applied to every release."""
     return replace(history, releases=tuple(map(change, history.releases)))

@@ -40,7 +40,11 @@ REPLACES = "replaces"  # in the evidence of an update: the version that it is to
 
 
 class Origin(StrEnum):
-    """Who made a release. The origin decides on quarantine and approval, and never on the target of a rollback."""
+    """Who made a release.
+
+    The origin decides whether a failure quarantines the revision, and whether its rollback requires approval. It never
+    decides which revision a rollback returns to.
+    """
 
     FOUND = auto()  # it was running when the plane first saw it, or came with a start
     DEPLOY = auto()
@@ -91,7 +95,7 @@ class Rollback(Record, omit_defaults=True):
     approval_seq: int | None = None
     action_seq: int | None = None
     provisional: bool = False  # the approval is required only for as long as the release does not fail again
-    displaced: bool = False  # a deploy took its place before it ran, and was then undone: it is due again
+    displaced: bool = False  # a deploy took its place and was then undone, so the rollback is proposed again
     refusal: str = ""  # why no rollback was proposed or allowed
 
 
@@ -111,22 +115,22 @@ class Release(Record, omit_defaults=True):
     digests: tuple[str, ...] = ()  # of a followed image that a person or another tool has released
     action_seq: int | None = None
     undoes: int | None = None  # the number of the release that it rolls back automatically
-    in_outage: bool = False  # its service was down already. No cause, since it is known before any failure
+    in_outage: bool = False  # its service was down before it began, for another cause than a release
 
     # How far it has come
     phase: Phase
-    runs: bool = False  # on some replica, when last observed. No phase, since a stop or rollback ends it in any phase
-    partial: bool = False  # its rollout ended halfway. No phase, since it is still watched and judged afterwards
-    recalled: bool = False  # a rollback began before its verdict. No cause, since the release has not failed
+    runs: bool = False  # on some replica, when last observed; a stop or rollback can end that in any phase
+    partial: bool = False  # its rollout ended halfway; the release is still watched and judged afterwards
+    recalled: bool = False  # a rollback began before its verdict, so the release has not failed
     ready_at: Micros | None = None  # when it was first fully ready, or first again after its failure
     watch_seq: int | None = None  # the watch that judges it, or that gave its verdict
-    due: bool = False  # it gets another watch once it can be judged. No phase, since the API shows it as `unverified`
+    due: bool = False  # it gets another watch once it can be judged; until then, the API shows it as `unverified`
     resumed: int = 0  # how many such watches it has had
 
     # After a failure
     failure: Failure | None = None
     rollback: Rollback | None = None
-    relapsed: bool = False  # its service has failed another watch since. No cause, since the first one stays
+    relapsed: bool = False  # its service has failed another watch since; `failure` keeps the first cause
     recheck_at: Micros = 0  # no watch of its recovery begins earlier
     # A person can do both of these, in either order, so they are no enum.
     rejected: bool = False  # a person has rejected its rollback
@@ -144,17 +148,20 @@ class Release(Record, omit_defaults=True):
 
     # Its data
     data: DataState = DataState.IN_USE  # CHANGED or RESTORED if its rollout was undone before a new replica served
-    migrated: bool = False  # a job has run. No data state, since the job still matters once the data is IN_USE
+    migrated: bool = False  # a job of the release has run, which still matters once the data is IN_USE
     stopped_at: Micros = 0  # when it stopped its application for a snapshot
     snapshot: str = ""  # the id of that snapshot, if this member has the data
     # These two describe the snapshot and not the data, and both can be true.
-    snapshot_removed: bool = False  # since, as by a prune
+    snapshot_removed: bool = False  # the snapshot has been deleted since, as by a prune
     uncovered: bool = False  # the service may also keep data that the snapshot lacks
     unrestored: str = ""  # what this rollback, or the revert of this deploy, has left to a person
 
     @property
     def name(self) -> str:
-        """Return its version as a message names it. Another tool may reuse a tag, so its release has the image's id."""
+        """Return the release's version as a message names it.
+
+        Another tool may reuse a tag for a new image, so the name of its release includes the image's id.
+        """
         definition = self.revision.definition if self.origin is Origin.EXTERNAL else ""
         return with_image_id(self.revision.version, definition)
 
@@ -218,17 +225,24 @@ class Release(Record, omit_defaults=True):
 
     @property
     def is_rollback(self) -> bool:
-        """Whether it returns to an earlier revision. A return to a release without a verdict has that one's origin."""
+        """Whether the release returns to an earlier revision.
+
+        The origin alone does not show that: an automatic rollback to a release without a verdict takes the origin of
+        that release.
+        """
         return self.origin is Origin.ROLLBACK or self.undoes is not None
 
     @property
     def is_deploy(self) -> bool:
-        """Whether the plane has made it to bring a new version."""
+        """Whether the plane has made the release to bring a new version."""
         return self.origin in (Origin.DEPLOY, Origin.FOLLOW) and not self.is_rollback
 
     @property
     def quarantines(self) -> bool:
-        """Whether its failure puts its revision in quarantine. Another tool's release is for that tool to withdraw."""
+        """Whether the release has failed, and that failure puts its revision in quarantine.
+
+        Only the plane's own deploys and edits are quarantined. Another tool has to withdraw its own release.
+        """
         return self.has_failed and self.origin in (Origin.DEPLOY, Origin.EDIT, Origin.FOLLOW)
 
     @property
@@ -248,7 +262,11 @@ class Release(Record, omit_defaults=True):
 
     @property
     def may_be_kept(self) -> bool:
-        """Whether this failed release is kept if it passes another watch."""
+        """Whether this is a failed release that will be kept if it passes another watch.
+
+        A release that was aborted, or whose application has gone back, is kept only if a person has accepted it, or if
+        the member that failed has recovered.
+        """
         if self.phase is not Phase.FAILED:
             return False
         if self.accepted or self.peers is Peers.KEPT:
@@ -257,7 +275,10 @@ class Release(Record, omit_defaults=True):
 
 
 class History(Record, omit_defaults=True):
-    """A service's releases, newest first. Observations up to `at` are out of date; `at` is 0 before the first."""
+    """A service's releases, newest first.
+
+    `at` is when an observation or the end of an action last changed the history, or 0. Older observations are ignored.
+    """
 
     service: str
     releases: tuple[Release, ...] = ()
@@ -316,7 +337,10 @@ class History(Record, omit_defaults=True):
         return next((each for each in self.releases if each.watch_seq == seq), None)
 
     def of_rollback(self, key: str) -> Release | None:
-        """Return the release whose current rollback attempt has this key. The key of a grant begins with that key."""
+        """Return the release whose current rollback attempt has this idempotency key.
+
+        The key of an approved rollback has a suffix after a dot, which is ignored.
+        """
         key = key.partition(".")[0]
         return next((each for each in self.releases if each.rollback and each.rollback.key == key), None)
 
@@ -326,7 +350,7 @@ class History(Record, omit_defaults=True):
         return next((each for each in matching if each.phase is not Phase.ROLLING), None)
 
     def of_image(self, name: str) -> Revision | None:
-        """Return the revision with this name from `with_image_id`, preferring one that has not failed."""
+        """Return the revision that a name of the form "tag@image-id" means, preferring one that has not failed."""
         for release in sorted(self.candidates(), key=lambda each: each.has_failed):
             revision = release.revision
             if name != revision.version and name == with_image_id(revision.version, revision.definition):
@@ -338,27 +362,32 @@ class History(Record, omit_defaults=True):
         return [each for each in self.effective if each.number < release.number]
 
     def successor(self, release: Release) -> Release | None:
-        """Return a later release that runs and is judged by itself, so that this one no longer needs a rollback."""
+        """Return a later running release that gets its own verdict, so that `release` no longer needs a rollback.
+
+        The later release must have a watch, or come from another tool. A rollback that ended halfway does not count.
+        """
         later = (each for each in self.releases if each.number > release.number and each.runs)
         judged = (each for each in later if each.watch_seq or each.origin is Origin.EXTERNAL)
         return next((each for each in judged if not (each.origin is Origin.ROLLBACK and each.partial)), None)
 
     def copied_before(self, release: Release) -> Release:
-        """Return the release whose snapshot a rollback of `release` restores, or `release` itself if there is none.
+        """Return the release whose snapshot a rollback of `release` restores.
 
-        That is the first snapshot since the last good release, because a fix copies data that may already be migrated.
+        If earlier releases since the last good one took snapshots, that is the oldest of them, because a later snapshot
+        may contain data that is already migrated. Otherwise it is `release` itself, which may have no snapshot.
         """
         lasting = (each for each in self.before(release) if not each.undone)
-        bad = takewhile(lambda each: not each.is_good, lasting)
-        copied = [each for each in bad if each.stopped_at and each.is_deploy]
-        return copied[-1] if copied else release
+        since_last_good = takewhile(lambda each: not each.is_good, lasting)
+        with_snapshot = [each for each in since_last_good if each.stopped_at and each.is_deploy]  # newest first
+        return with_snapshot[-1] if with_snapshot else release
 
     def migration_since(self, revision: Revision) -> Release | None:
-        """Return the first release that may have migrated the data since this revision last ran.
+        """Return the first release that may have migrated the data since `revision` last ran, or None.
 
-        Only a revision that came after this one counts, and only if it was deployed with a job or a snapshot.
+        A release may have migrated the data if its own revision was deployed with a job or a snapshot, at any time
+        after `revision` first ran.
         """
-        lasting = [each for each in reversed(self.effective) if not each.undone]
+        lasting = [each for each in reversed(self.effective) if not each.undone]  # oldest first
         own = [each.number for each in lasting if _is_of(each, revision) and not each.partial]
         first_run, last_run = (own[0], own[-1]) if own else (0, 0)
         deploys = (each for each in lasting if each.is_deploy and each.number > first_run)
@@ -374,7 +403,8 @@ class History(Record, omit_defaults=True):
         last_ready = next((each for each in ended if _is_of(each, revision) and each.ready_at), None)
         if last_ready is None:
             return False
-        for release in takewhile(lambda each: each is not last_ready, ended):
+        since_last_ready = takewhile(lambda each: each is not last_ready, ended)  # newest first
+        for release in since_last_ready:
             if release.is_rollback and release.is_copied and not release.unrestored:
                 return False  # it has restored the snapshot
             left_no_change = release.data is DataState.RESTORED or release.cause is FailureCause.NOT_PULLED
@@ -383,7 +413,7 @@ class History(Record, omit_defaults=True):
         return False
 
     def candidates(self) -> Iterator[Release]:
-        """Yield for each revision its latest release that failed or was fully ready."""
+        """Yield, newest first, the latest release of each revision that has failed or was fully ready."""
         seen: list[Revision] = []
         for release in self.effective:
             decisive = release.has_failed or (release.ready_at is not None and release.phase is not Phase.ROLLING)
@@ -400,7 +430,10 @@ class History(Record, omit_defaults=True):
         return any(_is_of(each, revision) for each in self.effective if each.phase is not Phase.ROLLING)
 
     def is_candidate(self, revision: Revision) -> bool:
-        """Whether only unfinished deploys have brought this revision, so that going there is a deploy, not a return."""
+        """Whether every deploy of this revision was left unfinished, and the revision has never been fully ready.
+
+        A rollback to such a revision returns to nothing that has worked, so it is judged like a deploy.
+        """
         own = [
             each
             for each in self.releases
@@ -422,7 +455,11 @@ def _is_of(release: Release, revision: Revision) -> bool:
 
 
 def running_revisions(observed: ObservedService) -> list[Revision]:
-    """Return the revisions that run: the platform's template, or else those of the replicas, or only their versions."""
+    """Return the distinct revisions that run.
+
+    Where the platform has a template, that is the template's revision. Otherwise they are the replicas' revisions, with
+    only a version if no replica reports its definition.
+    """
     if observed.template:
         return [Revision(version=observed.version, definition=observed.template)]
     known = (Revision(version=each.version, definition=each.definition) for each in observed.instances)

@@ -57,6 +57,7 @@ class Known(Record, gc=False):
     stored: bool = False
 
     def fact(self) -> dict[str, JsonValue]:
+        """Return this record in the form that a request's evidence stores."""
         counts = {"replicas": self.replicas, "ready": self.ready, "stored": self.stored}
         return {"version": self.revision.version, "definition": self.revision.definition, **counts}
 
@@ -68,7 +69,7 @@ def known_in(observed: ObservedService) -> list[Known]:
 
 
 def known_from(facts: Mapping[str, JsonValue]) -> list[Known]:
-    """Return the same as `known_in`, from a request's evidence."""
+    """Return the revisions that a request's evidence shows, in the same order as `known_in`."""
     if FACT in facts:
         return [
             Known(revision=_revision(each), replicas=each["replicas"], ready=each["ready"], stored=each["stored"])
@@ -85,13 +86,17 @@ def _revision(fact: Mapping[str, JsonValue]) -> Revision:
 
 
 def _counted(replicas: Iterable[tuple[str, str, str]], stored: Sequence[Revision]) -> list[Known]:
-    """Return each revision with its counts of replicas, given as (version, definition, status)."""
+    """Return each revision with its number of replicas and of ready replicas.
+
+    Each of the `replicas` is a tuple of version, definition and status. The other `stored` revisions come last.
+    """
     total, ready = Counter[Revision](), Counter[Revision]()
     for version, digest, status in replicas:
         if version or digest:
             revision = Revision(version=version, definition=digest)
             total[revision] += 1
-            ready[revision] += status == InstanceStatus.UP
+            if status == InstanceStatus.UP:
+                ready[revision] += 1
     return [
         Known(revision=each, replicas=total[each], ready=ready[each], stored=each in stored)
         for each in dict.fromkeys([*total, *stored])
@@ -104,7 +109,7 @@ def declared(service: Service, version: str) -> Revision:
 
 
 def as_rebuilt(service: Service, observed: ObservedService | None) -> Service:
-    """Return the service without the hold on its declared version, if that version now names a sound image.
+    """Return the service without the block on its declared version, if that version's image has been rebuilt.
 
     A tag that is rebuilt after a failure names a new revision, which the old quarantine does not cover.
     """
@@ -112,7 +117,9 @@ def as_rebuilt(service: Service, observed: ObservedService | None) -> Service:
         return service
     present = (*observed.deployable, *(each.revision for each in known_in(observed) if each.replicas))
     named = [each for each in present if each.version == service.version and each.definition]
-    if not named or any(map(service.quarantine_of, named)) or definition(service, service.version):
+    is_rebuilt = bool(named) and not any(map(service.quarantine_of, named))
+    # If the registry has the version's definition, the declared revision is known, and a rebuild cannot change it.
+    if not is_rebuilt or definition(service, service.version):
         return service
     return msgspec.structs.replace(service, quarantined="", rolled_back="")
 
@@ -120,7 +127,8 @@ def as_rebuilt(service: Service, observed: ObservedService | None) -> Service:
 def current(request: ActionRequest, service: Service) -> Revision | None:
     """Return the service's own revision: the most stable one that runs, or else the last that ran, or None.
 
-    A stop or start leaves only this revision running, so an irreversible one comes first for those.
+    After a stop or a start, only this revision remains. So for those requests, a running version that is marked
+    irreversible takes precedence.
     """
     facts = request.evidence.facts
     known, version = known_from(facts), str(facts.get("version") or "")
@@ -137,6 +145,7 @@ def current(request: ActionRequest, service: Service) -> Revision | None:
     return min(
         running,
         key=lambda each: (
+            # Prefer, in this order: not in quarantine, ready, stored, and not the candidate.
             bool(service.quarantine_of(each.revision)),
             not each.ready,
             not each.stored,
@@ -157,17 +166,22 @@ def rollback_params(revision: Revision) -> dict[str, JsonValue]:
 
 
 def releases_edit(request: ActionRequest) -> bool:
-    """Whether a restart brings an edited definition, and so is watched like a deploy.
+    """Whether the request is a restart that brings an edited definition, and so is watched like a deploy.
 
-    Either a repair tries the edit, or a whole, healthy service is restarted with it.
+    Either a repair tries the edit, or a whole, healthy service is restarted with the edit.
     """
     facts, revision = request.evidence.facts, request.revision
-    if request.kind == Kind.RESTART and DEFINITION in request.params:
+    if request.kind != Kind.RESTART:
+        return False
+    if DEFINITION in request.params:  # a repair tries the edit
         return True
-    if request.kind != Kind.RESTART or revision is None or "replica" in request.params or facts.get("status") != "up":
+    if revision is None or "replica" in request.params or facts.get("status") != "up":
         return False
     running = [each.revision for each in known_from(facts) if each.replicas]
-    return len(running) == 1 and running[0].version == revision.version and not running[0].matches(revision)
+    if len(running) != 1:
+        return False
+    same_version = running[0].version == revision.version
+    return same_version and not running[0].matches(revision)
 
 
 def applies_edits(request: ActionRequest) -> bool:
@@ -178,8 +192,13 @@ def applies_edits(request: ActionRequest) -> bool:
 
 
 def is_edited_in_place(service: Service, version: str) -> bool:
-    """Whether edits apply to replicas of this version. While another version is declared, they await its deploy."""
-    return not (version and service.version) or (version == service.version and not service.quarantined)
+    """Whether edits in the registry apply to the replicas of this version.
+
+    While another version is declared, the edits wait for that version's deploy. A version in quarantine takes none.
+    """
+    if not version or not service.version:
+        return True
+    return version == service.version and not service.quarantined
 
 
 def to_run(request: ActionRequest, service: Service) -> Revision | None:
@@ -196,11 +215,19 @@ def to_run(request: ActionRequest, service: Service) -> Revision | None:
         return _revision(request.params)
     if kind == Kind.ROLLBACK:
         return earlier(service, facts, str(request.params.get("version", "")))
-    ran = _restarted(request) if kind == Kind.RESTART else []
-    edits = applies_edits(request) and definition(service, service.version)
-    if len({each.version for each in ran} if edits else ran) > 1:
+    return _to_run_without_rollout(request, service)
+
+
+def _to_run_without_rollout(request: ActionRequest, service: Service) -> Revision | None:
+    """Return `to_run` for a start, stop, restart or scale: the revision that ran last, with any edit that applies."""
+    facts, kind = request.evidence.facts, request.kind
+    restarted = _restarted(request) if kind == Kind.RESTART else []
+    # An edit gives all replicas of a version the same definition, so only their versions can still differ.
+    takes_declared_definition = applies_edits(request) and definition(service, service.version)
+    distinct = len({each.version for each in restarted}) if takes_declared_definition else len(restarted)
+    if distinct > 1:
         return None
-    last = ran[0] if ran else current(request, service)
+    last = restarted[0] if restarted else current(request, service)
     if last is None:
         first = declared(service, service.version)
         return first if first.version or first.definition else None
@@ -216,7 +243,11 @@ def to_run(request: ActionRequest, service: Service) -> Revision | None:
 
 
 def to_watch(request: ActionRequest) -> Revision | None:
-    """Return the revision that runs after the request. A start of replicas that are all ready applies no edit."""
+    """Return the revision that runs after the request, for its watch to judge.
+
+    That is the requested revision, with one exception: a start whose replicas are all ready starts nothing, so the
+    running revision stays.
+    """
     facts, count = request.evidence.facts, request.params.get("replicas")
     if request.kind != Kind.START or type(count) is not int or facts.get("ready", 0) < count:
         return request.revision
@@ -226,7 +257,7 @@ def to_watch(request: ActionRequest) -> Revision | None:
 
 
 def _restarted(request: ActionRequest) -> list[Revision]:
-    """Return the revisions of the replicas that a restart replaces."""
+    """Return the revisions that a restart replaces: that of the replica that it names, or else all that run."""
     facts, replica = request.evidence.facts, str(request.params.get("replica"))
     named = known_from({"instances": [each for each in facts.get("instances", ()) if each.get("id") == replica]})
     return [each.revision for each in named or known_from(facts) if each.replicas]
@@ -260,7 +291,8 @@ def _state_before(request: ActionRequest, service: Service, usual_count: int) ->
     facts, kind = request.evidence.facts, request.kind
     total = facts.get("total")
     started = facts.get("presence", Presence.STARTED) == Presence.STARTED
-    running = kind != Kind.START if total is None else started and total != 0  # None: there was no observation
+    # Without an observation, `total` is None, and the service is presumed to run unless it is to be started.
+    running = kind != Kind.START if total is None else (started and total != 0)
     count_when_stopped = facts.get("stopped_from") or total or usual_count
     counts_as_observed = running or (started and kind == Kind.SCALE)  # a scale from 0 begins at 0
     count = total if counts_as_observed else count_when_stopped
@@ -269,7 +301,7 @@ def _state_before(request: ActionRequest, service: Service, usual_count: int) ->
     replaced = _restarted(request) if kind == Kind.RESTART else []
     if repairs:
         replaced += [each.revision for each in known_from({"instances": dead})]
-    if replaced:
+    if replaced:  # prefer a revision that the request changes, so that policy sees the change
         revision = next((each for each in replaced if each != request.revision), request.revision)
     else:
         revision = current(request, service)

@@ -56,7 +56,10 @@ class Escalate(Record):
 
 
 class Nothing(Record):
-    """No rollback is proposed. There is a `target` if people have rejected the rollback, and can still request it."""
+    """No rollback is proposed.
+
+    `target` is set if a person has rejected the rollback, since a person can still request a rollback to that target.
+    """
 
     reason: str
     target: Target | None = None
@@ -70,7 +73,10 @@ class Restorable(Record):
 
 
 def stable(history: History, leaving: Revision, service: Service, known: Restorable) -> Target | Escalate:
-    """Return the newest revision other than `leaving` that was fully ready and is fit to run again."""
+    """Return the newest revision other than `leaving` that was fully ready and is fit to run again.
+
+    Escalate if there is no such revision, if `leaving` is irreversible, or if a rollback from it has already failed.
+    """
     if leaving.version in known.irreversible:
         return Escalate(reason=f"version {leaving.version}, which it would leave, is marked irreversible")
     skipped: list[str] = []
@@ -91,7 +97,7 @@ def stable(history: History, leaving: Revision, service: Service, known: Restora
 
 
 def _unfit(release: Release, service: Service, known: Restorable) -> str:
-    """Return why the release's revision cannot be a target, or "" if it can."""
+    """Return why the release's revision cannot be the target of a rollback, or "" if it can be."""
     revision = release.revision
     if release.has_failed:
         return "has failed"
@@ -108,9 +114,10 @@ def _unfit(release: Release, service: Service, known: Restorable) -> str:
 
 
 def _target(release: Release, left: Release | None, leaving: Revision) -> Target:
-    """Return `release` as a target, with the parameters that identify its revision.
+    """Return `release` as the target of a rollback from the revision `leaving`, whose release is `left`.
 
-    A version is enough, unless both revisions have that version, or another tool may have changed more than the image.
+    The rollback's parameters usually name only the version. They name the definition too if both revisions have the
+    same version, or if another tool made `left`, and so may have changed more than the image.
     """
     revision = release.revision
     leaves_external = left is not None and left.origin is Origin.EXTERNAL
@@ -137,6 +144,7 @@ def revision_named(history: History, version: str, service: Service) -> Revision
 
 def as_observed(history: History, service: Service, seen: ObservedService) -> History:
     """Return the history with this observation applied, as the next pass will record it."""
+    # The history takes no observation during a rollout, and none that is out of date.
     if history.rolling is not None or seen.observed_at <= history.at:
         return history
     running = progression.Running.of(seen)
@@ -145,7 +153,7 @@ def as_observed(history: History, service: Service, seen: ObservedService) -> Hi
 
 
 def obsolete(history: History, number: int, service: Service, seen: ObservedService | None) -> Nothing | None:
-    """Return why the release with this number no longer needs a rollback, or None if it still does."""
+    """Return why the release with this number no longer needs a rollback, or None if it still needs one."""
     if seen is not None:
         history = as_observed(history, service, seen)
     release = history.numbered(number)
@@ -170,6 +178,8 @@ def _is_gone(history: History, release: Release, seen: ObservedService | None) -
             return True
     if release.failure is None:
         return not release.runs
+    # A failed release stays FAILED until its replicas are replaced, and `progression` then moves it to ROLLED_BACK or
+    # SUPERSEDED. The caller has already handled KEPT, the only other way out of FAILED.
     return release.phase is not Phase.FAILED
 
 

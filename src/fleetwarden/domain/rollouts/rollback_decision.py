@@ -80,9 +80,10 @@ class Members(Record):
 
 
 class Facts(Record):
-    """Everything that the decision depends on.
+    """Everything that the decision on a rollback depends on.
 
-    The fields from `may_hold_data` on never change the target, so a caller that only needs the target leaves them out.
+    A caller that only needs the rollback's target can leave out `may_hold_data` and the fields after it, since those
+    never change the target.
     """
 
     service: Service
@@ -99,13 +100,14 @@ class Facts(Record):
 
     @property
     def copied(self) -> Release:
-        """Return the release whose snapshot holds the data of the last good revision, if there is a snapshot."""
+        """Return the release whose snapshot the rollback would restore. Without a snapshot, its `stopped_at` is 0."""
         return self.history.copied_before(self.release)
 
     @property
     def data(self) -> DataEffect:
         """Return what the rollback would do to the data."""
-        if self.copied.stopped_at and not self.members.snapshot_skipped:
+        has_snapshot = bool(self.copied.stopped_at)
+        if has_snapshot and not self.members.snapshot_skipped:
             return DataEffect.RESTORES
         return DataEffect.KEEPS if self.may_hold_data else DataEffect.NONE
 
@@ -199,7 +201,10 @@ def decide(facts: Facts) -> Decision:
 
 
 def find_target(facts: Facts) -> Target | Wait | Escalate | Nothing:
-    """Return the revision to go back to, or the decision if there is none. This is the first step of `decide`."""
+    """Return the revision to go back to. This is the first step of `decide`.
+
+    If there is no target, return the final decision instead: wait for an observation, escalate, or do nothing.
+    """
     service, seen = facts.service, facts.seen
     if seen.presence is not Presence.STARTED:
         return Escalate(reason=f"{service.name} is no longer running")
@@ -220,14 +225,21 @@ def target_of(decision: Decision | None) -> Target | None:
 
 
 def _is_in_start_allowance(facts: Facts) -> bool:
-    """Whether a migration may still finish. None is worth awaiting once the application's restore has begun."""
+    """Whether the rollback should wait for a new replica that is still starting, and may be migrating its data.
+
+    The rollback does not wait once the application's restore has begun, since that restore replaces the data anyway.
+    """
     if facts.members.restoring:
         return False
     return any(each.status is InstanceStatus.STARTING for each in _protected(facts))
 
 
 def _may_serve_again(facts: Facts) -> bool:
-    """Whether a release that has changed data is still within the time to restart after its only crash."""
+    """Whether the rollback should wait to see if the release restarts after its only crash.
+
+    This applies only if the rollback would leave the data as the release has changed it. The wait lasts for
+    `RESTART_S`, or for the longest start time of a replica.
+    """
     failure = facts.release.failure
     if failure is None or facts.data is not DataEffect.KEEPS or not _is_spared_one_crash(facts):
         return False
@@ -236,55 +248,69 @@ def _may_serve_again(facts: Facts) -> bool:
 
 
 def _with_application(facts: Facts, decision: RollBack) -> Decision:
-    """Return the decision for a member of an application, where one approval decides for all members."""
+    """Return the decision for a member of an application, where one approval decides for all members.
+
+    A rejected rollback is not proposed. A rollback that requires approval waits for another member's open approval.
+    """
     if facts.release.rejected and not facts.members.approved:
         return Nothing(reason="the rollback of its application was rejected", target=decision.target)
-    asks = facts.policy is PolicyAnswer.ASKS
     if facts.policy is PolicyAnswer.ALLOWS:
-        asks = decision.approval_reason is not None
-    # A provisional approval lapses when its release recovers, so a member that needs a firm one requests its own.
+        needs_approval = decision.approval_reason is not None
+    else:
+        needs_approval = facts.policy is PolicyAnswer.ASKS
+    # A provisional approval expires when its release recovers, so a member that needs a firm one requests its own.
     shared = [each for each in facts.members.approvals if decision.is_provisional or not each.provisional]
-    if asks and shared:
+    if needs_approval and shared:
         reason = f"its rollback is a part of approval {shared[0].id}"
         return Wait(cause=WaitCause.SHARED_APPROVAL, reason=reason, target=decision.target)
     return decision
 
 
+# The rules of `APPROVAL_RULES`. Each returns its text for the approver, or "" if the rule does not apply.
+
+
 def _restores_snapshot(facts: Facts) -> str:
+    """Require approval for every restore of a snapshot, since the restore sets later writes aside."""
     return writes_at_stake(facts.copied, facts.seen.observed_at)
 
 
 def _snapshot_skipped(facts: Facts) -> str:
+    """Require approval if a snapshot exists and this rollback will not restore it."""
     if not facts.copied.stopped_at:
         return ""
     return "another member has gone back without the snapshot, and the earlier release may not work with the data"
 
 
 def _may_be_migrating(facts: Facts) -> str:
+    """Require approval to stop a new replica that may still be migrating its data."""
     if not _protected(facts):
         return ""
     return "a new replica has never been ready, and may still be migrating its data"
 
 
 def _dependant_failed(facts: Facts) -> str:
+    """Require approval if only the failure of a dependant speaks against the release."""
     if facts.release.cause is not FailureCause.DEPENDANT:
         return ""
     return "the release itself serves, and the failure of its dependant may have another cause"
 
 
 def _job_has_run(facts: Facts) -> str:
+    """Require approval if a job may have migrated the data, unless the service declares its releases reversible."""
     if not facts.release.migrated or facts.service.rollout.reversible is True:
         return ""
     return f"a job of the release has run, and {_MAY_NOT_FIT}"
 
 
 def _halted_while_serving(facts: Facts) -> str:
+    """Require approval if the rollout ended halfway, and a replica of the release is ready."""
     if facts.release.cause is not FailureCause.HALTED or not _serves(facts):
         return ""
     return f"the release has not failed, and {_MAY_NOT_FIT}"
 
 
 def _applied_again(facts: Facts) -> str:
+    """Require approval if another tool has released a revision that had already failed here."""
     release = facts.release
     failed_before = any(each.has_failed for each in facts.history.before(release) if each.revision == release.revision)
     if release.origin is not Origin.EXTERNAL or not failed_before:
@@ -293,26 +319,35 @@ def _applied_again(facts: Facts) -> str:
 
 
 def _owned_by_other_tool(facts: Facts) -> str:
+    """Require approval to undo another tool's release, unless `rollout.roll_back_external` allows that."""
     if facts.release.origin is not Origin.EXTERNAL or facts.service.rollout.roll_back_external:
         return ""
     return "another tool made the release, and may own it (see rollout.roll_back_external)"
 
 
 def _serves_beside_failed_member(facts: Facts) -> str:
-    """Ask for a member that did not wait for the failed one in the rollout, since it may have migrated the data."""
+    """Require approval for a member that serves, and goes back only because another member does.
+
+    This member may have migrated the data itself. No approval is required if it waited in the rollout for a member that
+    no longer runs the release.
+    """
     if facts.release.cause is not FailureCause.TOGETHER or facts.members.leader_left or not _serves(facts):
         return ""
     return f"the release has not failed, and {_MAY_NOT_FIT}"
 
 
 def _database_error(facts: Facts) -> str:
-    """Ask if an outage may have failed the release. With a healthy database, the error is the release's own."""
+    """Require approval if an outage of the database may have caused the failure.
+
+    If the database is healthy, the error in the output is the release's own, and the rule does not apply.
+    """
     if not facts.database_error or facts.database_healthy:
         return ""
     return f"its output shows that its database was unavailable, and {_MAY_NOT_FIT}"
 
 
 def _serves_after_one_crash(facts: Facts) -> str:
+    """Require approval if the release has crashed only once, and is healthy again."""
     if not (_is_spared_one_crash(facts) and is_healthy(facts.seen)):
         return ""
     return f"the release serves again after one crash, and {_MAY_NOT_FIT}"
@@ -358,7 +393,10 @@ def writes_at_stake(copied: Release, now: Micros) -> str:
 
 
 def _protected(facts: Facts) -> list[ObservedInstance]:
-    """Return the replicas that the rollback may not stop without approval. A person's abort protects none."""
+    """Return the replicas that may be migrating their data, which the rollback may not stop without approval.
+
+    A replica that keeps crashing does not count. No replica counts if a person has aborted the release.
+    """
     if facts.release.cause is FailureCause.ABORTED:
         return []
     seen = facts.seen
@@ -372,7 +410,7 @@ def _serves(facts: Facts) -> bool:
 
 
 def _is_spared_one_crash(facts: Facts) -> bool:
-    """Whether the release has crashed only once, and policy would not ask a person anyway."""
+    """Whether the release has crashed only once, and policy would not require approval of its rollback anyway."""
     return facts.policy is not PolicyAnswer.ASKS and _crashed_once(facts.release, facts.seen)
 
 
@@ -380,7 +418,8 @@ def _crashed_once(release: Release, seen: ObservedService) -> bool:
     """Whether the release had served, and its only failure is one restart by the platform or by a repair."""
     if release.cause is not FailureCause.UNHEALTHY or release.relapsed:
         return False
-    if not (release.ready_at or release.partial):
+    has_served = release.ready_at or release.partial  # on all replicas, or on those that its rollout reached
+    if not has_served:
         return False
     own = [each for each in seen.instances if not each.outdated and each.version == release.revision.version]
     restarts = max((each.restarts for each in own), default=0)

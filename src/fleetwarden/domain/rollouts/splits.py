@@ -25,7 +25,10 @@ def split_from(history: History, others: Iterable[History]) -> str:
 
 
 def missed_release(history: History) -> Release | None:
-    """Return the service's last deploy if that was meant to catch up with other services, and has been taken back."""
+    """Return the service's last deploy if that deploy failed to catch up with other services, or else None.
+
+    Such a deploy was to bring an image that the others run already. It failed or was recalled, and no longer runs.
+    """
     tried = (each for each in history.releases if each.phase is not Phase.CANCELLED or each.recalled)
     last = next((each for each in tried if each.is_deploy), None)
     if last is None or not last.catches_up or last.runs:
@@ -34,12 +37,17 @@ def missed_release(history: History) -> Release | None:
 
 
 def left_job(history: History) -> Release | None:
-    """Return the application's failed release whose job has run, if this service alone has taken a fix since."""
-    match [each for each in history.effective if each.is_deploy]:
-        case [fix, failed, *_] if fix.runs and not fix.application:
-            return failed if failed.migrated and failed.failure is not None else None
-        case _:
-            return None
+    """Return the failed release whose job has run, if this service has since deployed a fix without its application.
+
+    The other members may then still run the failed release. Return None in every other case.
+    """
+    deploys = [each for each in history.effective if each.is_deploy]  # newest first
+    if len(deploys) < 2:
+        return None
+    fix, previous = deploys[:2]
+    fixed_alone = fix.runs and not fix.application
+    failed_after_job = previous.migrated and previous.failure is not None
+    return previous if fixed_alone and failed_after_job else None
 
 
 def _runs_missed_release(history: History, other: History) -> bool:
@@ -55,8 +63,8 @@ def _lacks_fix(history: History, other: History) -> bool:
     failed, ours, theirs = left_job(history), history.current, other.current
     if failed is None or ours is None or theirs is None or theirs.revision.version == ours.revision.version:
         return False
-    parts = (each for each in other.releases if each.application == failed.application)
-    return any(each.revision.version == failed.revision.version for each in parts)
+    released_together = (each for each in other.releases if each.application == failed.application)
+    return any(each.revision.version == failed.revision.version for each in released_together)
 
 
 def _went_back_without(history: History, other: History) -> bool:
@@ -71,11 +79,15 @@ def _went_back_without(history: History, other: History) -> bool:
     if their_part is None:
         return False
     runs_its_part = their_part.revision.version in (theirs.revision.version, other.pinned(theirs.revision.version))
-    return not runs_its_part and (theirs.is_rollback or theirs.number < their_part.number)
+    has_moved_on = not theirs.is_rollback and theirs.number >= their_part.number
+    return not runs_its_part and not has_moved_on
 
 
 def _part_of_restored(history: History, rollback: Release, other: History) -> Release | None:
-    """Return the other member's deploy in the application's release that this rollback has restored."""
+    """Return the other member's deploy that was made together with the revision that `rollback` has restored.
+
+    Return None if that revision was deployed without an application, or without the other member.
+    """
     deploys = (each for each in history.before(rollback) if each.is_deploy and each.revision.matches(rollback.revision))
     application = next((each.application for each in deploys), "")
     if not application:

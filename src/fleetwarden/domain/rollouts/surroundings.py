@@ -40,22 +40,27 @@ class Response(Record):
 
 
 class Streak(Record, omit_defaults=True):
-    """The consecutive failures of something that worked at `worked_at`."""
+    """The consecutive failures of a URL or a dependant that was known to work at `worked_at`."""
 
     worked_at: Micros
     since: Micros = 0  # 0 while it does not fail
     failures: int = 0
 
     def failed(self, at: Micros) -> Streak:
+        """Return the streak with one more failure, at the time `at`."""
         return replace(self, since=self.since or at, failures=self.failures + 1)
 
     @property
     def ended(self) -> Streak:
+        """Return the streak without its failures."""
         return Streak(worked_at=self.worked_at)
 
 
 def after_response(streak: Streak | None, response: Response, at: Micros, *, counts: bool) -> Streak | None:
-    """Return the URL's streak of failures after a response, or None until the URL is known to have worked."""
+    """Return the URL's streak of failures after a response, or None until the URL is known to have worked.
+
+    `counts` says whether a failure can be blamed on the release now. Without it, any response ends the streak.
+    """
     if streak is None:
         return Streak(worked_at=at) if response.ok else None
     return streak.failed(at) if counts and response.ok is False else streak.ended
@@ -71,7 +76,8 @@ def request_failure(streak: Streak | None, response: Response) -> str:
 def after_observation(streak: Streak, dependant: Service, seen: Mapping[str, ObservedService], at: Micros) -> Streak:
     """Return a dependant's streak of failures after an observation.
 
-    A restart continues the streak. A stop, a missing observation or another explanation ends it.
+    The streak grows while the dependant is down, and stays while it starts again. Any other state ends the streak, as
+    does another explanation: its node, one of its dependencies, or a health check that has never passed.
     """
     observed = seen.get(dependant.name)
     if observed is None:
@@ -85,7 +91,10 @@ def after_observation(streak: Streak, dependant: Service, seen: Mapping[str, Obs
 
 
 def is_changed(history: History, since: Micros) -> bool:
-    """Whether a release of the dependant itself may explain its failure."""
+    """Whether a release of the dependant itself may explain its failure. `history` is the dependant's.
+
+    That is so if its running release is in progress or has failed, or if it has had a release since the time `since`.
+    """
     current = history.current
     unsettled = current is not None and current.phase in (Phase.ROLLING, Phase.WATCHING, Phase.FAILED)
     return unsettled or any(each.at >= since and each.origin is not Origin.FOUND for each in history.releases)

@@ -104,12 +104,14 @@ def definition(service: Service, version: str) -> str:
 def running(observed: ObservedService) -> Sequence[str]:
     """Return the distinct running versions in replica order, empty if none runs or is known."""
     reported = [instance.version for instance in observed.instances if instance.version]
-    there = bool(observed.existing or observed.total)
-    return list(dict.fromkeys(reported or ([observed.version] if observed.version and there else [])))
+    if reported:
+        return list(dict.fromkeys(reported))
+    has_replicas = bool(observed.existing or observed.total)
+    return [observed.version] if observed.version and has_replicas else []
 
 
 def deployed(service: Service, observed: ObservedService) -> Sequence[str]:
-    """Return the versions that a rollout would replace. On an orchestrator, that is the one it has accepted."""
+    """Return the versions that a rollout would replace: those that run, or the one an orchestrator has accepted."""
     return [observed.version] if service.capabilities.async_rollout and observed.version else running(observed)
 
 
@@ -152,5 +154,9 @@ def older_definition(service: Service, observed: ObservedService) -> str | None:
 def _is_older(service: Service, instance: ObservedInstance) -> bool:
     """Whether a live replica runs the declared version with a definition that has since been edited."""
     alive = instance.status in (InstanceStatus.UP, InstanceStatus.STARTING)
-    own = instance.version in ("", service.version) or not service.version  # edits belong to the declared version
-    return alive and own and definition(service, instance.version) not in ("", instance.definition)
+    # Edits belong to the declared version, so a replica of another version is not outdated by them.
+    runs_declared_version = instance.version in ("", service.version) or not service.version
+    if not (alive and runs_declared_version):
+        return False
+    declared = definition(service, instance.version)
+    return bool(declared) and declared != instance.definition

@@ -52,7 +52,7 @@ __all__ = [
 ]
 
 RECOVERY = "recovery"  # the kind of a watch of a failed release that serves again
-PROBES_MAX = 40  # changes that are kept: the first few and the newest
+PROBES_MAX = 40  # probes that are kept: the first `FIRST_KEPT`, and the newest
 FIRST_KEPT = 8
 REPLACED_WITHIN: Micros = 5 * SECOND  # a replacement may start just before its watch does
 BLIND_MAX: Micros = 30 * SECOND  # an older observation verifies nothing at the end of a watch
@@ -89,6 +89,7 @@ class Sight(StrEnum):
 
     @property
     def usable(self) -> bool:
+        """Whether the probe says anything about the watched action."""
         return self not in (Sight.AWAY, Sight.BLIND)
 
 
@@ -175,9 +176,12 @@ class DeployWatch(Record):
 
     @property
     def serves(self) -> bool:
-        """Whether the latest observation, if there is one, found a ready replica or a completed job."""
+        """Whether the latest probe that observed the service found it healthy or a replica ready. True without one."""
         seen = [probe for probe in self.probes if probe.sight is not Sight.BLIND]
-        return all(probe.sight is Sight.HEALTHY or probe.ready for probe in seen[-1:])
+        if not seen:
+            return True
+        latest = seen[-1]
+        return latest.sight is Sight.HEALTHY or bool(latest.ready)
 
 
 class Quarantine(Record):
@@ -200,7 +204,7 @@ class Quarantine(Record):
 
     @property
     def words(self) -> str:
-        """Why the version is not deployed, and what ends that."""
+        """The message that says why the version is not deployed, and how to end the quarantine."""
         return (
             f"version {self.version} of {self.service} is in quarantine ({self.id}: it failed watch "
             f"{show_id('V', self.watch_seq)}): to deploy again, clear it with `fleetwarden quarantine clear "
@@ -210,8 +214,11 @@ class Quarantine(Record):
 
 def with_probe(probes: tuple[Probe, ...], probe: Probe) -> tuple[Probe, ...]:
     """Append a probe, dropping the middle ones beyond PROBES_MAX."""
-    new = (*probes, probe)
-    return new if len(new) <= PROBES_MAX else (*new[:FIRST_KEPT], *new[len(new) - PROBES_MAX + FIRST_KEPT :])
+    appended = (*probes, probe)
+    if len(appended) <= PROBES_MAX:
+        return appended
+    newest_kept = PROBES_MAX - FIRST_KEPT
+    return (*appended[:FIRST_KEPT], *appended[-newest_kept:])
 
 
 DETAIL_MAX = 300
@@ -249,7 +256,8 @@ def probe_observation(watch: DeployWatch, observed: ObservedService | None, at: 
 
 def _classify(watch: DeployWatch, observed: ObservedService) -> tuple[Sight, str]:
     """Return the result of a probe and its detail. Causes outside the watched action are ruled out first."""
-    if not (availability := judge(None, observed)).is_known:
+    availability = judge(None, observed)
+    if not availability.is_known:
         return Sight.BLIND, observed.detail or "its state is unknown"
     if any(each.disconnected for each in observed.instances):
         return Sight.BLIND, "it has lost its network"
@@ -261,10 +269,12 @@ def _classify(watch: DeployWatch, observed: ObservedService) -> tuple[Sight, str
         return Sight.AWAY, "its rollout is paused"
     if watch.replica:
         replica = _repaired(watch, observed)
-        if replica is not None or observed.generation is None:
+        on_orchestrator = observed.generation is not None
+        if replica is not None or not on_orchestrator:  # else the whole service stands in for the replica
             return _of_replica(watch, replica)
     versions = running(observed)
-    if watch.changes_version and watch.version and versions and watch.version not in versions:
+    only_other_versions_run = watch.version and versions and watch.version not in versions
+    if watch.changes_version and only_other_versions_run:
         if observed.version == watch.version:  # an orchestrator accepted it and has not started a replica yet
             return Sight.DEGRADED, f"rollout pending, version {', '.join(versions)} runs"
         if observed.reverted:
@@ -289,7 +299,8 @@ def _of_service(watch: DeployWatch, observed: ObservedService, availability: Ava
     if is_healthy(observed) and (watch.findings.partial or not mixed):
         return Sight.HEALTHY, ""
     active = [each for each in observed.instances if each in ours or not each.inactive]
-    if ours and len(ours) == len(active) < len(observed.instances) and has_ready_replica(watch, observed):
+    all_others_inactive = len(ours) == len(active) and len(active) < len(observed.instances)
+    if ours and all_others_inactive and has_ready_replica(watch, observed):
         return Sight.AWAY, "replicas of another version have exited, and are left to a person"
     return Sight.DEGRADED, observed.detail or f"{observed.ready} of {observed.total} ready"
 
@@ -305,6 +316,7 @@ def _repaired(watch: DeployWatch, observed: ObservedService) -> ObservedInstance
 
 
 def _of_replica(watch: DeployWatch, instance: ObservedInstance | None) -> tuple[Sight, str]:
+    """Return the result and detail of a probe of the repaired replica. `instance` is None if the replica is gone."""
     if instance is None:
         return Sight.AWAY, f"replica {watch.replica} is gone"
     results = {
@@ -317,7 +329,10 @@ def _of_replica(watch: DeployWatch, instance: ObservedInstance | None) -> tuple[
 
 
 def _of_version(watch: DeployWatch, observed: ObservedService) -> Sequence[ObservedInstance]:
-    """Return the replicas that run the watched revision, if there is one."""
+    """Return the replicas that run the watched revision, or none if the watch judges no release.
+
+    If no replica has the watched definition, return the replicas of the watched version.
+    """
     if not watch.changes_version or not watch.version:
         return ()
     same = [each for each in observed.instances if each.version == watch.version and not each.outdated]
@@ -332,13 +347,16 @@ def has_ready_replica(watch: DeployWatch, observed: ObservedService) -> bool:
 
 
 def with_crashes(watch: DeployWatch, probe: Probe, observed: ObservedService | None) -> tuple[Probe, Findings]:
-    """Count the crashes that the platform has hidden by restarting replicas. Too many count as down."""
+    """Count the crashes that the platform has hidden by restarting replicas, and return the probe and the findings.
+
+    Too many crashes turn the probe's result into DOWN. Crashes within the grace period are excused.
+    """
     before = watch.findings
     if observed is None or not probe.sight.usable:
         return probe, before
     ours, limit = _counted_replicas(watch, observed)
-    proven = (each for each in ours if each.id in before.restarts or each.status is InstanceStatus.UP)
-    restarts = {each.id: each.restarts for each in proven}
+    once_ready = (each for each in ours if each.id in before.restarts or each.status is InstanceStatus.UP)
+    restarts = {each.id: each.restarts for each in once_ready}
     if not restarts:
         return probe, before
     risen = _new_crashes(watch, ours, observed, watch.last_at or probe.at)
@@ -366,7 +384,7 @@ def _counted_replicas(watch: DeployWatch, observed: ObservedService) -> tuple[Se
 def _new_crashes(
     watch: DeployWatch, replicas: Sequence[ObservedInstance], observed: ObservedService, since: Micros
 ) -> dict[str, int]:
-    """Return, by replica, how often the platform has restarted it since the previous probe."""
+    """Return, by replica id, how often the platform has restarted the replica since the previous probe at `since`."""
     known, crashes = watch.findings.restarts, {}
     for replica in (each for each in replicas if each.id in known):
         if replica.restarts > known[replica.id]:
@@ -377,7 +395,10 @@ def _new_crashes(
 
 
 def has_uncounted_crashes(before: Findings, after: Findings) -> bool:
-    """Whether a replica had been restarted when it was first seen ready. Only more time shows if that goes on."""
+    """Whether a replica that is seen ready for the first time has already been restarted.
+
+    Those crashes do not count against the watch, so only a longer watch shows whether the replica keeps crashing.
+    """
     return any(count for name, count in after.restarts.items() if name not in before.restarts)
 
 
@@ -399,14 +420,17 @@ def checked(
     readings: Mapping[str, Reading],
     before: Mapping[str, Sequence[float]] = {},
 ) -> tuple[Probe, Mapping[str, CheckState]]:
-    """Apply signal checks to the probe, and return their states too. `before` has the values before the deploy.
+    """Apply the signal checks to the probe, and return the probe and the state of each check.
 
-    A check that has failed too often counts as down. One that the stable replicas fail too proves nothing.
+    `before` has each signal's values from before the deploy. A check that has failed too often makes the probe DOWN. A
+    problem that the stable replicas share proves nothing, and makes the probe AWAY. Any other problem makes the probe
+    DEGRADED, or EARLY within the grace period.
     """
     states = {}
     for check in checks:
         state = watch.findings.checks.get(check.signal, CheckState(judged=check.signal in watch.judged))
-        states[check.signal] = replace(state, before=min(before.get(check.signal, ()), key=check.excess, default=None))
+        best_before = min(before.get(check.signal, ()), key=check.excess, default=None)  # a spike excuses nothing
+        states[check.signal] = replace(state, before=best_before)
     poll = Poll(
         since=watch.settled,
         version=watch.version,
@@ -414,11 +438,13 @@ def checked(
         excused=probe.at < watch.grace_until or not probe.sight.usable,
         inherits_all=watch.findings.restored or watch.kind == Kind.ROLLBACK,
     )
-    after = {  # only a rollout's pause is long enough for a comparison to count later
+    # `compared` stays as the rollout left it: only a rollout's pause is long enough for a comparison to count later.
+    after = {
         name: replace(state, passed_at=0, compared=states[name].compared)
         for name, state in polled(states, checks, readings, poll).items()
     }
-    failing = min((state for state in after.values() if state.problem), key=lambda state: state.shared, default=None)
+    with_problem = (state for state in after.values() if state.problem)
+    failing = min(with_problem, key=lambda state: state.shared, default=None)  # prefer a problem that is not shared
     if failing is None or not probe.sight.usable or probe.sight in (Sight.DOWN, Sight.EARLY):
         return probe, after
     if problem := violation(after, checks):
@@ -451,14 +477,18 @@ def verdict(watch: DeployWatch, now: Micros, checks: Sequence[SignalCheck] = ())
     if watch.healthy == 0:
         return WatchVerdict(status=WatchStatus.FAILED, reason=f"never healthy in {watch.usable} checks")
     seen_at = max((probe.at for probe in watch.probes if probe.sight is not Sight.BLIND), default=0)
-    if not watch.serves or (watch.last is Sight.BLIND and now - seen_at >= BLIND_MAX):
+    blind_for_too_long = watch.last is Sight.BLIND and now - seen_at >= BLIND_MAX
+    if not watch.serves or blind_for_too_long:
         return _interrupted(f"no replica was known to be ready when the watch ended ({watch.probes[-1].detail})")
-    troubled = watch.findings.excused or 2 * watch.healthy < watch.made
-    if now < watch.grace_until and troubled:  # its own failures would have been excused
+    mostly_unhealthy = 2 * watch.healthy < watch.made
+    troubled = watch.findings.excused or mostly_unhealthy
+    # A dependency's outage has extended the grace period, which would have excused the service's own failures too.
+    if now < watch.grace_until and troubled:
         return _interrupted("its failures fell into the outage of a dependency, or the time to recover from it")
     if watch.kind == RECOVERY and watch.findings.excused:
         return _interrupted("it crashed again, perhaps because a dependency failed")
-    if silent := [check.signal for check in checks if check.signal not in watch.judged]:
+    silent = [check.signal for check in checks if check.signal not in watch.judged]
+    if silent:
         reason = f"no value of {', '.join(silent)} since the action was within bounds: the version could not be judged"
         return WatchVerdict(status=WatchStatus.UNOBSERVED, reason=reason)
     return WatchVerdict(
