@@ -47,11 +47,17 @@ class IncidentController:
 
 
 def _changes(tx: Tx) -> list[tuple[Group, Mapping[str, int]]]:
-    """Return the groups whose incident is out of date, each with the incident numbers of the services."""
+    """Return the groups whose incident is out of date.
+
+    Each group is paired with the same mapping, from every service to the number of its current incident.
+    """
     now, incidents, storms = tx.now(), tx.incidents.open(), known_storms(tx).open
-    faults = {  # in a storm, even a short gap in the observations may be the cause
-        name: fault for name, fault in tx.faults.all().items() if fault.opens_at <= now or (storms and fault.observer)
-    }
+    faults = {}
+    for name, fault in tx.faults.all().items():
+        # Even a short gap in the observations may have caused a storm, so such a fault does not wait for `opens_at`.
+        may_explain_storm = bool(storms and fault.observer)
+        if fault.opens_at <= now or may_explain_storm:
+            faults[name] = fault
     assigned = tx.faults.assigned() if faults else {}
     groups = grouped(faults, assigned, incidents, storms, now)
     return [(group, assigned) for group in groups if not _is_current(group, assigned, now)]
@@ -68,7 +74,7 @@ def _is_current(group: Group, assigned: Mapping[str, int], now: Micros) -> bool:
 
 
 def _write(fence: LeaseFence | None, tx: Tx) -> int:
-    """Bring every outdated incident up to date, and return their number."""
+    """Bring every outdated incident up to date, and return how many groups have changed."""
     if fence is not None:
         tx.leases.check(fence)
     now, changes = tx.now(), _changes(tx)
@@ -83,7 +89,7 @@ def _write(fence: LeaseFence | None, tx: Tx) -> int:
 def _update(tx: Tx, group: Group, assigned: Mapping[str, int], now: Micros) -> None:
     """Open or update the incident of a group, notify if that is due, and merge the group's other incidents into it."""
     incident = lifecycle.advanced(group, now)
-    if not incident.seq:
+    if not incident.seq:  # a new incident, which gets its number from the store
         incident = tx.incidents.put(incident)
         tx.incidents.prune(now - KEPT_FOR, keep=KEPT_MAX)
     severity = notifying.severity_due(incident, group, now)
@@ -112,34 +118,54 @@ def _telling_line(incident: Incident) -> str:
     output = incident.output
     if output is None:
         return ""
-    lines = [line for line in reversed(output.lines) if line.strip()]
-    if output.restarted or (incident.release is not None and not output.ended):  # the last lines are a later start's
-        lines.sort(key=lambda line: not _FATAL.search(line))
-    return next(filter(_EXHAUSTED.search, lines), lines[0] if lines else "")
+    newest_first = [line for line in reversed(output.lines) if line.strip()]
+    # If the replica has started again since its failure, the last line is from that start, so prefer a fatal error.
+    has_started_again = output.restarted or (incident.release is not None and not output.ended)
+    fatal = [line for line in newest_first if has_started_again and _FATAL.search(line)]
+    candidates = [*fatal, *newest_first]
+    for line in candidates:
+        if _EXHAUSTED.search(line):
+            return line
+    return candidates[0] if candidates else ""
 
 
 def _reported(tx: Tx, incident: Incident) -> Iterator[str]:
-    """Yield the ids of the quarantines and actions whose own notices would only repeat the incident's cause."""
+    """Yield the ids of the quarantines and actions that the incident's notice reports.
+
+    These belong to the failed release, and their own notices would only repeat the cause of the incident.
+    """
     if not (incident.release and incident.subject):
         return
     for release in tx.releases.of(incident.subject).releases:
         if release.action_seq != incident.release:
             continue
-        rows = (row for row in tx.quarantines.standing([incident.subject]) if row.watch_seq == release.watch_seq)
-        yield from (row.id for row in rows if split_output(row.reason)[0] in incident.cause)
-        if release.failure is not None and split_output(release.failure.text)[0] in incident.cause:
-            rollback = release.rollback.action_seq if release.rollback and not release.members else None
-            yield from (show_id("X", seq) for seq in (release.action_seq, rollback) if seq)
+        for quarantine in tx.quarantines.standing([incident.subject]):
+            if quarantine.watch_seq == release.watch_seq and _is_in_cause(quarantine.reason, incident):
+                yield quarantine.id
+        if release.failure is not None and _is_in_cause(release.failure.text, incident):
+            yield show_id("X", incident.release)
+            is_single_service = not release.members
+            if is_single_service and release.rollback is not None and release.rollback.action_seq:
+                yield show_id("X", release.rollback.action_seq)
+
+
+def _is_in_cause(reason: str, incident: Incident) -> bool:
+    """Whether the cause of the incident contains this reason, apart from any output that the reason quotes."""
+    without_output, _ = split_output(reason)
+    return without_output in incident.cause
 
 
 def _notify(tx: Tx, incident: Incident, severity: str, text: str) -> None:
-    """Write a notice about an incident to the journal. An incident that was never notified ends without one."""
+    """Write a notice about an incident to the journal.
+
+    Do nothing if the incident was never notified, so that people do not hear only of its end.
+    """
     if incident.notified_at is None:
         return
     step = incident.steps[0] if incident.steps else None
     approval = step if step is not None and step.action is Remedy.APPROVE else None
     closed = incident.resolved_at is not None
-    cause, quoted = split_output(incident.cause)
+    cause, quoted_output = split_output(incident.cause)
     tx.journal.write(
         topic="notice",
         actor="incident",
@@ -156,7 +182,7 @@ def _notify(tx: Tx, incident: Incident, severity: str, text: str) -> None:
             "services": [each.name for each in incident.services[:NAMED_MAX]],
             "groups": list(incident.groups),
             "cause": "" if closed else cause,
-            "output": "" if closed else quoted or _telling_line(incident),
+            "output": "" if closed else (quoted_output or _telling_line(incident)),
             "blocked_by": incident.blocked_by if approval is None else "",
             REPORTS: [] if closed else [*_reported(tx, incident), *incident.storms],
             "command": "" if step is None else step.command,

@@ -30,12 +30,17 @@ class OutputReader:
 
     def forget_ended(self, faults: Mapping[str, Fault]) -> None:
         """Forget what was read for services that no longer fail, so that their next failure is read again."""
-        self._read = {name: run for name, run in self._read.items() if name in faults and not faults[name].has_ended}
+        failing = {name for name, fault in faults.items() if not fault.has_ended}
+        self._read = {name: run for name, run in self._read.items() if name in failing}
 
     def with_output(
         self, faults: Mapping[str, Fault | None], services: Mapping[str, Service], seen: Mapping[str, ObservedService]
     ) -> dict[str, Fault]:
-        """Return the few faults whose output was read in this pass. Root causes go first."""
+        """Read the output of failures that have not been read yet, and return those faults with their output.
+
+        One pass reads at most CAPTURES_MAX replicas. Services with fewer dependencies go first, since they are more
+        likely to be root causes.
+        """
         found: dict[str, Fault] = {}
         for fault in sorted(filter(None, faults.values()), key=lambda fault: len(fault.needs)):
             name = fault.service
@@ -51,22 +56,27 @@ class OutputReader:
         return found
 
     def _output(self, service: Service, failed: ObservedInstance) -> Output | None:
-        """Return the output of a replica. If a rollback has replaced the replica since, use the rollback's copy."""
+        """Return the last lines of a failed replica, or None if there are none.
+
+        A rollback may have replaced the replica since it was observed. Then use the lines that the rollback saved.
+        """
         captured = self._captures.of_replica(service, failed.id)
-        if failed.version and any(each["version"] not in ("", failed.version) for each in captured):
+        was_replaced = bool(failed.version) and any(each["version"] not in ("", failed.version) for each in captured)
+        if was_replaced:
             kept = self._store.read(lambda tx: _kept_by_rollback(tx, service.name))
             captured = [each for each in kept if (each["id"], each["version"]) == (failed.id, failed.version)]
         capture = next((each for each in captured if each["lines"]), None)
         if capture is None:
             return None
-        crashes = failed.restarts > 0 and (failed.incurable or failed.status is not InstanceStatus.DOWN)
+        # The platform has restarted the replica after a crash, and the replica runs again or is in a crash loop.
+        was_restarted = failed.restarts > 0 and (failed.incurable or failed.status is not InstanceStatus.DOWN)
         return Output(
             service=service.name,
             replica=failed.id,
             version=capture["version"],
             lines=tuple(line[:LINE_MAX].replace("\0", "") for line in capture["lines"][-LINES_MAX:]),
             ended=capture["ended"],
-            restarted=crashes and not capture["ended"],
+            restarted=was_restarted and not capture["ended"],
         )
 
 
@@ -77,6 +87,7 @@ def _replica_to_read(fault: Fault, observed: ObservedService) -> ObservedInstanc
     candidates = failed_replicas(observed)
     if fault.is_overdue:
         stalled = (each for each in observed.instances if each.starting_since or each.inactive)
+        # The output of a replica that was stopped on purpose explains no failure.
         candidates += [each for each in stalled if not _is_stopped_for_snapshot(each)]
     if fault.output is None:  # a replica of the failed release may run again, and a rollback would remove its log
         candidates += [each for each in observed.instances if each.restarts and each.version == fault.failed_version]
@@ -84,14 +95,18 @@ def _replica_to_read(fault: Fault, observed: ObservedService) -> ObservedInstanc
 
 
 def _is_stopped_for_snapshot(replica: ObservedInstance) -> bool:
-    """Whether a replica has not run since its stop for a snapshot, so that its output explains no failure."""
-    return bool(replica.quiet_until) and (replica.started_at or 0) < (replica.starting_since or 0)
+    """Whether a rollout has stopped a replica for a snapshot, and the replica has not been started since."""
+    if not replica.quiet_until:  # set only while a rollout has stopped the service for a snapshot
+        return False
+    # The rollout shows a stopped replica as starting since the stop, which is later than the replica's last real start.
+    return (replica.started_at or 0) < (replica.starting_since or 0)
 
 
 def _kept_by_rollback(tx: Tx, service: str) -> list[Mapping[str, JsonValue]]:
-    """Return the output of the replicas that the service's newest release has replaced, if that is a rollback."""
+    """If the service's newest release is a rollback, return the output that it saved from the replaced replicas."""
     releases = tx.releases.of(service).releases
-    if not releases or not releases[0].is_rollback or not releases[0].action_seq:
+    newest = releases[0] if releases else None
+    if newest is None or not newest.is_rollback or not newest.action_seq:
         return []
-    capture = tx.captures.of_action(releases[0].action_seq)
+    capture = tx.captures.of_action(newest.action_seq)
     return [] if capture is None else list(capture.body["instances"])

@@ -45,14 +45,16 @@ __all__ = ["CADENCE", "FaultRecorder"]
 
 log = structlog.get_logger(__name__)
 CADENCE = "service_faults"
-WITH_OUTPUT_MAX = 50  # faults; the output of more would not be read
+WITH_OUTPUT_MAX = 50  # with more faults than this, no output is captured
 _AT_REST = frozenset({"stopped", "scaled_to_zero"})
 
 
 class FaultRecorder:
     """Assesses each service that has or may have a fault, and stores the faults that have changed.
 
-    `statuses` is None if the reconciler is off. `lease` returns None while another plane reconciles.
+    `statuses` returns the reconciler's status of each service, and is None if the reconciler is off. `seen` returns the
+    last observations. `lease` returns None while another plane reconciles. `acting` names the substrates that execute
+    actions for real.
     """
 
     def __init__(
@@ -85,26 +87,26 @@ class FaultRecorder:
         files, seen = self._configuration.current(), self._seen()
         known, escalated = self._store.read(lambda tx: (tx.faults.all(), tx.blocked.all()))
         self._outputs.forget_ended(known)
-        statuses = None if self._statuses is None else _current(self._statuses(), seen)
-        lasting = self._follow_shortages(files, seen, statuses or {})
+        statuses = None if self._statuses is None else _without_outdated_blocks(self._statuses(), seen)
+        maybe_overdue = self._follow_shortages(files, seen, statuses or {})
         self._report_lost_data(seen)
         self._report_crashes(files, seen, known)
-        names = {*known, *escalated, *lasting, *_suspects(statuses or {}, seen, files.fleet.services)}
+        names = {*known, *escalated, *maybe_overdue, *_suspects(statuses or {}, seen, files.fleet.services)}
         fence = self._lease() if names and not files.fleet.error else None
-        if fence is None:
+        if fence is None:  # there is nothing to assess, the registry is unusable, or another plane reconciles
             return 0
-        own = sorted(filter(covered_by(fence), names))
+        own = sorted(filter(covered_by(fence), names))  # the services in this plane's shards
         after = self._store.read(lambda tx: self._assessed(tx, files, own, known, escalated, seen, statuses))
         if len(known) <= WITH_OUTPUT_MAX:
             after |= self._outputs.with_output(after, files.fleet.services, seen)
         changed = {name: fault for name, fault in after.items() if fault != known.get(name)}
-        taken = [name for name in after if name in escalated]
-        if changed or taken:
-            self._store.transact("service_faults", partial(_write, fence, changed, taken))
+        handled_escalations = [name for name in after if name in escalated]
+        if changed or handled_escalations:
+            self._store.transact("service_faults", partial(_write, fence, changed, handled_escalations))
         return len(changed)
 
     def _report_lost_data(self, seen: Mapping[str, ObservedService]) -> None:
-        """Warn once of each start that seems to have been without the service's data."""
+        """Warn once each time that a service seems to have started without its data."""
         lost = {name: each.lost_data_at for name, each in seen.items() if each.lost_data_at is not None}
         new = [seen[name] for name, at in lost.items() if self._lost_data.get(name) != at]
         if new:
@@ -116,9 +118,10 @@ class FaultRecorder:
     ) -> None:
         """Warn once of each live service that keeps crashing, but too rarely to have a fault."""
         crashing = dict(_crashing(seen))
-        self._crashing &= crashing.keys()
-        unreported = filter(None, map(files.fleet.services.get, crashing.keys() - self._crashing - known.keys()))
-        live = [each.name for each in unreported if self._is_live(each)]
+        self._crashing.intersection_update(crashing)  # forget the services that no longer crash
+        services = files.fleet.services
+        unreported = [name for name in crashing if name not in self._crashing and name not in known]
+        live = [name for name in unreported if name in services and self._is_live(services[name])]
         if live:
             self._store.transact("crashes", lambda tx: warn_of_crashes(tx, {name: crashing[name] for name in live}))
             self._crashing.update(live)
@@ -129,12 +132,16 @@ class FaultRecorder:
 
     def _invalid(self, files: Configuration) -> Mapping[str, InvalidEntry]:
         """Return the services that the plane would repair if their entries were valid."""
-        return files.fleet.invalid if self._acting and self._statuses is not None else {}
+        repairs_services = bool(self._acting) and self._statuses is not None
+        return files.fleet.invalid if repairs_services else {}
 
     def _follow_shortages(
         self, files: Configuration, seen: Mapping[str, ObservedService], statuses: Mapping[str, ReconcileStatus]
     ) -> list[str]:
-        """Update the shortages of replicas, and return the services whose shortage may be overdue."""
+        """Update the shortages of replicas, and return the services whose shortage may be overdue.
+
+        Also warn of workloads that are taken for jobs, since the same judgement finds those.
+        """
         current = self._not_simply_up(files, seen, statuses)
         if not current:
             self._shortages = {}
@@ -151,7 +158,10 @@ class FaultRecorder:
     def _not_simply_up(
         self, files: Configuration, seen: Mapping[str, ObservedService], statuses: Mapping[str, ReconcileStatus]
     ) -> dict[str, ObservedService | None]:
-        """Return the live services that are blocked or not up, each with its observation unless that is outdated."""
+        """Return the live services that are blocked or not up, and those with an invalid entry.
+
+        Each service maps to its observation, or to None if it has no current observation.
+        """
         found: dict[str, ObservedService | None] = dict.fromkeys(self._invalid(files))
         for name, status in statuses.items():
             observed = seen.get(name)
@@ -161,7 +171,9 @@ class FaultRecorder:
             if service is None or not self._is_live(service):
                 continue
             if is_unobserved(service, observed, status.block):
-                found[name] = observed if observed is not None and observed.status is ServiceStatus.UNKNOWN else None
+                # An observation with a known status is left from before the gap, and so is outdated.
+                shows_gap = observed is not None and observed.status is ServiceStatus.UNKNOWN
+                found[name] = observed if shows_gap else None
             elif observed is not None:
                 found[name] = observed
         return found
@@ -183,14 +195,17 @@ class FaultRecorder:
         seen: Mapping[str, ObservedService],
         statuses: Mapping[str, ReconcileStatus] | None,
     ) -> dict[str, Fault | None]:
-        """Return the new fault of each service that can be assessed, or None for one that has no fault."""
+        """Return by service its updated fault, or None if it has no fault.
+
+        A service that cannot be assessed yet is left out, so that its stored fault stays as it is.
+        """
         fleet, invalid = files.fleet, self._invalid(files)
         removed = [name for name in names if name not in fleet.services and name not in fleet.rejected]
         after = {name: assess_undeclared(known.get(name), tx.now()) for name in removed}
         for name in invalid.keys() & names:
             after[name] = assess_invalid(known.get(name), name, invalid[name], self._shortages[name], self._delays)
         declared = [name for name in names if name in fleet.services]
-        if statuses is None:
+        if statuses is None:  # the reconciler is off, so it reports no blocks
             blocks: dict[str, Block | None] = dict.fromkeys(declared)
         else:  # a plane that has just taken over has no status yet, and must not report that nothing blocks the repair
             blocks = {name: statuses[name].block for name in declared if name in statuses}
@@ -202,29 +217,27 @@ class FaultRecorder:
         return after
 
 
-def _current(
+def _without_outdated_blocks(
     statuses: Mapping[str, ReconcileStatus], seen: Mapping[str, ObservedService]
 ) -> Mapping[str, ReconcileStatus]:
-    """Return the statuses without the block of any service that has been observed since the reconciler could not."""
-    outdated = {
-        name: replace(status, block=None)
-        for name, status in statuses.items()
-        if status.block is not None
-        and status.block.cause is Cause.UNOBSERVED
-        and _is_known_since(seen.get(name), status.at)
-    }
-    return {**statuses, **outdated} if outdated else statuses
+    """Return the statuses, without the UNOBSERVED block of each service that has been observed again since."""
+    updated = {}
+    for name, status in statuses.items():
+        was_unobserved = status.block is not None and status.block.cause is Cause.UNOBSERVED
+        if was_unobserved and _is_known_since(seen.get(name), status.at):
+            updated[name] = replace(status, block=None)
+    return {**statuses, **updated} if updated else statuses
 
 
 def _is_known_since(observed: ObservedService | None, at: Micros) -> bool:
-    """Whether an observation is later than `at`, and has a status."""
+    """Whether the observation is later than `at`, and its status is known."""
     return observed is not None and observed.observed_at > at and observed.status is not ServiceStatus.UNKNOWN
 
 
 def _crashing(seen: Mapping[str, ObservedService]) -> Iterator[tuple[str, ObservedInstance]]:
     """Yield each replica that keeps crashing, with its service's name."""
     for name, observed in seen.items():
-        if observed.recycling:  # the run lengths of a worker that also exits by design say nothing
+        if observed.recycling:  # this worker also exits by design, so short runs do not show that it crashes
             continue
         for each in observed.instances:
             uptime = observed.observed_at - (each.started_at or 0)
@@ -235,23 +248,28 @@ def _crashing(seen: Mapping[str, ObservedService]) -> Iterator[tuple[str, Observ
 def _suspects(
     statuses: Mapping[str, ReconcileStatus], seen: Mapping[str, ObservedService], services: Mapping[str, Service]
 ) -> Iterator[str]:
-    """Yield the services that may have a new fault."""
+    """Yield the services that may have a new fault: those that have failed, or that cannot be observed."""
     for name, status in statuses.items():
         if status.code in _AT_REST or name not in services:
             continue
         observed = seen.get(name)
         if status.block is not None and status.block.cause is Cause.UNOBSERVED:
-            suspect = services[name].spec is not None and not (observed is not None and observed.missing)
+            # Without a substrate, only alerts report on a service, so a lack of observations is normal.
+            has_substrate = services[name].spec is not None
+            was_removed = observed is not None and observed.missing
+            suspect = has_substrate and not was_removed
+        elif observed is None:
+            suspect = status.block is not None
         else:
-            suspect = status.block is not None if observed is None else has_failed(observed)
+            suspect = has_failed(observed)
         if suspect:
             yield name
 
 
-def _write(fence: LeaseFence, changed: Mapping[str, Fault | None], taken: Sequence[str], tx: Tx) -> None:
-    """Store the changed faults, and delete the escalations that they have `taken` over."""
+def _write(fence: LeaseFence, changed: Mapping[str, Fault | None], handled_escalations: Sequence[str], tx: Tx) -> None:
+    """Store the changed faults, where None deletes a fault, and delete the escalations that have been handled."""
     tx.leases.check(fence)
     for fault in filter(None, changed.values()):
         tx.faults.put(fault)
     tx.faults.forget([name for name, fault in changed.items() if fault is None])
-    tx.blocked.forget(taken)
+    tx.blocked.forget(handled_escalations)

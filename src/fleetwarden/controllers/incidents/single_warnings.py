@@ -16,7 +16,10 @@ KEPT_MAX = 2000
 
 
 def warn_of_presumed_jobs(tx: Tx, workloads: Iterable[tuple[str, str]]) -> None:
-    """Warn of each workload, given by name and uid, that is taken for a job. A recreated one is reported again."""
+    """Warn once of each workload that has exited and is not restarted, because it looks like a job.
+
+    `workloads` are pairs of name and uid. A recreated workload has a new uid, and so is reported again.
+    """
     for name in _unreported(tx, "presumed_jobs", workloads):
         summary = (
             f"{name} {Availability.PRESUMED_JOB.exemption}, so it is not restarted. Label it "
@@ -26,9 +29,10 @@ def warn_of_presumed_jobs(tx: Tx, workloads: Iterable[tuple[str, str]]) -> None:
 
 
 def warn_of_lost_data(tx: Tx, services: Iterable[ObservedService]) -> None:
-    """Warn once of each start that seems to have been without the service's data."""
+    """Warn once each time that a service seems to have started without its data."""
     by_name = {each.name: each for each in services}
-    for name in _unreported(tx, "lost_data", ((name, str(each.lost_data_at)) for name, each in by_name.items())):
+    starts = [(name, str(each.lost_data_at)) for name, each in by_name.items()]
+    for name in _unreported(tx, "lost_data", starts):
         _warn(tx, name, "error", f"{name}: {by_name[name].warning}", "explain")
 
 
@@ -45,14 +49,20 @@ def warn_of_crashes(tx: Tx, replicas: Mapping[str, ObservedInstance]) -> None:
 
 
 def _unreported(tx: Tx, fact: str, occurrences: Iterable[tuple[str, str]]) -> Iterator[str]:
-    """Yield the services whose occurrence differs from the last reported one, which is stored under `fact`."""
+    """Yield the services that need a warning, and then store their occurrences as reported under the key `fact`.
+
+    `occurrences` pairs each service with a value that identifies the event, such as a uid or a start time. A service
+    needs a warning if that value differs from the stored one. Only the newest KEPT_MAX entries are kept.
+    """
     tx.lock_admission(exclusive=True)
     reported = dict(tx.facts.get(fact) or {})
     for name, occurrence in occurrences:
-        if reported.pop(name, None) != occurrence:
+        last_reported = reported.pop(name, None)  # removed and added again, so that the newest entries are last
+        if last_reported != occurrence:
             yield name
         reported[name] = occurrence
-    tx.facts.put(fact, dict(list(reported.items())[-KEPT_MAX:]))
+    newest = list(reported.items())[-KEPT_MAX:]
+    tx.facts.put(fact, dict(newest))
 
 
 def _warn(tx: Tx, name: str, severity: str, summary: str, command: str) -> None:

@@ -30,12 +30,13 @@ SINGLY_MAX = 12  # more services are read in one query
 def with_ledger(tx: Tx, incident: Incident) -> Incident:
     """Return the incident with the actions that were tried, and with the approvals added to its timeline."""
     names, since = [each.name for each in incident.services], incident.opened_at - LEAD
-    records = [
-        record
-        for record in _newest(tx.outbox.list, names, since)
-        if record.prepared_at >= incident.opened_at or record.request.kind != Kind.START
-    ]
+    records = []
+    for record in _newest(tx.outbox.list, names, since):
+        is_earlier_start = record.request.kind == Kind.START and record.prepared_at < incident.opened_at
+        if not is_earlier_start:  # a start from before the incident was no attempt to repair the service
+            records.append(record)
     if incident.release is not None and all(record.seq != incident.release for record in records):
+        # Add the action that rolled out the failed release, which may be much older than the incident.
         records += tx.outbox.list(Page(before=incident.release + 1, limit=1))
     tried = [_tried(tx, record) for record in records if record.request.target in names]
     approvals = [entry for approval in _newest(tx.approvals.list, names, since) for entry in _approval(approval)]
@@ -43,17 +44,20 @@ def with_ledger(tx: Tx, incident: Incident) -> Incident:
 
 
 def _in_order(entries: Sequence[Entry]) -> tuple[Entry, ...]:
+    """Return the entries sorted by time, the oldest first."""
     return tuple(sorted(entries, key=lambda entry: entry.at))
 
 
 def _newest(query: Callable[[Page], Sequence[R]], names: Sequence[str], since: Micros) -> list[R]:
     """Return the newest actions or approvals of these services, the newest first."""
-    targets = names if len(names) <= SINGLY_MAX else [None]
+    targets = names if len(names) <= SINGLY_MAX else [None]  # None queries all services at once
     found = [row for name in targets for row in query(Page(target=name, since=since, limit=RECORDS_MAX))]
-    return sorted((row for row in found if row.request.target in names), key=lambda row: -row.seq)[:RECORDS_MAX]
+    of_services = [row for row in found if row.request.target in names]
+    return sorted(of_services, key=lambda row: row.seq, reverse=True)[:RECORDS_MAX]
 
 
 def _described(request: ActionRequest) -> str:
+    """Return the service and the action of a request, such as "web: restart of replica 0"."""
     return f"{request.target}: {action_phrase(request.kind, request.params)}"
 
 
@@ -62,8 +66,10 @@ def _tried(tx: Tx, record: OutboxRecord) -> Entry:
     request, outcome = record.request, record.outcome
     by = f" by {request.asked_by}" if request.is_manual else ""
     text = clipped(f"{_described(request)}{by} {_result(tx, record)}", 300)
-    if request.kind == Kind.ROLLBACK and not request.dry_run and outcome is not None and outcome.ok and outcome.detail:
-        text = clipped(f"{text} ({outcome.detail})", ROLLBACK_TEXT_MAX)  # it warns of what a person still has to do
+    is_real_rollback = request.kind == Kind.ROLLBACK and not request.dry_run
+    if is_real_rollback and outcome is not None and outcome.ok and outcome.detail:
+        # The detail of a successful rollback warns of what a person still has to do.
+        text = clipped(f"{text} ({outcome.detail})", ROLLBACK_TEXT_MAX)
     return Entry(at=record.started_at or record.prepared_at, text=text, ref=record.id)
 
 

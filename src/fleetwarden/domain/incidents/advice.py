@@ -33,7 +33,7 @@ from fleetwarden.domain.sentences import clipped, prose
 __all__ = ["ADVICE", "STUCK_MIN", "TEXT_MAX", "Advice", "advise", "obstacle_text", "release_failure"]
 
 TEXT_MAX = 500
-STUCK_MIN: Micros = 30 * SECOND  # the restart of a younger run is not offered
+STUCK_MIN: Micros = 30 * SECOND  # a replica has to be starting for this long before its restart is offered
 _EARLIER = "Its earlier revision"
 _PROPOSALS = (Remedy.PROPOSE, Remedy.BREAK_GLASS, Remedy.ROLL_BACK)  # the steps that policy may deny
 
@@ -48,10 +48,12 @@ class Advice(Record):
 
 def advise(fault: Fault, situation: Situation) -> Advice:
     """Return the advice of the first rule that applies, with a first step that policy allows now."""
-    advice = next(filter(None, (rule(fault, situation) for rule in ADVICE)))
+    results = (rule(fault, situation) for rule in ADVICE)
+    advice = next(each for each in results if each is not None)  # the last rule always applies
     steps = _past_denial(advice.steps, situation.denial) or (remedies.inspect(fault.service),)
     text = prose(advice.text, _quarantine_warning(situation))
-    return Advice(handler=advice.handler, text=text, steps=tuple(dict.fromkeys(steps)))
+    distinct_steps = tuple(dict.fromkeys(steps))
+    return Advice(handler=advice.handler, text=text, steps=distinct_steps)
 
 
 def _plane(text: str, *steps: NextStep) -> Advice:
@@ -64,7 +66,7 @@ def _person(text: str, *steps: NextStep) -> Advice:
     return Advice(handler=Handler.PERSON, text=text, steps=steps)
 
 
-# The rules, in their order
+# The rules, in their order. Each returns None if it does not apply.
 
 
 def _observe_only(fault: Fault, situation: Situation) -> Advice | None:
@@ -79,7 +81,7 @@ def _observe_only(fault: Fault, situation: Situation) -> Advice | None:
 
 
 def _missing_data(fault: Fault, situation: Situation) -> Advice | None:
-    """Ask for a missing data folder first, since any start without that folder is unsafe."""
+    """Advise moving a missing data folder back, since any start without that folder is unsafe."""
     if not any(each.lacks_data for each in failed_replicas(situation.seen)):
         return None
     then = "promote its rollout" if situation.rollout.state is RolloutState.UNCONFIRMED else "restart it"
@@ -107,7 +109,7 @@ def _stalled_rollout(fault: Fault, situation: Situation) -> Advice | None:
 
 
 def _fails_on_migrated_data(fault: Fault, situation: Situation) -> Advice | None:
-    """Ask for a fix or the backup if the old revision keeps failing on migrated data, which no restart can cure."""
+    """Advise a fix or a restore if the old revision keeps failing on migrated data, which no restart can cure."""
     if not situation.is_on_migrated_data or situation.useful_approvals or not _keeps_failing(situation):
         return None
     return _person("", remedies.fix_forward(fault.service, situation.backup_at), remedies.inspect(fault.service))
@@ -122,7 +124,7 @@ def _keeps_failing(situation: Situation) -> bool:
 
 
 def _partial_rollback(fault: Fault, situation: Situation) -> Advice | None:
-    """Ask a person to restore what a rollback could not."""
+    """Advise restoring by hand the part that the last rollback could not restore."""
     if not (situation.is_idle and situation.unrestored):
         return None
     text = f"It was rolled back in part: {situation.unrestored}"
@@ -130,21 +132,23 @@ def _partial_rollback(fault: Fault, situation: Situation) -> Advice | None:
 
 
 def _runs_on_migrated_data(fault: Fault, situation: Situation) -> Advice | None:
-    """Ask a person to try an old revision that runs on migrated data, since its health check may not read that data."""
+    """Advise testing an old revision that runs on migrated data, since its health check may not read that data."""
     name, release = fault.service, situation.release
     if release is None or not (situation.is_idle and situation.is_on_migrated_data):
         return None
-    action = show_id("X", release.action_seq) if release.action_seq else ""
-    steps = [remedies.try_it(name, action, situation.backup_at), remedies.confirm(name)]
-    if situation.service.aside:
+    deploy_id = show_id("X", release.action_seq) if release.action_seq else ""
+    steps = [remedies.try_it(name, deploy_id, situation.backup_at), remedies.confirm(name)]
+    has_quarantine = bool(situation.service.aside)
+    if has_quarantine:
         steps.append(remedies.clear_quarantine(name, release.revision.version))
-    state_of_data = release.unrestored if release.stopped_at else ""
+    took_snapshot = bool(release.stopped_at)  # `unrestored` then says what the restore has left undone
+    state_of_data = release.unrestored if took_snapshot else ""
     text = prose("Its health check may pass although it does not work", state_of_data)
     return _person(text, *steps, remedies.inspect(name))
 
 
 def _split_application(fault: Fault, situation: Situation) -> Advice | None:
-    """Ask for a fix if the services of an application are left on different releases."""
+    """Advise releasing a fix if the services of an application are left on different releases."""
     if not (situation.is_idle and situation.split) or has_failed(situation.seen):
         return None
     return _person("The services of its application run different versions", *remedies.reunite(fault.service))
@@ -153,7 +157,8 @@ def _split_application(fault: Fault, situation: Situation) -> Advice | None:
 def _rollback_by_platform(fault: Fault, situation: Situation) -> Advice | None:
     """Report a rollback that an orchestrator has accepted and is still rolling out."""
     rollback = situation.rollback
-    if rollback is None or not situation.seen.template:
+    is_orchestrated = bool(situation.seen.template)  # by Swarm or Kubernetes
+    if rollback is None or not is_orchestrated:
         return None
     if not (situation.is_idle and situation.awaits_restored_revision):
         return None
@@ -162,7 +167,7 @@ def _rollback_by_platform(fault: Fault, situation: Situation) -> Advice | None:
 
 
 def _lost_network(fault: Fault, situation: Situation) -> Advice | None:
-    """Ask for a lost network to be reconnected, which is no reason to roll back a release that has not failed."""
+    """Advise reconnecting a replica that has lost its network. The advice on a failed release takes precedence."""
     disconnected = any(each.disconnected for each in failed_replicas(situation.seen))
     if not disconnected or situation.unresolved_release is not None:
         return None
@@ -170,21 +175,24 @@ def _lost_network(fault: Fault, situation: Situation) -> Advice | None:
 
 
 def _lost_node(fault: Fault, situation: Situation) -> Advice | None:
-    """Point to a node that is not ready, which is no reason to roll back a release that has not failed."""
+    """Advise checking a node that is not ready. The advice on a failed release takes precedence."""
     if not is_failing_with_node(situation.seen) or situation.unresolved_release is not None:
         return None
     return _person("", remedies.explained(fault.service, "Check its node"))
 
 
 def _shared_approval(fault: Fault, situation: Situation) -> Advice | None:
-    """Offer the approval of another member's rollback, which takes this service back too."""
+    """Offer the pending approval of another service's rollback, which rolls back this service's whole application."""
     if situation.shared is None or not situation.is_idle:
         return None
     return _person("", remedies.approve(situation.shared, ""), remedies.inspect(fault.service))
 
 
 def _risky_rollback(fault: Fault, situation: Situation) -> Advice | None:
-    """Put a warning or a safer step before a rollback that may do harm, or that would be refused."""
+    """Put a warning or a safer step before a rollback that may do harm, or that would be refused.
+
+    This rule looks at the steps that the later rules would offer. Return None if those steps need no warning.
+    """
     if situation.running is not None:
         return None
     name, release = fault.service, situation.unresolved_release
@@ -193,9 +201,13 @@ def _risky_rollback(fault: Fault, situation: Situation) -> Advice | None:
     if not steps:
         return None
     offers_rollback = steps[0].action is Remedy.ROLL_BACK
-    if offers_rollback and release is not None and release.application and release.undecided:
+    awaits_joint_rollback = release is not None and bool(release.application) and release.undecided
+    if offers_rollback and awaits_joint_rollback:
         return _plane("It goes back only with the other services of its release")
-    if any(each.request.evidence.facts.get(DATABASE_UNAVAILABLE) for each in situation.useful_approvals):
+    database_was_down = any(
+        each.request.evidence.facts.get(DATABASE_UNAVAILABLE) for each in situation.useful_approvals
+    )
+    if database_was_down:
         first = remedies.inspect(name, "It is kept if it recovers and passes a watch. Read its logs")
         text = "Its output shows a database outage, and the earlier revision may not fit its data"
         return _person(text, first, *steps)
@@ -211,15 +223,21 @@ def _risky_rollback(fault: Fault, situation: Situation) -> Advice | None:
 
 
 def _is_on_probation(situation: Situation) -> bool:
-    """Whether a release runs again after one crash, and only its data keeps it from being rolled back."""
+    """Whether a failed release runs again after one crash, and would be rolled back without approval after another."""
     release = situation.unresolved_release
-    if release is None or release.rollback is None or release.left_alone:
+    if release is None or release.rollback is None:
+        return False
+    if release.left_alone:  # another member of its application has gone back, so this release cannot be kept
         return False
     return release.rollback.provisional and not has_failed(situation.seen)
 
 
 def _second_rollback(situation: Situation, steps: tuple[NextStep, ...]) -> Advice:
-    """Replace the first step, a rollback, for a service that has just had one: a second one has to name its version."""
+    """Return the advice for a service that has just been rolled back, and whose first step is another rollback.
+
+    A second rollback has to name its version, so the first step gets a command with that version. If the last rollback
+    failed or there is no version to return to, the first step is to read the logs instead.
+    """
     name, rollback, target = situation.service.name, situation.rollback, target_of(situation.remedy)
     if rollback is not None and rollback.failure is not None:
         return _person("Its last rollback has failed", remedies.inspect(name), *steps[1:])
@@ -239,7 +257,7 @@ def _approval_reason(situation: Situation) -> str:
 
 
 def _ending_rollout(fault: Fault, situation: Situation) -> Advice | None:
-    """Report a deploy or rollback that has halted or was aborted. Another abort would be refused."""
+    """Report a deploy or rollback that has halted or was aborted. Offer no abort, since that would be refused."""
     running = situation.running
     if running is None or situation.rollout.state is not RolloutState.ENDING or situation.obstacle is not None:
         return None
@@ -250,7 +268,10 @@ def _ending_rollout(fault: Fault, situation: Situation) -> Advice | None:
 
 
 def _left_alone(fault: Fault, situation: Situation) -> Advice | None:
-    """Say why the plane does not touch a replica that is not ready: it has exited, or may be working on its data."""
+    """Explain why the plane does not restart a replica that is not ready.
+
+    The replica has either exited for an unknown reason, or is starting and may be migrating or recovering its data.
+    """
     if situation.useful_approvals:
         return None
     name, seen = fault.service, situation.seen
@@ -259,20 +280,29 @@ def _left_alone(fault: Fault, situation: Situation) -> Advice | None:
             restart = remedies.restart(name, _to_restart(seen, [replica]), "If it should run, restart it")
             text = "Nothing shows why it exited, so it may have been stopped on purpose"
             return _person(text, restart, remedies.inspect(name))
-    found = (_protected_start(fault, situation, each) for each in seen.instances if each.protected)
-    return next(filter(None, found), None)
+    for replica in seen.instances:
+        if replica.protected:  # only a person may interrupt its start
+            advice = _protected_start(fault, situation, replica)
+            if advice is not None:
+                return advice
+    return None
 
 
 def _protected_start(fault: Fault, situation: Situation, replica: ObservedInstance) -> Advice | None:
-    """Offer the way to end a start that the plane does not interrupt, or None if another rule has a better step."""
+    """Return the advice for a replica whose start the plane does not interrupt, since it may be working on its data.
+
+    The first step lets a person end the start: abort the deploy, roll back the release, or restart the replica. A start
+    that has only just begun is merely reported. Return None if a later rule has a better step.
+    """
     name, release = fault.service, situation.unresolved_release
+    has_just_started = situation.now - (replica.starting_since or 0) < STUCK_MIN
     if situation.is_running(Kind.DEPLOY):
         step = remedies.abort(name)
     elif situation.watched is not None or (release is not None and release.undecided):
         step = remedies.roll_back_if_stuck(name)
     elif situation.running is not None or release is not None or replica.incurable:
         return None
-    elif situation.now - (replica.starting_since or 0) < STUCK_MIN and not replica.recovering:
+    elif has_just_started and not replica.recovering:
         return _starting_again(fault, situation)
     else:
         step = remedies.restart(name, _to_restart(situation.seen, [replica]), "If it is stuck, restart it")
@@ -292,18 +322,19 @@ def _revision_of(replica: ObservedInstance, situation: Situation) -> str:
 
 
 def _running_action(fault: Fault, situation: Situation) -> Advice | None:
-    """Report the action that is being executed."""
+    """Report the action that is being executed, with any step that a person can take meanwhile."""
     name, running = fault.service, situation.running
     if running is None:
         return None
     text = f"The {action_phrase(running.kind, running.params)} is in progress"
     steps = _around_block(_approval_step(situation), situation)
-    if steps:
+    if steps:  # a repair also waits for an approval, or is blocked
         return _person(text, *steps)
     if running.kind != Kind.ROLLBACK:
         return _plane(text)
     keeps_data = not (running.application or versions.SNAPSHOT in running.params)
-    if running.is_manual and keeps_data and APPROVAL in running.evidence.facts:  # the data may not fit the revision
+    data_may_not_fit = keeps_data and APPROVAL in running.evidence.facts  # the fact that makes a rollback risky
+    if running.is_manual and data_may_not_fit:
         return _plane(text, remedies.abort_rollback(name), remedies.follow_rollback(name))
     return _plane(text, remedies.follow_rollback(name))
 
@@ -313,14 +344,16 @@ def _awaited_verdict(_: Fault, situation: Situation) -> Advice | None:
     if situation.watched is None:
         return None
     steps = _repair_steps(situation)
-    if not situation.outage:
+    dependency_outage = situation.outage  # a clause such as "its dependency db is down"
+    if not dependency_outage:
         return _person("Its watch has no verdict yet", *steps)
-    text = f"Its watch has no verdict, since {situation.outage}"
-    return _plane(text, *steps) if situation.obstacle is None and situation.is_idle else _person(text, *steps)
+    text = f"Its watch has no verdict, since {dependency_outage}"
+    only_awaits_dependency = situation.obstacle is None and situation.is_idle
+    return _plane(text, *steps) if only_awaits_dependency else _person(text, *steps)
 
 
 def _blocked_repair(_: Fault, situation: Situation) -> Advice | None:
-    """Offer the steps that get a repair past its approval, its block or its failed release."""
+    """Offer the steps for a repair that awaits approval or is blocked, or for a failed release that still runs."""
     steps = _repair_steps(situation)
     if not steps:
         return None
@@ -328,21 +361,26 @@ def _blocked_repair(_: Fault, situation: Situation) -> Advice | None:
 
 
 def _usual_repair(fault: Fault, situation: Situation) -> Advice:
-    """Report that nothing stands in the way of an automatic repair, or that the service is starting."""
+    """Return the default advice: an automatic repair may follow, or the service is starting.
+
+    A person has to look if neither is true: the service is up despite its fault, or no replica has been scheduled.
+    """
     seen = situation.seen
     if seen.status is ServiceStatus.UP:
         return _person("")
     if failed_replicas(seen):
         return _plane("An automatic repair may follow")
-    unscheduled = seen.template and not any(each.starting_since for each in seen.instances)  # by its orchestrator
+    is_orchestrated = bool(seen.template)  # by Swarm or Kubernetes
+    unscheduled = is_orchestrated and not any(each.starting_since for each in seen.instances)
     return _person("") if unscheduled else _starting_again(fault, situation)
 
 
 def _starting_again(fault: Fault, situation: Situation) -> Advice:
-    """Report a start. After a failed release, point to its record, since the failed replicas' logs are gone."""
+    """Report that the service, or its earlier revision after a failed release, is starting again."""
     release, returning = situation.release, f"{_EARLIER} is starting again"
     if release is not None and _is_fault_of_release(fault, situation):
         if release.undone and release.action_seq:
+            # The deploy has removed the failed replicas and their logs, so only its record shows the reason.
             return _plane(returning, remedies.read_outcome(fault.service, show_id("X", release.action_seq)))
         if situation.awaits_restored_revision:
             return _plane(returning, remedies.follow_rollback(fault.service))
@@ -379,7 +417,7 @@ def _repair_steps(situation: Situation) -> list[NextStep]:
     name, release = situation.service.name, situation.unresolved_release
     steps = _approval_step(situation)
     if situation.watched is not None:
-        if situation.outage:
+        if situation.outage:  # a dependency is down, so the release may not be at fault
             steps.append(remedies.inspect(name))
         steps.append(remedies.roll_back(name, ""))
     if _backs_off(situation):
@@ -400,7 +438,7 @@ def _approval_step(situation: Situation) -> list[NextStep]:
 
 
 def _current_version(situation: Situation) -> str:
-    """Return the version that a rollback would leave."""
+    """Return the version that runs now, which a rollback would replace."""
     release = situation.unresolved_release
     return situation.seen.version if release is None else release.name
 
@@ -419,13 +457,19 @@ def _is_rollback_late(situation: Situation) -> bool:
 
 
 def _has_no_rollback_ahead(situation: Situation) -> bool:
-    """Whether a failed release runs, and no rollback is undecided, pending, blocked or offered by its watch."""
+    """Whether a failed release still runs, and will keep running unless a person requests something.
+
+    That is not the case while an action or a watch is in progress, or while a rollback is undecided, blocked or waiting
+    for approval.
+    """
     release, block = situation.unresolved_release, situation.obstacle
     if release is None or release.undecided:
         return False
     if situation.running is not None or situation.watched is not None:
         return False
-    if block is not None and block.kind == Kind.ROLLBACK and block.cause is not Cause.ROLLBACK:
+    # Cause.ROLLBACK means the reverse: a repair that waits for a rollback.
+    rollback_is_blocked = block is not None and block.kind == Kind.ROLLBACK and block.cause is not Cause.ROLLBACK
+    if rollback_is_blocked:
         return False
     return all(each.request.kind != Kind.ROLLBACK for each in situation.useful_approvals)
 
@@ -434,13 +478,16 @@ def _way_out(situation: Situation) -> list[NextStep]:
     """Return the steps that end a failed release which the plane will not roll back by itself."""
     service, remedy, seen = situation.service, situation.remedy, situation.seen
     name = service.name
-    if seen.job and service.follow is not None and service.follow.set:
-        return [remedies.inspect(name)]  # the job's earlier image belongs to another release of that set
-    if (target := target_of(remedy)) is not None:
+    updated_in_set = service.follow is not None and bool(service.follow.set)  # together with other images
+    if seen.job and updated_in_set:
+        return [remedies.inspect(name)]  # no rollback: the job's earlier image belongs to another release of the set
+    target = target_of(remedy)
+    if target is not None:
         return [remedies.roll_back(name, target.name, _current_version(situation))]
     if isinstance(remedy, Escalate) and remedy.unrestorable:
         return [remedies.inspect(name, f"It cannot be rolled back: {clipped(remedy.reason, TEXT_MAX)}")]
-    if seen.presence is Presence.STOPPED_BY_OTHER or not (remedy is None or isinstance(remedy, Escalate)):
+    lacks_good_version = remedy is None or isinstance(remedy, Escalate)
+    if seen.presence is Presence.STOPPED_BY_OTHER or not lacks_good_version:
         return []
     if service.rollout.snapshot is not None:
         return [remedies.restore_snapshot(name)]
@@ -458,11 +505,15 @@ def _failed_rollback_step(situation: Situation) -> list[NextStep]:
 
 
 def _around_block(steps: list[NextStep], situation: Situation) -> list[NextStep]:
-    """Add the step that ends the block of the repair: first if that block also stops the other steps, else last."""
+    """Return `steps` with one more step, which removes the block of the repair.
+
+    The new step goes first if the block would also stop the other steps, as a freeze does. Otherwise it goes last.
+    """
     block, seen = situation.obstacle, situation.seen
     if block is None or block.cause in (*APPROVAL_CAUSES, Cause.ROLLBACK):  # these have their own steps
         return steps
-    if seen.ephemeral and not seen.uid:
+    container_is_gone = seen.ephemeral and not seen.uid  # as after a crash under `docker run --rm`
+    if container_is_gone:
         step = remedies.explained(seen.name, "Its container and logs are gone: run it again")
     else:
         step = remedies.for_block(block, _to_restart(seen, failed_replicas(seen)))
@@ -470,42 +521,51 @@ def _around_block(steps: list[NextStep], situation: Situation) -> list[NextStep]
 
 
 def _to_restart(seen: ObservedService, failed: list[ObservedInstance]) -> str:
-    """Return the replica that a person should restart, or "" for all. During a rollout, only one can be restarted."""
+    """Return the id of the replica that a person should restart, or "" to restart the whole service."""
     if not failed:
         return ""
-    others_serve = len(failed) == 1 and seen.ready
-    return failed[0].id if seen.stepping or others_serve else ""
+    in_rollout = seen.stepping  # replicas can then only be restarted one at a time
+    others_serve = len(failed) == 1 and seen.ready > 0
+    return failed[0].id if in_rollout or others_serve else ""
 
 
 def _past_denial(steps: tuple[NextStep, ...], denial: Block | None) -> tuple[NextStep, ...]:
-    """If policy would deny the first step, begin with lifting the freeze, or break glass for that step."""
+    """Adjust the steps so that policy allows the first one. `denial` is the block that would deny a restart now.
+
+    Under a freeze or a similar block, put the step that lifts the block first. Under a rate limit, replace the first
+    step with its break-glass command.
+    """
     if denial is None or not steps or steps[0].action not in _PROPOSALS:
         return steps
     first = steps[0]
     if denial.cause is not Cause.RATE:
         return (remedies.for_block(denial, ""), *steps)
-    if first.kind != denial.kind:  # that action has a budget of its own
+    if first.kind != denial.kind:  # the spent budget is for another kind of action
         return steps
-    return (replace(remedies.for_block(denial, first.ref), label=first.label), *steps[1:])
+    break_glass = remedies.for_block(denial, first.ref)
+    return (replace(break_glass, label=first.label), *steps[1:])
 
 
 # Further text
 
 
 def obstacle_text(fault: Fault, situation: Situation) -> str:
-    """Return what blocks the repair, or "". It omits what the title, the cause and the steps say already."""
+    """Return what blocks the repair. Return "" if nothing does, or if the advice already says so."""
     if _left_alone(fault, situation) is not None:
         return ""
     release, remedy, block = situation.unresolved_release, situation.remedy, situation.obstacle
-    if release is not None and release.rollback and release.rollback.refusal and _has_no_rollback_ahead(situation):
+    refusal = release.rollback.refusal if release is not None and release.rollback is not None else ""
+    if refusal and _has_no_rollback_ahead(situation):
         in_first_step = isinstance(remedy, Escalate) and remedy.unrestorable
-        return "" if in_first_step else clipped(release.rollback.refusal, TEXT_MAX)
+        return "" if in_first_step else clipped(refusal, TEXT_MAX)
     if block is None:
         return ""
     if block.cause is Cause.INCURABLE:
         return "a restart cannot help, or might do harm"
-    text = block.text.partition(": fleetwarden ")[0] if block.cause is Cause.ON_REQUEST else block.text
-    return clipped(text, TEXT_MAX)
+    if block.cause is Cause.ON_REQUEST:  # the text ends with a command, which the steps offer already
+        without_command = block.text.partition(": fleetwarden ")[0]
+        return clipped(without_command, TEXT_MAX)
+    return clipped(block.text, TEXT_MAX)
 
 
 def _quarantine_warning(situation: Situation) -> str:
@@ -514,7 +574,7 @@ def _quarantine_warning(situation: Situation) -> str:
     if release is None or release.origin is not Origin.EXTERNAL or not release.revision.version:
         return ""
     tag = release.revision.version
-    for version in situation.service.aside:
+    for version in situation.service.aside:  # the quarantined versions
         if version != tag and same_tag(version, tag):
             return f"Its tag may still name {abbreviated(version)}, which is in quarantine"
     return ""

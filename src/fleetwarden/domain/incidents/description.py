@@ -32,12 +32,12 @@ _FAILING_CHANGES = {Kind.DEPLOY: "cannot be deployed", Kind.SCALE: "cannot be sc
 
 
 def describe(fault: Fault, finding: Finding, situation: Situation) -> Fault:
-    """Return the fault with the text and the advice for what has been found."""
+    """Return the fault with the title, the cause and the advice that fit the finding of the last observation."""
     match finding:
         case Finding.FAILED:
             return _failed(_with_escalation(fault, situation), situation)
         case Finding.STARTING:  # the title stays, since the service may fail again
-            cause = _slow_start(situation.seen) or release_failure(fault, situation) or fault.cause
+            cause = _slow_start_detail(situation.seen) or release_failure(fault, situation) or fault.cause
             return _with_advice(replace(fault, cause=cause), situation)
         case Finding.UNOBSERVED:
             return _unobserved(fault, situation)
@@ -64,30 +64,32 @@ def describe_undeclared(fault: Fault) -> Fault:
 
 
 def _titled(fault: Fault, title: str, *steps: NextStep) -> Fault:
-    """Return the fault with this title and these steps, and without any word of a repair."""
+    """Return the fault with this title and these steps, and clear its text about an automatic repair."""
     return replace(fault, title=title, steps=steps, handler=Handler.PERSON, progress="", blocked_by="", requested="")
 
 
 def _with_advice(fault: Fault, situation: Situation) -> Fault:
     """Add who has to act, what the plane is doing, what blocks the repair, and the next steps."""
     advice, approvals = advise(fault, situation), situation.useful_approvals
+    offered = approvals[0] if approvals else None  # the steps offer only the most useful approval
     return replace(
         fault,
         handler=advice.handler,
         progress=advice.text,
         steps=advice.steps,
         blocked_by=obstacle_text(fault, situation),
-        requested=approvals[0].id if approvals and approvals[0].request.is_manual else "",
+        requested=offered.id if offered is not None and offered.request.is_manual else "",
     )
 
 
 def _with_escalation(fault: Fault, situation: Situation) -> Fault:
-    """Take the cause from a new escalation. One that only reports a crash does not replace a known cause."""
+    """Set the fault's cause to the reason of a new escalation, if there is one."""
     escalation = situation.escalation
     if escalation is None:
         return fault
-    reason = clipped(escalation.reason, TEXT_MAX)
-    return replace(fault, cause=(fault.cause or reason) if escalation.code == RELAPSE else reason)
+    if escalation.code == RELAPSE and fault.cause:  # a relapse only reports a crash, so the known cause says more
+        return fault
+    return replace(fault, cause=clipped(escalation.reason, TEXT_MAX))
 
 
 def _exemption(situation: Situation) -> str:
@@ -122,50 +124,63 @@ def _failed(fault: Fault, situation: Situation) -> Fault:
 
 def _cause(fault: Fault, situation: Situation) -> str:
     """Return the best explanation of a failure: a failed replica's, a failed release's, or the last known one."""
-    seen, of_release = situation.seen, release_failure(fault, situation)
+    seen, release_cause = situation.seen, release_failure(fault, situation)
     failed = failed_replicas(seen)
     unready = failed or [each for each in seen.instances if each.status is not InstanceStatus.UP]
-    of_replica = next((each.detail for each in unready if each.detail), "")
+    replica_cause = next((each.detail for each in unready if each.detail), "")
+    # A protected replica is in a start that may take long. Any other unready one is restarting after the known failure.
+    is_restarting = bool(unready) and not unready[0].protected
     if failed:
-        candidates = (of_replica, seen.detail, of_release, fault.cause)
-    elif unready and not unready[0].protected:  # it is being restarted after the failure that is already known
-        candidates = (of_release, of_replica, fault.cause, seen.detail)
+        candidates = (replica_cause, seen.detail, release_cause, fault.cause)
+    elif is_restarting:
+        candidates = (release_cause, replica_cause, fault.cause, seen.detail)
     else:
-        candidates = (of_release, of_replica, seen.detail, _slow_start(seen) or fault.cause)
-    return next(filter(None, candidates), "")
+        candidates = (release_cause, replica_cause, seen.detail, _slow_start_detail(seen) or fault.cause)
+    return next(filter(None, candidates), "")  # the first that is not empty
 
 
-def _slow_start(seen: ObservedService) -> str:
-    """Return the detail of a replica that has been starting for long, or "". The failure before it is then old news."""
+def _slow_start_detail(seen: ObservedService) -> str:
+    """Return the status text of a replica that has been starting for longer than STUCK_MIN, or "" if there is none."""
     for replica in seen.instances:
-        if replica.protected and (replica.starting_since or 0) < seen.observed_at - STUCK_MIN:
+        left_to_start = replica.protected  # it may be migrating or recovering data, so the plane does not stop it
+        starting_for = seen.observed_at - (replica.starting_since or 0)
+        if left_to_start and starting_for > STUCK_MIN:
             return clipped(replica.detail or "still starting", TEXT_MAX)
     return ""
 
 
 def _title(fault: Fault, situation: Situation) -> str:
-    """Return one sentence with the failing service and its state."""
+    """Return one sentence with the failing service and its state, such as "web is down, 0 of 2 ready"."""
     seen = situation.seen
-    exited = any(each.inactive is Inactive.UNEXPLAINED_EXIT for each in seen.instances)
-    if seen.status is ServiceStatus.UNKNOWN and not exited:
-        if fault.failed_version is not None and not situation.is_unobserved:  # its replicas are being exchanged
-            return f"{fault.service} {_failed_name(fault, situation)} {_ending(situation.release)}"
-        return f"{fault.service} has failed and cannot be observed"
+    # An exit without a known cause also makes the status unknown, but that service is known to be down.
+    has_exited = any(each.inactive is Inactive.UNEXPLAINED_EXIT for each in seen.instances)
+    if seen.status is ServiceStatus.UNKNOWN and not has_exited:
+        return _title_without_status(fault, situation)
     if seen.presence is not Presence.STARTED:
         return f"{fault.service} is not started"
     state = _state_of_release(fault, situation) or _state_of_replicas(fault, situation)
     return f"{fault.service} {state}, {_count(fault)}"
 
 
+def _title_without_status(fault: Fault, situation: Situation) -> str:
+    """Return the title of a failing service whose status is unknown. The title has no count of ready replicas."""
+    caused_by_release = fault.failed_version is not None
+    if caused_by_release and not situation.is_unobserved:
+        # The substrate responds. The status is unknown only because the release's replicas are being replaced.
+        return f"{fault.service} {_failed_name(fault, situation)} {_ending(situation.release)}"
+    return f"{fault.service} has failed and cannot be observed"
+
+
 def _state_of_release(fault: Fault, situation: Situation) -> str:
-    """Return the words for a failure that involves a release, or ""."""
+    """Return the words that follow the service's name in its title, or "" if no release is involved in the failure."""
     if situation.unresolved_release is not None:
         return _state_of_failed(situation.unresolved_release)
-    watched = situation.watched
-    runs_again = watched != fault.failed_version and release_failure(fault, situation)  # after a later one has failed
-    if watched is not None and not runs_again:
-        return f"{watched} is failing" if watched else "has a failing release"
-    if fault.failed_version is None:
+    watched_version = situation.watched  # "" for a watched release without a version
+    # The watched version is not to blame if it only runs again because a later release has failed.
+    later_release_failed = watched_version != fault.failed_version and bool(release_failure(fault, situation))
+    if watched_version is not None and not later_release_failed:
+        return f"{watched_version} is failing" if watched_version else "has a failing release"
+    if fault.failed_version is None:  # no release has caused the fault
         return ""
     name = _failed_name(fault, situation)
     if situation.is_back_from_release(fault):
@@ -175,7 +190,7 @@ def _state_of_release(fault: Fault, situation: Situation) -> str:
 
 
 def _state_of_failed(release: Release) -> str:
-    """Return the words for a failed release that still runs."""
+    """Return the words that follow the service's name in its title, while a failed release still runs."""
     if release.cause is FailureCause.TOGETHER:
         return "is to go back with its application"
     if release.halted:
@@ -184,7 +199,7 @@ def _state_of_failed(release: Release) -> str:
 
 
 def _state_of_replicas(fault: Fault, situation: Situation) -> str:
-    """Return the words for a failure that involves no release."""
+    """Return the words that follow the service's name in its title, if no release is involved in the failure."""
     change = situation.failing_change(fault)
     if change is not None and is_healthy(situation.seen):
         return _FAILING_CHANGES[change]
@@ -192,7 +207,7 @@ def _state_of_replicas(fault: Fault, situation: Situation) -> str:
         return "keeps failing"
     if fault.relapsed:
         return "is failing repeatedly"
-    if 0 < fault.total <= fault.ready:
+    if 0 < fault.total <= fault.ready:  # as many replicas are ready as are wanted
         return "has a failing replica"
     return "is degraded" if fault.ready else "is down"
 
@@ -213,18 +228,25 @@ def _doubtful_data(situation: Situation) -> str:
 
 
 def _failed_name(fault: Fault, situation: Situation) -> str:
-    """Return the name of the failed version, for use between the service's name and "failed"."""
+    """Return the name of the failed version, for a title such as "web 1.2 failed".
+
+    A release without a version gets words that make the title "web had a release that failed".
+    """
     release = situation.release
-    name = release.name if release and release.revision.version == fault.failed_version else fault.failed_version
+    if release is not None and release.revision.version == fault.failed_version:
+        name: str | None = release.name  # the version, and in some cases the image's id
+    else:
+        name = fault.failed_version
     return abbreviated(name or "had a release that")
 
 
 def _ending(release: Release | None) -> str:
-    """Return "failed", "was halted" or "was aborted"."""
+    """Return the verb for how a release has ended: "failed", "was halted" or "was aborted"."""
     return "failed" if release is None else release.ending
 
 
 def _count(fault: Fault) -> str:
+    """Return the count of ready replicas, such as "1 of 2 ready"."""
     return f"{fault.ready} of {fault.total} ready"
 
 
@@ -238,7 +260,7 @@ def _recovered(fault: Fault, situation: Situation) -> Fault:
     if fault.failed_version is not None:
         title = _title_after_release(fault, situation)
         fault = replace(fault, cause=release_failure(fault, situation) or fault.cause)
-    elif fault.observer:
+    elif fault.observer:  # the fault was a lost observation
         title = f"{name} is observed again, {_count(fault)}"
     elif action_failed:
         title = f"{name} is up, {_count(fault)}, but its last action failed"
@@ -248,10 +270,11 @@ def _recovered(fault: Fault, situation: Situation) -> Fault:
 
 
 def _still_healthy(fault: Fault, situation: Situation) -> Fault:
-    """Keep the title of a recovery from a failed release up to date with the version that runs."""
+    """After a recovery from a failed release, update the title so that it names the version that runs now."""
     if fault.state is FaultState.WITHDRAWN or situation.release_behind(fault) is None:
         return fault
-    if situation.changing or situation.seen.stepping or situation.seen.rolling_out:
+    version_may_change = situation.changing or situation.seen.stepping or situation.seen.rolling_out
+    if version_may_change:
         return fault
     return replace(fault, title=_title_after_release(fault, situation))
 
@@ -267,11 +290,13 @@ def _what_runs(fault: Fault, situation: Situation) -> str:
     release = situation.release_behind(fault)
     if release is not None and release.runs:
         return "is kept" if release.phase is Phase.KEPT else "is left running"
-    other, *more = _other_versions(fault, situation) or [""]
-    if more:
-        return f"{other} runs beside {listed(more)}"
+    others = _other_versions(fault, situation)
+    if len(others) > 1:
+        return f"{others[0]} runs beside {listed(others[1:])}"
+    other = others[0] if others else ""
     if situation.is_superseded:
         return f"{other} has replaced it" if other else "a later deploy has succeeded"
+    # The changes of a migration job remain unless a snapshot covers them. They are named until a person accepts them.
     if release is not None and release.migrated and not (release.is_copied or situation.accepted):
         return f"{other or _EARLIER} runs on the data that its job has left"
     return f"{other or _EARLIER} runs again"
@@ -279,8 +304,10 @@ def _what_runs(fault: Fault, situation: Situation) -> str:
 
 def _other_versions(fault: Fault, situation: Situation) -> list[str]:
     """Return the running versions other than the failed one, with image ids where the tag is the same."""
-    seen, failed = situation.seen, _failed_name(fault, situation)
+    seen, failed_name = situation.seen, _failed_name(fault, situation)
     running = [seen.version] if seen.version else versions.running(seen)
-    if running == [fault.failed_version] and failed != abbreviated(running[0]):
+    only_failed_tag_runs = running == [fault.failed_version]
+    if only_failed_tag_runs and failed_name != abbreviated(running[0]):
+        # The failed release is named with its image id, since the tag was reused. Compare by image id too.
         running = sorted({with_image_id(each.version, each.definition) for each in seen.instances})
-    return [each for each in running if abbreviated(each) != failed]
+    return [each for each in running if abbreviated(each) != failed_name]

@@ -19,7 +19,7 @@ REGISTRY = "registry"  # stands for the observer of services whose entries are i
 
 
 def assess(known: Fault | None, situation: Situation, delays: Delays) -> Fault | None:
-    """Return the service's fault after this observation, or None if it has none."""
+    """Return the service's fault after this observation, or None if it has none. `known` is its fault so far."""
     transition = advance(known, situation, delays)
     if transition is None:
         return None
@@ -28,7 +28,11 @@ def assess(known: Fault | None, situation: Situation, delays: Delays) -> Fault |
 
 
 def assess_invalid(known: Fault | None, name: str, entry: InvalidEntry, gap: Shortage, delays: Delays) -> Fault | None:
-    """Return the fault of a service that cannot be observed, because its entry in the registry is invalid."""
+    """Return the fault of a service that cannot be observed, because its entry in the registry is invalid.
+
+    `gap` is the period without observations. The fault pages once that period has lasted as long as an outage may.
+    Return None if the `known` fault has ended, so that the next pass begins a new fault.
+    """
     fault = unobserved(known, name, REGISTRY, gap.since, delays)
     if fault is None:
         return None
@@ -40,10 +44,11 @@ def assess_invalid(known: Fault | None, name: str, entry: InvalidEntry, gap: Sho
 
 
 def assess_undeclared(known: Fault | None, now: Micros) -> Fault | None:
-    """Return the fault of a service that has been removed from the registry."""
+    """Withdraw the fault of a service that has been removed from the registry. Return None once it can be deleted."""
     fault = withdrawn(known, now)
     return None if fault is None else describe_undeclared(_with_urgency(fault, Urgency()))
 
 
 def _with_urgency(fault: Fault, found: Urgency) -> Fault:
+    """Copy the reason, the time and the severity of a notification to the fault."""
     return replace(fault, reason=found.reason, notify_at=found.at, critical=found.critical)

@@ -19,7 +19,10 @@ SEPARATE_MAX = 3  # more unrelated failures within a burst are one incident, whe
 
 
 class Group(Record):
-    """Faults and open breakers with one cause. The first of `incidents` goes on, and the others are merged into it."""
+    """Faults and open circuit breakers with one cause, and the open incidents that cover them so far.
+
+    The first of `incidents` stays open, and the others are merged into that one.
+    """
 
     faults: tuple[Fault, ...] = ()  # the oldest first
     storms: Mapping[str, Breaker] = {}  # by scope
@@ -37,29 +40,38 @@ class Group(Record):
 
 
 def roots(faults: Sequence[Fault]) -> list[Fault]:
-    """Return the root causes: the faults whose services depend on none of the others.
+    """Return the root causes: the faults whose services depend on none of the other faults' services.
 
-    The members of one release count as one, and the member that most needs a person stands for them.
+    Services that were released together as an application count as one root cause. The member that most needs a person
+    represents the application.
     """
     names = {fault.service for fault in faults}
     independent = [fault for fault in faults if names.isdisjoint(fault.needs)]
-    speakers: dict[str, Fault] = {}
-    for fault in sorted(independent, key=lambda each: (not decision_key(each.steps), not each.steps, each.ready > 0)):
-        speakers.setdefault(fault.application, fault)
-    return [fault for fault in independent if not fault.application or speakers[fault.application] is fault]
+    representatives: dict[str, Fault] = {}  # by application
+    for fault in sorted(independent, key=_need_for_person, reverse=True):
+        representatives.setdefault(fault.application, fault)
+    return [fault for fault in independent if not fault.application or representatives[fault.application] is fault]
+
+
+def _need_for_person(fault: Fault) -> tuple[bool, bool, bool]:
+    """Return a sort key for how much a fault needs a person. A higher key means a greater need."""
+    awaits_decision, has_steps, is_down = bool(decision_key(fault.steps)), bool(fault.steps), not fault.ready
+    return awaits_decision, has_steps, is_down
 
 
 class _Sets:
-    """Disjoint sets (union-find) of services by name, incidents by number, and other things by a tagged tuple."""
+    """Disjoint sets (union-find). An item is a service's name, an incident's number, or a tuple of a tag and a name."""
 
     def __init__(self) -> None:
         self._parent: dict[Hashable, Hashable] = {}
 
     def find(self, item: Hashable) -> Hashable:
         """Return the item that stands for this item's set."""
-        while (parent := self._parent.get(item, item)) != item:
-            self._parent[item] = self._parent.get(parent, parent)
-            item = parent
+        parent = self._parent.get(item, item)
+        while parent != item:
+            grandparent = self._parent.get(parent, parent)
+            self._parent[item] = grandparent  # shortens the path for the next search
+            item, parent = parent, grandparent
         return item
 
     def join(self, first: Hashable, *others: Hashable) -> None:
@@ -82,21 +94,32 @@ def grouped(
     sets, by_number = _Sets(), {incident.seq: incident for incident in incidents}
     for incident in incidents:
         sets.join(incident.seq, *(_storm(scope) for scope in incident.storms if scope in storms))
-    if FLEET in storms:
+    if FLEET in storms:  # the breaker of the whole fleet covers those of its groups
         sets.join(_storm(FLEET), *map(_storm, storms))
     for name, fault in faults.items():
-        sets.join(name, *_links(fault, by_number.get(assigned.get(name, 0)), faults, storms))
+        current_incident = by_number.get(assigned.get(name, 0))  # no incident has the number 0
+        sets.join(name, *_links(fault, current_incident, faults, storms))
     _join_burst(sets, faults.values(), incidents, now)
+    return _as_groups(sets, faults.values(), incidents, storms)
 
-    members: dict[Hashable, tuple[list[Fault], dict[str, Breaker], list[Incident]]] = defaultdict(lambda: ([], {}, []))
-    for fault in sorted(faults.values(), key=lambda fault: (fault.since, fault.service)):
-        members[sets.find(fault.service)][0].append(fault)
+
+def _as_groups(
+    sets: _Sets, faults: Iterable[Fault], incidents: Collection[Incident], storms: Mapping[str, Breaker]
+) -> list[Group]:
+    """Return one group for each of the disjoint sets."""
+    faults_of: dict[Hashable, list[Fault]] = defaultdict(list)
+    storms_of: dict[Hashable, dict[str, Breaker]] = defaultdict(dict)
+    incidents_of: dict[Hashable, list[Incident]] = defaultdict(list)
+    for fault in sorted(faults, key=lambda fault: (fault.since, fault.service)):
+        faults_of[sets.find(fault.service)].append(fault)
     for scope, breaker in storms.items():
-        members[sets.find(_storm(scope))][1][scope] = breaker
+        storms_of[sets.find(_storm(scope))][scope] = breaker
+    # A group's first incident survives a merge. Prefer one that has paged, then a notified one, then the oldest.
     for incident in sorted(incidents, key=lambda each: (each.paged_at is None, each.notified_at is None, each.seq)):
-        members[sets.find(incident.seq)][2].append(incident)
+        incidents_of[sets.find(incident.seq)].append(incident)
+    keys = dict.fromkeys([*faults_of, *storms_of, *incidents_of])  # without duplicates, and in this order
     return [
-        Group(faults=tuple(found), storms=open_, incidents=tuple(known)) for found, open_, known in members.values()
+        Group(faults=tuple(faults_of[key]), storms=storms_of[key], incidents=tuple(incidents_of[key])) for key in keys
     ]
 
 
@@ -108,30 +131,35 @@ def _storm(scope: str) -> Hashable:
 def _links(
     fault: Fault, incident: Incident | None, faults: Mapping[str, Fault], storms: Mapping[str, Breaker]
 ) -> Iterable[Hashable]:
-    """Yield everything that a fault shares an incident with. `incident` is the open one that it belongs to so far."""
+    """Yield the items of `_Sets` that belong in the same incident as a fault.
+
+    `incident` is the open incident that the fault belongs to so far, or None.
+    """
     if incident is not None:
         yield incident.seq
     for name in fault.needs:
         if name in faults and _explains(faults[name], fault, new=incident is None):
             yield name
-    if fault.waits_for:  # which may not have failed its own health check yet
+    if fault.waits_for:  # this dependency blocks the repair, although it may have no fault of its own yet
         yield fault.waits_for
     if fault.application:
         yield ("application", fault.application)
     if fault.observer:
         yield ("observer", fault.observer)
-    for scope in storms.keys() & {FLEET, group_scope(fault.group)}:
-        if incident is None or _begins_storm(fault, incident, storms[scope]):
+    covering_scopes = storms.keys() & {FLEET, group_scope(fault.group)}  # the open breakers that cover the service
+    for scope in covering_scopes:
+        if incident is None or _joins_storm(fault, incident, storms[scope]):
             yield _storm(scope)
 
 
-def _begins_storm(fault: Fault, incident: Incident, breaker: Breaker) -> bool:
+def _joins_storm(fault: Fault, incident: Incident, breaker: Breaker) -> bool:
     """Whether a fault that already has an incident joins a storm.
 
     An older or separately notified failure stays apart, so that the storm has a page of its own.
     """
-    unannounced = incident.notified_at is None or incident.is_mass_failure
-    return unannounced and not fault.has_ended and fault.since >= breaker.since - BURST
+    notified_separately = incident.notified_at is not None and not incident.is_mass_failure
+    older_than_storm = fault.since < breaker.since - BURST
+    return not (notified_separately or older_than_storm or fault.has_ended)
 
 
 def _explains(dependency: Fault, fault: Fault, *, new: bool) -> bool:
@@ -145,23 +173,26 @@ def _explains(dependency: Fault, fault: Fault, *, new: bool) -> bool:
 
 
 def _join_burst(sets: _Sets, faults: Iterable[Fault], incidents: Collection[Incident], now: Micros) -> None:
-    """Join many unrelated failures within a minute, so that they do not page one by one.
+    """Join unrelated failures into one incident if there are many within a minute, so that they do not each page.
 
-    Incidents that have been notified stay apart. The newest of them collects further failures if there are too many
-    such incidents, or if it is a mass failure already.
+    Incidents that have already been notified are never merged with each other. One of them may take in the failures
+    that are not notified yet. `incidents` are ordered oldest first.
     """
-    recent = {sets.find(fault.service) for fault in faults if _is_in_burst(fault, now)}
-    notified = [each for each in incidents if each.notified_at is not None and sets.find(each.seq) in recent]
-    unnotified = recent - {sets.find(each.seq) for each in notified}
+    recent_sets = {sets.find(fault.service) for fault in faults if _is_in_burst(fault, now)}
+    notified = [each for each in incidents if each.notified_at is not None and sets.find(each.seq) in recent_sets]
+    notified_sets = {sets.find(each.seq) for each in notified}
+    unnotified_sets = recent_sets - notified_sets
     mass_failures = [each for each in notified if each.is_mass_failure and each.affected > SEPARATE_MAX]
-    collectors = notified[SEPARATE_MAX:] or mass_failures
-    if collectors:
-        sets.join(collectors[-1].seq, *unnotified)
-    elif len(recent) > SEPARATE_MAX:
-        sets.join(*unnotified)
+    if len(notified) > SEPARATE_MAX:  # enough separate notifications have been sent, so the newest takes the rest
+        sets.join(notified[-1].seq, *unnotified_sets)
+    elif mass_failures:  # an incident already covers the burst
+        sets.join(mass_failures[-1].seq, *unnotified_sets)
+    elif len(recent_sets) > SEPARATE_MAX:  # the burst gets an incident of its own
+        sets.join(*unnotified_sets)
 
 
 def _is_in_burst(fault: Fault, now: Micros) -> bool:
     """Whether a fault was found within the last minute, and no release of its own explains it."""
+    # An overdue outage became a fault only some time after it began.
     found_at = fault.opens_at if fault.is_overdue else fault.since
     return not fault.in_release and now - found_at < BURST

@@ -14,7 +14,7 @@ from fleetwarden.domain.lifecycles import FaultState
 
 __all__ = ["advanced", "merged", "notified", "resolved"]
 
-ONSET: Micros = 15 * SECOND  # a failure this close to the opening of a breaker stands for its storm
+ONSET: Micros = 15 * SECOND  # a failure at most this long before a breaker opened may represent the storm
 STEADY: Micros = 60 * SECOND  # a person takes a service that has served this long to be repaired
 SERVICES_MAX = 500
 ENTRIES_FIRST, ENTRIES_LAST = 20, 40  # the lines of a long timeline that are kept
@@ -22,15 +22,18 @@ ENTRIES_FIRST, ENTRIES_LAST = 20, 40  # the lines of a long timeline that are ke
 
 def advanced(group: Group, now: Micros) -> Incident:
     """Return the up-to-date incident of a group that has faults or open breakers. A new incident has seq 0."""
-    opened_at = min([*(fault.since for fault in group.faults), *(breaker.since for breaker in group.storms.values())])
+    starts = [fault.since for fault in group.faults] + [breaker.since for breaker in group.storms.values()]
+    opened_at = min(starts)
     before = group.incidents[0] if group.incidents else Incident(opened_at=opened_at, kind=IncidentKind.DOWN, title="")
     after = _with_services(before, group, now)
     after = _with_relapses(after, group, now)
     after = _with_root_cause(after, group)
     after = summary.summarized(after, group)
     if after.title != before.title:
-        after = _logged(after, now if before.seq else opened_at, after.title)
+        is_new = not before.seq
+        after = _logged(after, opened_at if is_new else now, after.title)
     new_decision = decision_key(after.steps) != decision_key(before.steps)
+    # An approval is not logged as a block, because the timeline gets its approvals from the ledger.
     if after.blocked_by and new_decision and after.steps[0].action is not Remedy.APPROVE:
         after = _logged(after, now, f"Blocked: {after.blocked_by}")
     return after
@@ -38,6 +41,7 @@ def advanced(group: Group, now: Micros) -> Incident:
 
 def _with_services(incident: Incident, group: Group, now: Micros) -> Incident:
     """Update the affected services, groups and storms. A service stays on the list after its fault is deleted."""
+    # Start with the services listed so far as recovered, and then overwrite each one that still has a fault.
     services = {each.name: replace(each, failing=False) for known in group.incidents for each in known.services}
     for fault in group.faults:
         services[fault.service] = Affected(
@@ -50,29 +54,40 @@ def _with_services(incident: Incident, group: Group, now: Micros) -> Incident:
             withdrawn=fault.state is FaultState.WITHDRAWN,
         )
     affected = max(incident.affected, len(services))
-    storm_groups = {scope.partition(":")[2] for scope in group.storms}
+    storm_groups = {scope.partition(":")[2] for scope in group.storms}  # a scope names its group after a colon
     groups = {*incident.groups, *(fault.group for fault in group.faults), *storm_groups}
-    if incident.notified_at is not None and incident.announced is None:  # as an earlier release stored it
+    if incident.notified_at is not None and incident.announced is None:  # stored by an older version of fleetwarden
         incident = replace(incident, announced=tuple(each.name for each in incident.services))
+    failing_first = sorted(services.values(), key=lambda each: not each.failing)
+    has_grown = affected > incident.affected or not incident.seq  # a new incident has seq 0
     return replace(
         incident,
-        services=tuple(sorted(services.values(), key=lambda each: not each.failing)[:SERVICES_MAX]),
+        services=tuple(failing_first[:SERVICES_MAX]),
         affected=affected,
         failing=len(group.failing),
         groups=tuple(sorted(groups)[:SERVICES_MAX]),
         storms=tuple(sorted(group.storms)),
-        grew_at=now if affected > incident.affected or not incident.seq else incident.grew_at,
+        grew_at=now if has_grown else incident.grew_at,
     )
 
 
 def _with_relapses(incident: Incident, group: Group, now: Micros) -> Incident:
-    """Note the services that go down again after serving steadily, since such an outage gets its own notification."""
-    earlier = {name: since for each in group.incidents for name, since in each.serving.items()}
-    starts = {fault.service: fault.started_at for fault in group.faults}  # a crash may fall between two observations
-    ready = (each.name for each in incident.services if each.ready)
-    serving = {name: max(earlier.get(name, now), starts.get(name, 0)) for name in ready}
-    lost = {name for name, since in earlier.items() if serving.get(name) != since and now - since >= STEADY}
-    relapsed = lost.union(*(each.relapsed for each in group.incidents))
+    """Record since when each service has been serving, and which services went down again after serving steadily.
+
+    Such a relapse is a new outage, and gets its own notification.
+    """
+    served_since = {name: since for each in group.incidents for name, since in each.serving.items()}
+    started_at = {fault.service: fault.started_at for fault in group.faults}
+    serving: dict[str, Micros] = {}
+    for service in incident.services:
+        if service.ready:
+            # A later start of the replicas reveals a crash between two observations.
+            serving[service.name] = max(served_since.get(service.name, now), started_at.get(service.name, 0))
+    relapsed = {name for each in group.incidents for name in each.relapsed}
+    for name, since in served_since.items():
+        was_interrupted = serving.get(name) != since
+        if was_interrupted and now - since >= STEADY:
+            relapsed.add(name)
     return replace(incident, serving=serving, relapsed=tuple(sorted(relapsed)))
 
 
@@ -84,21 +99,24 @@ def _with_root_cause(incident: Incident, group: Group) -> Incident:
         return replace(_with_cause_of_one(storm, group), subject="") if causes else storm
     if incident.subject and all(incident.subject in fault.needs for fault in causes):
         return incident  # the root cause has recovered before its dependants, and stays on the record
+    # A fault that is merely the last one left did not cause the others, unless it is the subject already.
     explains_all = incident.affected == len(group.faults) or incident.subject == causes[0].service
     if len(causes) == 1 and explains_all:
         return _with_subject(incident, causes[0])
-    awaited = {fault.waits_for for fault in causes}  # a dependency may not have failed its own health check yet
+    # If all root causes wait for the same dependency, that is the subject, although it has no fault of its own yet.
+    awaited = {fault.waits_for for fault in causes}
     subject = awaited.pop() if len(awaited) == 1 else ""
     return replace(_with_cause_of_one(incident, group), subject=subject, kind=_kind_of_several(incident, group))
 
 
 def _with_subject(incident: Incident, root: Fault) -> Incident:
-    """Make one fault the root cause. An incident keeps its worst kind while that service is only degraded."""
+    """Make one fault the root cause, and copy its kind, cause, output and release to the incident."""
     same_subject = bool(incident.seq) and incident.subject == root.service
-    if root.failed_version is not None:
+    is_now_degraded = same_subject and root.kind is IncidentKind.DEGRADED
+    if root.failed_version is not None:  # a release has caused the fault
         kind = IncidentKind.FAILED_RELEASE
-    elif same_subject and root.kind is IncidentKind.DEGRADED and incident.kind is not IncidentKind.FAILED_RELEASE:
-        kind = incident.kind
+    elif is_now_degraded and incident.kind is not IncidentKind.FAILED_RELEASE:
+        kind = incident.kind  # an outage is still recorded as one after some replicas are back
     else:
         kind = root.kind
     return replace(
@@ -107,7 +125,7 @@ def _with_subject(incident: Incident, root: Fault) -> Incident:
 
 
 def _kind_of_several(incident: Incident, group: Group) -> IncidentKind:
-    """Return the kind of an incident with several root causes: DOWN if any of them was down."""
+    """Return the kind of an incident with several root causes: DOWN if any was down, or else the example's kind."""
     if any(fault.was_down for fault in roots(group.faults)):
         return IncidentKind.DOWN
     example = _example(incident, group)
@@ -115,7 +133,7 @@ def _kind_of_several(incident: Incident, group: Group) -> IncidentKind:
 
 
 def _with_cause_of_one(incident: Incident, group: Group) -> Incident:
-    """Give an incident with several root causes the cause and the output of one, under that service's name."""
+    """Copy the cause and the output of one example fault to an incident that has several root causes."""
     example = _example(incident, group)
     if example is None:
         return incident
@@ -123,31 +141,34 @@ def _with_cause_of_one(incident: Incident, group: Group) -> Incident:
 
 
 def _example(incident: Incident, group: Group) -> Fault | None:
-    """Return the fault that stands for several root causes: one that still fails, so that it fits the title.
+    """Choose the fault whose cause is shown for an incident with several root causes.
 
-    Return None if all have ended, and the incident already has such a cause.
+    Prefer a fault that still fails, since the title names the failing services. Return None if all faults have ended
+    and the incident already shows an example, so that the example stays.
     """
     candidates = roots(group.failing)
     if not candidates:
-        if incident.cause and not incident.subject:
+        shows_example = bool(incident.cause) and not incident.subject
+        if shows_example:
             return None
         candidates = roots(group.faults)
-    if group.storms:  # an earlier failure may have joined the storm
+    if group.storms:  # prefer a fault that began with the storm to an older one that has only joined the incident
         onset = min(breaker.since for breaker in group.storms.values()) - ONSET
         candidates = [fault for fault in candidates if fault.since >= onset] or candidates
-    return next((fault for fault in candidates if fault.observer), candidates[0])  # a lost engine explains the rest
+    unobserved = [fault for fault in candidates if fault.observer]  # an unreachable engine explains the other faults
+    return unobserved[0] if unobserved else candidates[0]
 
 
 def notified(incident: Incident, group: Group, severity: str, now: Micros) -> Incident:
-    """Record a notification, and what it has told people."""
-    before = set(incident.announced or ())
+    """Record that a notification was sent, with the services and the next step that the notification named."""
+    announced_before = set(incident.announced or ())
     after = replace(
         incident,
         notified_at=now,
         paged_at=now if severity == CRITICAL else incident.paged_at,
         notified_of=news_key(incident.steps),
         notified_unobserved=group.is_unobserved,
-        announced=tuple(each.name for each in incident.services if each.failing or each.name in before),
+        announced=tuple(each.name for each in incident.services if each.failing or each.name in announced_before),
         relapsed=(),
     )
     return _logged(after, now, f"Notified as {severity}")
@@ -155,7 +176,8 @@ def notified(incident: Incident, group: Group, severity: str, now: Micros) -> In
 
 def resolved(incident: Incident, now: Micros) -> Incident:
     """Close an incident that has no fault and no open breaker left."""
-    title = summary.recovery_title(incident) if incident.failing or incident.storms else incident.title
+    title_reports_failure = bool(incident.failing or incident.storms)
+    title = summary.recovery_title(incident) if title_reports_failure else incident.title
     return _logged(_closed(incident, title, now), now, "Resolved")
 
 

@@ -45,7 +45,7 @@ class Remedy(StrEnum):
     CLEAR_QUARANTINE = auto()
     CLEAR_BREAKER = auto()
     PROPOSE = auto()  # an action of `kind`; `ref` is its replica, or "" for the whole service
-    BREAK_GLASS = auto()  # the same, past a rate limit
+    BREAK_GLASS = auto()  # like PROPOSE, but it overrides a rate limit
     LIFT_FREEZE = auto()
     SETTLE = auto()  # `ref` is the action whose outcome is unknown
     RESOLVE_DRIFT = auto()
@@ -83,11 +83,14 @@ class ReleaseState(StrEnum):
     WATCHED = auto()  # a release awaits its verdict
     FAILED = auto()  # a failed release still runs, and a rollback or a deploy may replace it
     LEFT_RUNNING = auto()  # a failed release still runs, and nothing will replace it without a person's request
-    ROLLBACK_REJECTED = auto()  # the same, since a person has rejected its rollback
+    ROLLBACK_REJECTED = auto()  # like LEFT_RUNNING, because a person has rejected the rollback
 
 
 class NextStep(Record):
-    """One thing for a person to do: a `label` such as "Approve the rollback to 1.1", and the `command` for it."""
+    """One thing for a person to do: a `label` such as "Approve the rollback to 1.1", and the `command` for it.
+
+    `kind` is the kind of action that the step requests or approves. `Remedy` gives the meaning of `ref`.
+    """
 
     action: Remedy
     label: str
@@ -103,7 +106,7 @@ class Output(Record):
     service: str
     replica: str
     version: str = ""
-    ended: str = ""
+    ended: str = ""  # how the run has ended, if it has
     lines: tuple[str, ...] = ()
     restarted: bool = False  # the replica has crashed, and the lines continue with its next run
 
@@ -165,7 +168,7 @@ class Fault(Record):
 
     @property
     def is_overdue(self) -> bool:
-        """Whether the outage has lasted so long that a notification has to name the service now."""
+        """Whether the service has had no ready replica for longer than its delay, so that a page is due now."""
         return self.reason is Reason.OVERDUE_OUTAGE
 
     @property
@@ -240,6 +243,7 @@ class Incident(Record):
 
     @property
     def id(self) -> str:
+        """The id that people see, made of PREFIX and the number."""
         return show_id(PREFIX, self.seq)
 
     @property
@@ -249,5 +253,5 @@ class Incident(Record):
 
     @property
     def key(self) -> str:
-        """The deduplication key of its notifications. The time keeps it apart from those of other installations."""
+        """The deduplication key of its notifications. The time is included, since ids repeat across installations."""
         return f"fleetwarden-{self.id}-{self.opened_at}"

@@ -18,17 +18,20 @@ from fleetwarden.domain.records import Record
 __all__ = ["CRITICAL", "ERROR", "REASONS_TO_REPEAT", "REMIND_AFTER", "new_outages", "severity_due", "unannounced"]
 
 CRITICAL, ERROR = "critical", "error"
-GATHER: Micros = 3 * SECOND  # without a new service, before the first notification
+GATHER: Micros = 3 * SECOND  # the first notification waits until no service has joined for this long
 GATHER_MAX: Micros = 30 * SECOND
 UPDATE_AFTER: Micros = 60 * SECOND
 JOINED_AFTER: Micros = 9 * SECOND  # between the notifications of outages that join an incident
 PAGE_AGAIN_AFTER: Micros = 900 * SECOND  # an earlier update is only an error: the person is still awake
 REMIND_AFTER: Micros = 4 * 3600 * SECOND
-WIDE = 3  # so many services without a ready replica are notified at once: as an error while they are being repaired
+WIDE = 3  # if this many services have no ready replica, the incident is notified at once
 
 
 class _Notified(Record):
-    """An incident that is due, with the `severity` of its faults and the time since its last notification."""
+    """The input of the rules that repeat a notification: an incident that has been notified and is still due.
+
+    `severity` is what its faults call for now, and `quiet_for` is the time since its last notification.
+    """
 
     incident: Incident
     group: Group
@@ -45,7 +48,11 @@ def severity_due(incident: Incident, group: Group, now: Micros) -> str:
     if incident.notified_at is None:
         return "" if _is_gathering(incident, group, now) else severity
     case = _Notified(incident=incident, group=group, now=now, severity=severity, quiet_for=now - incident.notified_at)
-    return next(filter(None, (rule(case) for rule in REASONS_TO_REPEAT)), "")
+    for rule in REASONS_TO_REPEAT:
+        repeat_as = rule(case)
+        if repeat_as:
+            return repeat_as
+    return ""
 
 
 def _severity(group: Group, now: Micros) -> str:
@@ -64,38 +71,44 @@ def _due_faults(group: Group, now: Micros) -> list[Fault]:
 
 
 def _has_overdue_outage(group: Group) -> bool:
+    """Whether a managed service has had no ready replica for longer than its delay."""
     return any(fault.managed and fault.is_overdue for fault in group.faults)
 
 
 def _is_wide_outage(group: Group, now: Micros) -> bool:
-    """Whether so many services are down that their own delays do not apply."""
+    """Whether so many services are down that the incident is notified without waiting for each fault's delay."""
     managed = [fault for fault in group.faults if fault.managed]
     down = [fault for fault in managed if fault.state is FaultState.FAILING and not fault.ready]
     return len(down) >= WIDE and not any(_keeps_its_delay(fault, now) for fault in managed)
 
 
 def _keeps_its_delay(fault: Fault, now: Micros) -> bool:
-    """Whether even a wide outage waits: under a freeze, or for the seconds until a rollback has been decided."""
+    """Whether a fault delays the notification even in a wide outage.
+
+    A fault does so while a freeze blocks its repair, and for the few seconds until its rollback is decided.
+    """
     if fault.reason is Reason.ROLLBACK_UNDECIDED:
         return fault.notify_at is not None and now < fault.notify_at
     return fault.reason is Reason.FROZEN
 
 
 def _is_being_repaired(group: Group) -> bool:
-    """Whether the plane can repair every root cause that still fails without a person."""
+    """Whether no failing root cause needs a person: the plane handles each one, or it only waits for a dependency."""
     return all(fault.waits_for or fault.handler is Handler.PLANE for fault in roots(group.failing))
 
 
 def _is_gathering(incident: Incident, group: Group, now: Micros) -> bool:
     """Whether the first notification waits a moment, since further services or the root cause may fail too."""
-    opened_at = min((fault.opens_at for fault in group.faults if fault.opens_at <= now), default=0)
-    began_at = max(incident.opened_at, opened_at, *(breaker.since for breaker in group.storms.values()))
+    # The wait begins when the first fault became part of an incident, or when the latest breaker opened.
+    first_fault_at = min((fault.opens_at for fault in group.faults if fault.opens_at <= now), default=0)
+    began_at = max(incident.opened_at, first_fault_at, *(breaker.since for breaker in group.storms.values()))
     if now - began_at >= GATHER_MAX:
         return False
     if now - incident.grew_at < GATHER:
         return True
     if group.storms:
         return now - began_at < GATHER
+    # If every fault waits for a dependency, that dependency is likely to get a fault of its own soon.
     lacks_root_cause = all(fault.waits_for for fault in roots(group.faults))
     return lacks_root_cause and not _has_overdue_outage(group)
 
@@ -109,13 +122,17 @@ def _became_critical(case: _Notified) -> str:
         return ""
     if case.group.storms or _has_overdue_outage(case.group):
         return CRITICAL
-    # An announced repair gets its time, also if a change of leader hides its outcome for a moment.
+    # A wide outage was notified as an error because the plane was repairing it. Give that repair UPDATE_AFTER before
+    # paging, even if a change of leader hides its progress for a moment.
     repair_has_time = _is_wide_outage(case.group, case.now) and case.quiet_for < UPDATE_AFTER
     return "" if repair_has_time else CRITICAL
 
 
 def _outage_joined(case: _Notified) -> str:
-    """Notify the outage of a further service: only as an error if a dependency links it to an announced service."""
+    """Notify the outages of services that have joined the incident since its last notification.
+
+    The severity is only an error if each new service is a dependency or a dependant of an announced service.
+    """
     joined = unannounced(case.incident, case.group)
     if not joined or case.quiet_for < JOINED_AFTER:
         return ""
@@ -137,7 +154,7 @@ def _down_again(case: _Notified) -> str:
 
 
 def _new_step(case: _Notified) -> str:
-    """Notify a person who has something new to do."""
+    """Notify again if the first next step has changed, so that a person has something new to do."""
     return _update(case) if _has_new_step(case.incident, case.group) else ""
 
 
@@ -160,11 +177,15 @@ REASONS_TO_REPEAT: tuple[Callable[[_Notified], str], ...] = (
 
 
 def _update(case: _Notified) -> str:
-    """Return the severity of an update: none just after a notification, and only an error soon after a page."""
+    """Return the severity for news about a notified incident.
+
+    That is "" just after any notification, an error soon after a page, and otherwise the severity of the faults.
+    """
     if case.quiet_for < UPDATE_AFTER:
         return ""
     paged_at = case.incident.paged_at
-    return ERROR if paged_at is not None and case.now - paged_at < PAGE_AGAIN_AFTER else case.severity
+    paged_recently = paged_at is not None and case.now - paged_at < PAGE_AGAIN_AFTER
+    return ERROR if paged_recently else case.severity
 
 
 def _has_new_step(incident: Incident, group: Group) -> bool:
@@ -174,7 +195,8 @@ def _has_new_step(incident: Incident, group: Group) -> bool:
     step = incident.steps[0]
     match step.action:
         case Remedy.APPROVE:
-            return not (step.ref and any(fault.requested == step.ref for fault in group.faults))
+            requested_by_person = bool(step.ref) and any(fault.requested == step.ref for fault in group.faults)
+            return not requested_by_person
         case Remedy.ROLL_BACK:
             return _has_approval_expired(incident, group)
         case Remedy.PROPOSE:  # this step follows a rejection, of which the person knows
@@ -186,22 +208,26 @@ def _has_new_step(incident: Incident, group: Group) -> bool:
 
 
 def _has_approval_expired(incident: Incident, group: Group) -> bool:
-    """Whether the last notification asked for an approval, and a failed release runs on without a rejection."""
+    """Whether the approval of a rollback, which the last notification requested, has expired unanswered.
+
+    The sign of that is a failed release that is left running, although nobody has rejected its rollback.
+    """
     states = {fault.release_state for fault in group.faults}
     unanswered = ReleaseState.LEFT_RUNNING in states and ReleaseState.ROLLBACK_REJECTED not in states
     return unanswered and incident.notified_of.startswith(Remedy.APPROVE)
 
 
 def unannounced(incident: Incident, group: Group) -> list[Fault]:
-    """Return the overdue outages that have joined the incident since its notifications."""
+    """Return the overdue outages that joined a notified incident later, and that no notification has named yet."""
     if incident.notified_at is None:
         return []
-    missing = {each.name for each in incident.services}.difference(incident.announced or ())
-    return [fault for fault in group.faults if fault.is_overdue and fault.service in missing]
+    announced = set(incident.announced or ())
+    not_named = {each.name for each in incident.services if each.name not in announced}
+    return [fault for fault in group.faults if fault.is_overdue and fault.service in not_named]
 
 
 def new_outages(incident: Incident, group: Group) -> list[str]:
-    """Return the services with an overdue outage that have served steadily since the last notification."""
+    """Return the services that served steadily after the last notification, and now have an overdue outage again."""
     if incident.notified_at is None:
         return []
     overdue = (fault.service for fault in group.faults if fault.managed and fault.is_overdue)

@@ -68,12 +68,18 @@ _BY_CAUSE = {  # the labels are templates for {action}, {verb} and {ref}
 
 
 def decision_key(steps: Sequence[NextStep]) -> str:
-    """Return a key for the decision that the first step asks of a person, or "" if that step is only advice."""
+    """Return a key that identifies the decision which the first step requires of a person.
+
+    Return "" if there is no step, or if the first step only says where to look (`Remedy.INSPECT`).
+    """
     return news_key(steps) if steps and steps[0].action is not Remedy.INSPECT else ""
 
 
 def news_key(steps: Sequence[NextStep]) -> str:
-    """Return a key for the first step if that is worth a notification, or "". Advice is, if it has a `ref`."""
+    """Return a key that identifies the first step, so that a change of that step can be notified.
+
+    Return "" if there is no step worth a notification. An INSPECT step is worth one only if it has a `ref`.
+    """
     if not steps or (steps[0].action is Remedy.INSPECT and not steps[0].ref):
         return ""
     return f"{steps[0].action}:{steps[0].ref}"
@@ -85,21 +91,29 @@ def for_block(block: Block, replica: str) -> NextStep:
     action = action_phrase(kind, {})
     remedy, template = _BY_CAUSE.get(block.cause, (Remedy.INSPECT, ""))
     label = template.format(action=action, verb=_VERBS.get(kind, f"{action} it"), ref=block.ref)
-    if kind == Kind.DEPLOY and remedy in (Remedy.PROPOSE, Remedy.BREAK_GLASS):  # the block does not know its version
+    requests_action = remedy in (Remedy.PROPOSE, Remedy.BREAK_GLASS)
+    if requests_action and kind == Kind.DEPLOY:  # a command to deploy needs the version, which the block lacks
         return inspect(block.service, f"Its deploy is blocked until {block.condition}")
-    one = replica if kind == Kind.RESTART and remedy in (Remedy.PROPOSE, Remedy.BREAK_GLASS) else ""
+    replica_to_restart = replica if requests_action and kind == Kind.RESTART else ""
+    command = block.command
+    if replica_to_restart:  # insert the parameter before the command's first option
+        command = command.replace(" --", f" --param replica={replica_to_restart} --", 1)
     return NextStep(
         action=remedy,
         label=label or f"Its {action} is blocked until {block.condition}",
-        command=block.command.replace(" --", f" --param replica={one} --", 1) if one else block.command,
+        command=command,
         service=block.ref if block.cause is Cause.DEPENDENCY else block.service,
         kind=kind,
-        ref=block.ref if remedy is Remedy.SETTLE else one,
+        ref=block.ref if remedy is Remedy.SETTLE else replica_to_restart,
     )
 
 
 def approve(approval: ActionApproval, current: str) -> NextStep:
-    """Return the step that grants an approval. Its label does not name `current`, the running version, as a target."""
+    """Return the step that grants an approval. `current` is the version that runs now.
+
+    If a rollback returns to another revision of that same version, the label says "its previous revision", since the
+    version alone would suggest that nothing changes.
+    """
     request, params = approval.request, approval.request.params
     target = with_image_id(str(params.get("version", "")), str(params.get("definition", "")))
     if request.kind == Kind.ROLLBACK and current in (target, params.get("version")):
@@ -121,12 +135,17 @@ def approve_all(count: int) -> NextStep:
 
 
 def roll_back(service: str, version: str, current: str = "") -> NextStep:
-    """Return the step that rolls back from the `current` version to `version`, or to the last good one for ""."""
-    version = _PREVIOUS if version and current in (version, version.partition("@")[0]) else version
+    """Return the step that rolls a service back to `version`, or to the last good version if `version` is "".
+
+    If `version` has the same tag as `current`, the running version, the label says "its previous revision".
+    """
+    without_digest = version.partition("@")[0]
+    looks_like_current = bool(version) and current in (version, without_digest)
+    target = _PREVIOUS if looks_like_current else version
     command = f"fleetwarden rollback {service} --reason …"
     return NextStep(
         action=Remedy.ROLL_BACK,
-        label=f"Roll back to {abbreviated(version)}" if version else "Roll it back now",
+        label=f"Roll back to {abbreviated(target)}" if target else "Roll it back now",
         command=command,
         service=service,
         kind=Kind.ROLLBACK,
@@ -157,7 +176,10 @@ def restore_rest(service: str) -> NextStep:
 
 
 def try_it(service: str, action: str, backup_at: Micros | None) -> NextStep:
-    """Return the step that asks whether the old revision works on migrated data. `action` is the failed deploy."""
+    """Return the step that advises testing the old revision on migrated data.
+
+    `action` is the id of the failed deploy, or "". `backup_at` is the start of that deploy, if it made a backup.
+    """
     step = read_outcome(service, action) if action else inspect(service)
     return replace(step, label=f"Try it. If it fails, release a fix or restore {_backup(backup_at)}", ref="migrated")
 
@@ -168,13 +190,13 @@ def confirm(service: str) -> NextStep:
 
 
 def fix_forward(service: str, backup_at: Micros | None = None) -> NextStep:
-    """Return the step that is left when the old revision fails on migrated data."""
+    """Return the step that advises a fix or a restore, for an old revision that fails on migrated data."""
     step = inspect(service, f"Release a fix, or restore {_backup(backup_at)}")
     return replace(step, command="fleetwarden updates", ref="migrated")
 
 
 def _backup(at: Micros | None) -> str:
-    """Return the words for the backup that the failed deploy made after its start at that time, if it made one."""
+    """Return the words for the backup to restore. `at` is the start of the deploy that made a backup, or None."""
     return "the backup" if at is None else f"the backup that its deploy made after {rfc3339(at)}"
 
 
@@ -208,13 +230,13 @@ def restore_snapshot(service: str) -> NextStep:
 
 
 def promote(service: str) -> NextStep:
-    """Return the step that accepts the risk that a deploy waits for."""
+    """Return the step that lets a waiting deploy go on, by accepting its risk to the data."""
     command = f"fleetwarden rollout promote {service}"
     return NextStep(action=Remedy.INSPECT, label="If that is safe, let it go on", command=command, service=service)
 
 
 def restart(service: str, replica: str, label: str) -> NextStep:
-    """Return the step that restarts one replica, or the whole service for ""."""
+    """Return the step that restarts one replica, or the whole service if `replica` is ""."""
     step = for_block(Block(cause=Cause.ON_REQUEST, reason="", service=service, kind=Kind.RESTART), replica)
     return replace(step, label=label)
 

@@ -27,7 +27,7 @@ class RolloutState(Enum):
 
 
 class RolloutStatus(Record):
-    """The state of a rollout, with the rollout's own words for the obstacle."""
+    """The state of a rollout. `detail` describes its obstacle, if it has one."""
 
     state: RolloutState = RolloutState.UNOBSTRUCTED
     detail: str = ""
@@ -35,11 +35,12 @@ class RolloutStatus(Record):
 
 def status_of(rollout: Rollout) -> RolloutStatus:
     """Return the most serious obstacle of a rollout."""
-    rejection, waiting = rollout.stalled_by, "" if rollout.wait is None else rollout.wait.text
+    rejection = rollout.stalled_by  # of a step that keeps failing
+    wait_text = "" if rollout.wait is None else rollout.wait.text
     if rollout.restore_stalled:
         state, detail = RolloutState.RESTORE_STALLED, stall_report(rollout)
     elif rollout.is_stuck_one_way:
-        state, detail = RolloutState.STUCK, waiting if rejection is None else rejection.reason
+        state, detail = RolloutState.STUCK, (wait_text if rejection is None else rejection.reason)
     elif rejection is not None:
         state, detail = RolloutState.RETRYING, rejection.reason
     elif rollout.unconfirmed:
@@ -47,22 +48,23 @@ def status_of(rollout: Rollout) -> RolloutStatus:
     elif rollout.halt is not None:
         state, detail = RolloutState.ENDING, ""
     elif rollout.release and rollout.stopped and rollout.wait is not None:
-        state, detail = RolloutState.STOPPED, waiting
+        state, detail = RolloutState.STOPPED, wait_text
     else:
         return RolloutStatus()
     return RolloutStatus(state=state, detail=detail)
 
 
 def idle_since(rollout: Rollout) -> Micros | None:
-    """Return when a rollout that waits between two replicas replaced the last one, or None if it is at work."""
-    if rollout.wait is not None and rollout.replacement is None and rollout.data is not DataState.RESTORING:
-        return rollout.replaced_at
-    return None
+    """If a rollout is paused between two replicas, return when it finished its last replacement. Else return None."""
+    is_working = rollout.replacement is not None or rollout.data is DataState.RESTORING
+    if rollout.wait is None or is_working:
+        return None
+    return rollout.replaced_at
 
 
 def has_made_backup(rollout: Rollout) -> bool:
     """Whether a rollout has run the service's backup."""
-    return bool(rollout.evidence.get(EXECS))
+    return bool(rollout.evidence.get(EXECS))  # the record of the backup's commands
 
 
 def has_begun_job(rollout: Rollout) -> bool:

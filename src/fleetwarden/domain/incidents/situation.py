@@ -32,7 +32,7 @@ __all__ = [
     "is_unobserved",
 ]
 
-SHOWN_MIN: Micros = 4 * SECOND  # long enough for another controller to have had a pass
+SHOWN_MIN: Micros = 4 * SECOND  # every other controller has a pass within this time, and so sees a change
 RETRY_MAX: Micros = 480 * SECOND  # the longest backoff, and the wait for the next pass
 RELAPSE = "relapse"  # the code of an escalation that only reports a crash
 REPEATED_FAILURE = "repeated_failure"  # the code of an escalation after several failed actions in a row
@@ -43,7 +43,10 @@ _FOR_A_PERSON = (*APPROVAL_CAUSES, Cause.RATE, Cause.RATE_ZERO, Cause.UNKNOWN_OU
 
 
 class Delays(Record):
-    """The time from a fault to its notification: if it waits for a person, if no replica is ready, and otherwise."""
+    """The times from the start of a fault to its notification.
+
+    `person` applies if the repair waits for a person, `outage` if no replica is ready, and `other` in all other cases.
+    """
 
     person: Micros = 0
     outage: Micros = 60 * SECOND
@@ -73,7 +76,7 @@ class Situation(Record):
     recurs: bool = False  # the service had an incident a short while ago
     verified_at: Micros = 0  # when a watch last succeeded with every replica ready
     needs: tuple[str, ...] = ()  # the dependencies, also indirect ones
-    outage: str = ""  # names a dependency that is down
+    outage: str = ""  # a clause such as "its dependency db is down", or "" if the dependencies are up
 
     # Repairs
     block: Block | None = None  # as of the reconciler's last pass
@@ -90,7 +93,7 @@ class Situation(Record):
     watched: str | None = None  # the version of a release that awaits its verdict
     release: Release | None = None  # the last release that failed
     latest: Release | None = None  # the last release or rollback whose rollout has ended
-    remedy: Decision | None = None  # on the rollback of `release`
+    remedy: Decision | None = None  # the decision on whether and how to roll back `release`
     backup_at: Micros | None = None  # the start of the deploy of `release`, if that made a backup
     accepted: bool = False  # a person has accepted the state that `release` has left
 
@@ -118,12 +121,13 @@ class Situation(Record):
 
     @property
     def obstacle(self) -> Block | None:
-        """The block of the repair, if a person can end that block and it is not out of date."""
+        """The block of the repair, or None if that block needs no person or is out of date."""
         block = self.block
         if block is None or not block.info.needs_person:
             return None
         if block.cause in APPROVAL_CAUSES and not self.approvals:  # the approval has been answered since
             return None
+        # A running action shows that the block has ended, except that an unknown outcome has to be settled anyway.
         if self.running is not None and block.cause is not Cause.UNKNOWN_OUTCOME:
             return None
         return block
@@ -136,19 +140,22 @@ class Situation(Record):
     @property
     def useful_approvals(self) -> list[ActionApproval]:
         """The pending approvals that would repair the service: rollbacks first, then the one that blocks the repair."""
-        blocking = "" if self.block is None else self.block.ref
-        repairs = (each for each in self.approvals if each.request.kind in REPAIRS or each.id == blocking)
+        blocking_id = "" if self.block is None else self.block.ref
+        repairs = (each for each in self.approvals if each.request.kind in REPAIRS or each.id == blocking_id)
         useful = (each for each in repairs if not self._is_obsolete(each.request))
-        return sorted(useful, key=lambda each: (each.request.kind != Kind.ROLLBACK, each.id != blocking))
+        return sorted(useful, key=lambda each: (each.request.kind != Kind.ROLLBACK, each.id != blocking_id))
 
     def _is_obsolete(self, request: ActionRequest) -> bool:
         """Whether a request is no longer needed, so that its approval would not help."""
-        if judge(None, self.observed).is_known and still_needed(request, self.service, self.observed):
-            return True  # `still_needed` has returned the reason why it is not
+        if judge(None, self.observed).is_known:
+            why_obsolete = still_needed(request, self.service, self.observed)  # None if the request is still needed
+            if why_obsolete:
+                return True
         if request.kind != Kind.ROLLBACK or request.is_manual:
             return False
-        replaced = isinstance(self.remedy, Nothing) and self.remedy.target is None
-        return replaced or self.is_running(Kind.DEPLOY)
+        # An automatic rollback is also obsolete once the failed release has recovered or gone, or during a deploy.
+        needs_no_rollback = isinstance(self.remedy, Nothing) and self.remedy.target is None
+        return needs_no_rollback or self.is_running(Kind.DEPLOY)
 
     @property
     def is_idle(self) -> bool:
@@ -157,14 +164,17 @@ class Situation(Record):
 
     @property
     def waits_for_person(self) -> bool:
-        """Whether the repair waits for an approval, a spent budget or an unknown outcome."""
+        """Whether a person has to approve the repair, override a rate limit, or settle an unknown outcome."""
         if any(not each.request.is_manual for each in self.useful_approvals):
             return True
         return self.obstacle is not None and self.obstacle.cause in _FOR_A_PERSON
 
     @property
     def is_routine_start(self) -> bool:
-        """Whether the service only has to be started: for the first time, or without waiting for a person."""
+        """Whether the service has not failed, and only has to be started.
+
+        A first start is always routine. A later start is routine unless it waits for a person.
+        """
         if self.seen.presence is Presence.NEVER_STARTED:
             return True
         return self.seen.presence is not Presence.STARTED and not self.waits_for_person
@@ -183,12 +193,14 @@ class Situation(Record):
 
     @property
     def unresolved_release(self) -> Release | None:
-        """The failed release, if it still runs and nobody has decided to keep it."""
+        """The failed release, if it still runs and somebody still has to deal with it. Otherwise None."""
         release = self.release
         if release is None or not release.runs or release.phase is Phase.KEPT:
             return None
         if release.undecided or any(each.request.kind == Kind.ROLLBACK for each in self.approvals):
             return release
+        # No rollback is coming. The release may stay if a person has accepted it, or if it has no quarantine to clear
+        # and has not failed again.
         has_quarantine = release.origin is not Origin.EXTERNAL and bool(release.revision.version)
         tolerated = release.accepted or not (has_quarantine or release.relapsed)
         return None if tolerated and self._is_at_rest else release
@@ -208,16 +220,21 @@ class Situation(Record):
 
     @property
     def unrestored(self) -> str:
-        """The part that the last rollback could not restore, or "" once that part has proved harmless."""
+        """A description of what the last rollback could not restore. It is "" if there is nothing to worry about.
+
+        A replica that has become ready since the rollback shows that the missing part is harmless, unless that part is
+        data.
+        """
         rollback = self.rollback
         if rollback is None:
             return ""
-        if rollback.stopped_at:  # the part is data, about which a start proves nothing
+        involves_snapshot = bool(rollback.stopped_at)
+        if involves_snapshot:  # the missing part is data
             return rollback.unrestored
         if self.service.capabilities.stepped:  # the rollback itself has seen each replica start
             return ""
-        new = (each for each in self.seen.instances if (each.started_at or 0) > rollback.at)
-        return "" if any(each.status is InstanceStatus.UP for each in new) else rollback.unrestored
+        started_since = (each for each in self.seen.instances if (each.started_at or 0) > rollback.at)
+        return "" if any(each.status is InstanceStatus.UP for each in started_since) else rollback.unrestored
 
     @property
     def is_on_migrated_data(self) -> bool:
@@ -229,14 +246,16 @@ class Situation(Record):
             return False
         if self.is_superseded or self.rollback is not None:
             return False
-        return self.service.rollout.reversible is not True
+        declared_reversible = self.service.rollout.reversible is True  # the old revision then works on the new data
+        return not declared_reversible
 
     def release_behind(self, fault: Fault) -> Release | None:
         """Return the failed release that explains a fault: one that still runs, or one that failed during the fault."""
         if self.release is None or self.unresolved_release is not None:
             return self.release
-        began_at = max(fault.since - SHOWN_MIN, fault.unrelated_until)
-        return self.release if failed_at(self.release) >= began_at else None
+        # A fault may be recorded a moment after the failure of the release that caused it.
+        earliest_related = max(fault.since - SHOWN_MIN, fault.unrelated_until)
+        return self.release if failed_at(self.release) >= earliest_related else None
 
     def is_back_from_release(self, fault: Fault) -> bool:
         """Whether a release caused the fault, and the earlier revision is coming back or runs without a failure."""
@@ -244,15 +263,16 @@ class Situation(Record):
             return False
         if self.seen.rolling_out or self.is_running(Kind.ROLLBACK):
             return True
-        platform_rolls_back = self.awaits_restored_revision and bool(self.seen.template) and not self.seen.stepping
+        platform_replaces_replicas = bool(self.seen.template) and not self.seen.stepping  # Swarm or Kubernetes does
+        platform_rolls_back = self.awaits_restored_revision and platform_replaces_replicas
         return platform_rolls_back or not has_failed(self.seen)
 
     def failing_change(self, fault: Fault) -> Kind | None:
-        """Return DEPLOY or SCALE if that action has failed repeatedly and is still being retried."""
+        """Return DEPLOY or SCALE if that action has failed repeatedly and is still being retried, or else None."""
         if fault.escalation != REPEATED_FAILURE:
             return None
-        retried = self.undeployed and not (self.service.quarantined or self.service.rolled_back)
-        if retried and versions.differing(self.service, self.seen) is not None:
+        deploy_is_retried = self.undeployed and not (self.service.quarantined or self.service.rolled_back)
+        if deploy_is_retried and versions.differing(self.service, self.seen) is not None:
             return Kind.DEPLOY
         if self.scale_failed_at and self.now - self.scale_failed_at < RETRY_MAX:
             return Kind.SCALE
@@ -265,7 +285,7 @@ def failed_at(release: Release) -> Micros:
 
 
 def is_repair(request: ActionRequest) -> bool:
-    """Whether the plane has requested this action as a repair. A person's own request is never approved in bulk."""
+    """Whether a request is a restart, start or rollback that the plane has made itself, and not a person."""
     return request.kind in REPAIRS and not request.is_manual
 
 
@@ -273,8 +293,9 @@ def is_unobserved(service: Service, observed: ObservedService | None, block: Blo
     """Whether the reconciler's block shows that it could not observe a service, so that `observed` may be outdated."""
     if block is None:
         return False
-    if block.cause is Cause.NOT_READY:
+    if block.cause is Cause.NOT_READY:  # the plane itself is not ready, which matters only without any observation
         return observed is None
     if service.spec is None:  # only alerts report on this service, and none fires while it is healthy
         return False
+    # An exit without a known cause gets the same block, but that exit has been observed.
     return block.cause is Cause.UNOBSERVED and judge(service, observed) is not Availability.EXITED

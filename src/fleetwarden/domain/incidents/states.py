@@ -32,9 +32,9 @@ class Finding(Enum):
     """What an observation means for a fault."""
 
     EXEMPT = auto()  # the service need not serve: WITHDRAWN
-    UNOBSERVED = auto()  # UNOBSERVED
-    FAILED = auto()  # FAILING
-    RECOVERED = auto()  # RECOVERING from now on
+    UNOBSERVED = auto()  # the substrate gives no observation: UNOBSERVED
+    FAILED = auto()  # the service has failed: FAILING
+    RECOVERED = auto()  # the service has just become healthy: RECOVERING
     # The others leave the state as it is.
     STARTING = auto()  # the service is neither healthy nor failed
     STILL_HEALTHY = auto()
@@ -50,7 +50,10 @@ class Transition(Record):
 
 
 def advance(known: Fault | None, situation: Situation, delays: Delays) -> Transition | None:
-    """Return the transition of the service's fault, or None if the service has no fault after this observation."""
+    """Return the transition of the service's fault, or None if the service has no fault after this observation.
+
+    `known` is the fault that the service had before, or None.
+    """
     if known is not None:
         known = _with_thaw(known, situation)
     overdue = _overdue_shortage(known, situation, delays)
@@ -64,7 +67,7 @@ def advance(known: Fault | None, situation: Situation, delays: Delays) -> Transi
         fault, finding = _observed(known, situation, overdue, delays)
     if fault is None:
         return None
-    if overdue is not None:
+    if overdue is not None:  # an overdue shortage opens its incident now at the latest
         fault = replace(fault, opens_at=min(fault.opens_at, situation.now))
     return Transition(fault=fault, finding=finding, overdue=overdue)
 
@@ -78,7 +81,7 @@ def _moved(fault: Fault, to: FaultState) -> Fault:
 
 
 def _with_thaw(fault: Fault, situation: Situation) -> Fault:
-    """Note when the freeze that has blocked the repair is lifted."""
+    """Set `thawed_at` when the freeze that has blocked the repair is lifted, and reset it during a freeze."""
     if situation.is_frozen:
         return replace(fault, thawed_at=0)
     if fault.reason is Reason.FROZEN and not fault.thawed_at:
@@ -87,11 +90,15 @@ def _with_thaw(fault: Fault, situation: Situation) -> Fault:
 
 
 def _overdue_shortage(known: Fault | None, situation: Situation, delays: Delays) -> Shortage | None:
-    """Return the shortage of replicas if it has lasted long enough to be a fault, whatever else is known."""
+    """Return the shortage of replicas if it has outlasted its delay, or else None.
+
+    An overdue shortage is a fault even if no replica reports a failure.
+    """
     shortage = situation.shortage
     if shortage is None or situation.seen.presence is Presence.STOPPED_BY_OTHER:  # such a stop is reported as drift
         return None
-    if not shortage.outage or situation.is_frozen or situation.first_start:
+    gets_longer_delay = not shortage.outage or situation.is_frozen or situation.first_start
+    if gets_longer_delay:
         delay = delays.other
     elif known is not None:
         delay = outage_delay(known, shortage.since, delays)
@@ -101,9 +108,10 @@ def _overdue_shortage(known: Fault | None, situation: Situation, delays: Delays)
 
 
 def outage_delay(fault: Fault, since: Micros, delays: Delays) -> Micros:
-    """Return the time from the start of an outage to its page.
+    """Return the time from the start of an outage, `since`, to its page.
 
-    A repair that a freeze has blocked gets the usual time after that freeze, but the page is never later than under it.
+    If a freeze was lifted during the outage, the usual delay counts from then, so that the repair has time to work. The
+    result is at most `delays.other`, which would have applied if the freeze had stayed.
     """
     if fault.thawed_at <= since:
         return delays.outage
@@ -118,7 +126,7 @@ def _is_exempt(situation: Situation) -> bool:
     service = situation.service
     if judge(service, situation.observed).should_run:
         return False
-    if situation.escalation is not None and service.wanted:
+    if situation.escalation is not None and service.wanted:  # a failed action is reported while replicas are wanted
         return False
     return not (_contradicts_files(situation) or _fails_before_its_stop(situation))
 
@@ -126,11 +134,13 @@ def _is_exempt(situation: Situation) -> bool:
 def _contradicts_files(situation: Situation) -> bool:
     """Whether the files declare a replica count, and the service is stopped by drift that nobody has adopted."""
     service = situation.service
-    if service.count_as_found or situation.seen.missing:
+    no_count_is_declared = service.count_as_found
+    if no_count_is_declared or situation.seen.missing:
         return False
-    # The drift record decides, and not the reconciler's block, which a lost observation replaces.
+    # The reconciler's block also shows drift, but a lost observation replaces that block. So read the drift itself.
     wishes = (service.state_wish, service.count_wish)
-    return not service.wanted and any(wish is not None and wish.drift is Drift.HELD for wish in wishes)
+    has_undecided_drift = any(wish is not None and wish.drift is Drift.HELD for wish in wishes)
+    return not service.wanted and has_undecided_drift
 
 
 def _fails_before_its_stop(situation: Situation) -> bool:
@@ -142,7 +152,10 @@ def _fails_before_its_stop(situation: Situation) -> bool:
 
 
 def withdrawn(known: Fault | None, now: Micros) -> Fault | None:
-    """End a fault without a recovery. Return None once its incident has had the time to record that end."""
+    """Move a fault to WITHDRAWN, which ends it without a recovery.
+
+    Return None, which deletes the fault, once the incident controller has had time to record the withdrawal.
+    """
     if known is None:
         return None
     if known.state is not FaultState.WITHDRAWN:
@@ -159,20 +172,22 @@ def _is_blind(situation: Situation) -> bool:
 
 
 def _becomes_unobserved(known: Fault | None, situation: Situation, overdue: Shortage | None) -> bool:
-    """Whether the lost observation is the fault. A service that was last seen down remains FAILING."""
+    """Whether the fault moves to UNOBSERVED, or begins in that state, because the observation is lost."""
     if situation.escalation is not None:
         return False
     if known is not None and known.state is FaultState.FAILING:
-        return overdue is not None and _is_blind(situation) and known.ready > 0
+        was_serving = known.ready > 0  # a service that was last seen down remains FAILING
+        return overdue is not None and _is_blind(situation) and was_serving
     return situation.is_unobserved or (overdue is not None and _is_blind(situation))
 
 
 def _has_no_news(known: Fault | None, situation: Situation, overdue: Shortage | None) -> bool:
-    """Whether the observation says nothing, or is older than the one that showed the recovery."""
+    """Whether the observation leaves the fault as it is: its status is unknown, or it predates the recovery."""
     if situation.escalation is not None:
         return False
     if situation.seen.status is ServiceStatus.UNKNOWN:
-        return overdue is None or _is_blind(situation)  # an exit without a known cause counts once it is overdue
+        # An exit without a known cause also has this status. Such an exit is news once its shortage is overdue.
+        return overdue is None or _is_blind(situation)
     return overdue is None and known is not None and situation.seen.observed_at < known.observed_at
 
 
@@ -187,9 +202,10 @@ def _unobserved(known: Fault | None, situation: Situation, overdue: Shortage | N
 
 
 def unobserved(known: Fault | None, name: str, observer: str, since: Micros, delays: Delays) -> Fault | None:
-    """Move a fault to UNOBSERVED, or begin one that opens an incident only if the gap lasts.
+    """Move the `known` fault to UNOBSERVED, or begin a fault that opens an incident only if the gap lasts.
 
-    A fault that has ended is deleted instead, so that the gap gets an incident and a page of its own.
+    `observer` names the source that gives no observation. Return None for a fault that has ended, which deletes that
+    fault, so that the gap gets an incident and a page of its own.
     """
     if known is None:
         opens_at = since + max(delays.outage, OUTAGE_MIN)
@@ -206,13 +222,18 @@ def unobserved(known: Fault | None, name: str, observer: str, since: Micros, del
 def _observed(
     known: Fault | None, situation: Situation, overdue: Shortage | None, delays: Delays
 ) -> tuple[Fault | None, Finding]:
-    """Return the fault after a usable observation or an escalation, and the finding."""
-    if known is not None and known.observer and known.opens_at > situation.now:
-        known = None  # the gap in the observations was too short to count
-    fault = known or _begun(situation, overdue, delays)
+    """Return the fault after a usable observation or an escalation, and what that observation means for the fault.
+
+    The fault is None if the service has none, or no longer has one.
+    """
+    # A gap in the observations that ends before it has opened an incident is forgotten.
+    was_short_gap = known is not None and bool(known.observer) and known.opens_at > situation.now
+    ongoing = None if was_short_gap else known
+    fault = ongoing or _begun(situation, overdue, delays)
     if fault is None:
         return None, Finding.NO_NEWS
-    if fault.has_ended and (has_failed(situation.seen) or overdue is not None):
+    fails_again = fault.has_ended and (has_failed(situation.seen) or overdue is not None)
+    if fails_again:
         fault = _without_last_failure(fault, situation)
     fault = _with_release(_with_facts(fault, situation), situation)
 
@@ -220,17 +241,20 @@ def _observed(
         if fault.has_ended and situation.escalation is None:
             return _still_healthy(fault, situation), Finding.STILL_HEALTHY
         return _recovering(fault, situation), Finding.RECOVERED
-    if known is None or overdue is not None or _still_fails(fault, situation):
+    if ongoing is None or overdue is not None or _still_fails(fault, situation):
         return _failing(fault, situation, overdue), Finding.FAILED
     if fault.has_ended:
         return fault, Finding.NO_NEWS
-    if situation.seen.ready and fault.kind is IncidentKind.DOWN:  # now it is only degraded
+    if situation.seen.ready and fault.kind is IncidentKind.DOWN:  # a replica is back, so the kind changes to DEGRADED
         return _failing(fault, situation, overdue), Finding.FAILED
     return replace(fault, waits_for=_awaited_dependency(situation)), Finding.STARTING
 
 
 def _begun(situation: Situation, overdue: Shortage | None, delays: Delays) -> Fault | None:
-    """Return a new fault if there is an escalation, a failure or an overdue shortage."""
+    """Return a new fault if there is an escalation, a failure or an overdue shortage, or else None.
+
+    The fault's `kind` and `opens_at` are provisional. Later steps of `_observed` set them.
+    """
     if situation.escalation is not None:
         since = min(situation.now, situation.escalation.at)
     elif _shows_new_failure(situation):
@@ -257,7 +281,11 @@ def _shows_new_failure(situation: Situation) -> bool:
 
 
 def _without_last_failure(fault: Fault, situation: Situation) -> Fault:
-    """Forget the output of the earlier failure when a service fails again, and its release if that is not to blame."""
+    """Clear the traces of the earlier failure from the fault of a service that has recovered and fails again.
+
+    The output is always cleared. The failed release is cleared too if it cannot be the cause this time: a dependency is
+    down, a person has accepted the release's state, or a newer release has followed.
+    """
     explained_otherwise = situation.outage or situation.accepted or situation.is_superseded
     if fault.failed_version is None or not explained_otherwise:
         return replace(fault, output=None)
@@ -277,8 +305,8 @@ def _with_facts(fault: Fault, situation: Situation) -> Fault:
     """Copy the escalation and the observed counts and version to the fault."""
     service, seen, escalation = situation.service, situation.seen, situation.escalation
     if escalation is not None:
-        fault = replace(fault, opens_at=fault.since)
-        if escalation.code != RELAPSE:
+        fault = replace(fault, opens_at=fault.since)  # an escalation opens an incident at once
+        if escalation.code != RELAPSE:  # a relapse is still being repaired, so it needs no immediate notification
             fault = replace(fault, escalation=escalation.code, escalated_at=escalation.at)
     starts = (each.started_at or 0 for each in seen.instances if each.status is InstanceStatus.UP)
     first_version = seen.instances[0].version if seen.instances else ""
@@ -300,8 +328,10 @@ def _with_release(fault: Fault, situation: Situation) -> Fault:
     if release is None:
         return replace(fault, application=situation.application or fault.application)
     version = release.revision.version
-    newly_blamed = (fault.failed_version, fault.release) != (version, release.action_seq) and not release.halted
-    if newly_blamed and fault.output is not None and fault.output.version not in ("", version):
+    already_blamed = fault.failed_version == version and fault.release == release.action_seq
+    newly_blamed = not already_blamed and not release.halted  # a halt says nothing about the release's revision
+    has_output_of_other_version = fault.output is not None and fault.output.version not in ("", version)
+    if newly_blamed and has_output_of_other_version:
         fault = replace(fault, output=None)
     application = situation.application or release.application or fault.application
     return replace(fault, failed_version=version, release=release.action_seq, application=application)
@@ -318,7 +348,7 @@ def _still_fails(fault: Fault, situation: Situation) -> bool:
 
 
 def _outlasts_health(fault: Fault, situation: Situation) -> bool:
-    """Whether the fault goes on even if the service is healthy."""
+    """Whether a release or an action has left a problem that keeps the fault open, even if the service is healthy."""
     return any(
         (
             situation.unresolved_release is not None,
@@ -336,7 +366,8 @@ def _precedes_rollback(fault: Fault, situation: Situation) -> bool:
     rollback = situation.rollback
     if rollback is None or rollback.phase is not Phase.WATCHING:
         return False
-    return situation.seen.version == fault.failed_version != rollback.revision.version
+    shows_failed_version = situation.seen.version == fault.failed_version
+    return shows_failed_version and rollback.revision.version != fault.failed_version
 
 
 def _failing(fault: Fault, situation: Situation, overdue: Shortage | None) -> Fault:
@@ -368,8 +399,10 @@ def _release_state(situation: Situation) -> ReleaseState:
         return ReleaseState.NONE if situation.watched is None else ReleaseState.WATCHED
     if release.rejected:
         return ReleaseState.ROLLBACK_REJECTED
-    rolls_out = situation.rollout.state is not RolloutState.UNOBSTRUCTED or situation.watched is not None
-    if release.undecided or rolls_out or not situation.is_idle:
+    has_obstructed_rollout = situation.rollout.state is not RolloutState.UNOBSTRUCTED
+    is_watched = situation.watched is not None
+    may_be_replaced = release.undecided or has_obstructed_rollout or is_watched or not situation.is_idle
+    if may_be_replaced:
         return ReleaseState.FAILED
     return ReleaseState.LEFT_RUNNING
 
@@ -381,7 +414,7 @@ def _awaited_dependency(situation: Situation) -> str:
 
 
 def _recovering(fault: Fault, situation: Situation) -> Fault | None:
-    """Move a fault to RECOVERING, or delete it if it has not opened an incident."""
+    """Move a fault to RECOVERING. Return None, which deletes the fault, if it has not opened an incident yet."""
     if fault.opens_at > situation.now:
         return None
     if _has_output_of_restored_revision(fault, situation):
@@ -396,21 +429,24 @@ def _recovering(fault: Fault, situation: Situation) -> Fault | None:
 
 
 def _has_output_of_restored_revision(fault: Fault, situation: Situation) -> bool:
-    """Whether the output was read after the replica of the failed release had gone, and so explains nothing."""
+    """Whether the fault's output comes from the restored revision, and so does not explain the release's failure."""
     if fault.output is None or fault.failed_version is None:
         return False
-    return fault.output.version == situation.seen.version != fault.failed_version
+    running_version = situation.seen.version
+    return fault.output.version == running_version and running_version != fault.failed_version
 
 
 def _still_healthy(fault: Fault, situation: Situation) -> Fault | None:
     """Return the fault of a service that has stayed healthy, or None once the recovery can be trusted."""
-    recorded = situation.now - fault.ended_at >= SHOWN_MIN
-    return None if recorded and _is_stable(fault, situation) else fault
+    incident_has_seen_recovery = situation.now - fault.ended_at >= SHOWN_MIN
+    return None if incident_has_seen_recovery and _is_stable(fault, situation) else fault
 
 
 def _is_stable(fault: Fault, situation: Situation) -> bool:
     """Whether a recovery can be trusted: after a successful watch, or after a while of health."""
-    if situation.final or fault.observer:  # no more evidence will come, or the service may never have failed
+    if situation.final:  # no further observation will come
+        return True
+    if fault.observer:  # only the observation was lost, so the service may never have failed
         return True
     if situation.verified_at > max(fault.since, fault.escalated_at or 0):
         return True

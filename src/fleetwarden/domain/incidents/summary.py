@@ -22,23 +22,27 @@ FEW_RECORDED_MAX = 250  # half of the services that an incident can list
 
 def summarized(incident: Incident, group: Group) -> Incident:
     """Return the incident with its title, progress, obstacle and next steps."""
-    leading = sorted(roots(group.failing), key=lambda fault: not remedies.decision_key(fault.steps))
-    steps = _steps(group, leading)
+    # The root causes that still fail. Those that await a person's decision come first.
+    failing_roots = sorted(roots(group.failing), key=lambda fault: not remedies.decision_key(fault.steps))
+    steps = _steps(group, failing_roots)
     if group.storms:
         breaker = next(iter(group.storms.values()))
         title, progress = _storm_title(incident, group, breaker), _storm_progress(group, breaker)
         return replace(incident, title=title, progress=progress, blocked_by="", steps=steps)
-    title = _failure_title(incident, group, leading) if group.failing else _ended_title(incident, group)
-    return replace(incident, title=title, progress=_progress(leading), blocked_by=_obstacle(leading), steps=steps)
+    title = _failure_title(incident, group, failing_roots) if group.failing else _ended_title(incident, group)
+    return replace(
+        incident, title=title, progress=_progress(failing_roots), blocked_by=_obstacle(failing_roots), steps=steps
+    )
 
 
 def notification_text(incident: Incident, group: Group) -> str:
     """Return the text of the notification that is due: the title, any news, the progress and the first step."""
-    joined, again = [fault.service for fault in unannounced(incident, group)], new_outages(incident, group)
+    joined = [fault.service for fault in unannounced(incident, group)]
+    down_again = new_outages(incident, group)
     if joined and incident.failing > 1:
         news = f"New in this incident: {listed(joined)}"
-    elif again:
-        news = f"This is a new outage of {listed(again)}"
+    elif down_again:
+        news = f"This is a new outage of {listed(down_again)}"
     else:
         news = ""
     first_step = incident.steps[0].label if incident.steps else ""
@@ -46,7 +50,10 @@ def notification_text(incident: Incident, group: Group) -> str:
 
 
 def attributed_cause(fault: Fault) -> str:
-    """Return the cause of a fault after its service's name. A lost observation is not the service's own cause."""
+    """Return the cause of a fault as "service: cause".
+
+    A lost observation gets no such prefix, since its cause lies with the substrate and not with the service.
+    """
     return f"{fault.service}: {fault.cause}" if fault.cause and not fault.observer else fault.cause
 
 
@@ -65,10 +72,14 @@ def recovery_title(incident: Incident) -> str:
 
 
 def _storm_title(incident: Incident, group: Group, breaker: Breaker) -> str:
-    """Return the title of a storm. While the incident has few of the storm's services, it uses the breaker's list."""
+    """Return the title of a storm, with the services that fail.
+
+    A breaker can open before most faults are recorded. Until then, the title uses the breaker's count and names.
+    """
     names = [fault.service for fault in group.failing]
     few_recorded = len(incident.services) < min(breaker.unhealthy / 2, FEW_RECORDED_MAX)
-    if few_recorded and incident.failing == len(incident.services):
+    none_has_recovered = incident.failing == len(incident.services)
+    if few_recorded and none_has_recovered:
         state = f"{breaker.unhealthy} services have failed ({listed(breaker.names, breaker.unhealthy)})"
     elif names:
         state = f"{_services_are(len(names))} failing ({listed(names)})"
@@ -78,20 +89,20 @@ def _storm_title(incident: Incident, group: Group, breaker: Breaker) -> str:
 
 
 def _storm_progress(group: Group, breaker: Breaker) -> str:
-    """Say that repairs are paused, and why if the title names fewer services than opened the breaker."""
+    """Say that repairs are paused. If fewer services fail now than opened the breaker, add how many had failed."""
     pause = "Automatic repairs are paused until the fleet has been stable for 5 minutes"
     if len(group.failing) < breaker.unhealthy:
         return f"{pause}, since {breaker.unhealthy} of {breaker.total} services failed"
     return pause
 
 
-def _failure_title(incident: Incident, group: Group, leading: Sequence[Fault]) -> str:
+def _failure_title(incident: Incident, group: Group, failing_roots: Sequence[Fault]) -> str:
     """Return the title of the only root cause that still fails, or else a list of the failing services."""
     failing = group.failing
-    if len(leading) == 1:
-        others = [fault.service for fault in failing if fault is not leading[0]]
+    if len(failing_roots) == 1:
+        others = [fault.service for fault in failing if fault is not failing_roots[0]]
         dependants = f"; {_services_are(len(others))} failing with it ({listed(others)})" if others else ""
-        return leading[0].title + dependants
+        return failing_roots[0].title + dependants
     names = listed([fault.service for fault in failing])
     if all(fault.state is FaultState.UNOBSERVED for fault in failing):
         return f"{len(failing)} services cannot be observed, so they are not repaired: {names}"
@@ -100,7 +111,10 @@ def _failure_title(incident: Incident, group: Group, leading: Sequence[Fault]) -
 
 
 def _ended_title(incident: Incident, group: Group) -> str:
-    """Return the title of an incident whose faults have all ended. After a failed release, it says what runs now."""
+    """Return the title of an incident whose faults have all ended.
+
+    For a single service or a failed release, use the fault's own title, which says what runs now.
+    """
     if incident.affected == 1:
         return group.faults[0].title
     if incident.kind is not IncidentKind.FAILED_RELEASE:
@@ -108,53 +122,70 @@ def _ended_title(incident: Incident, group: Group) -> str:
     for fault in group.faults:
         if fault.service == incident.subject:
             return fault.title
+    # The subject's fault is already deleted. Keep the title if it was written after the recovery.
     had_ended = bool(group.incidents) and not group.incidents[0].failing
     return incident.title if had_ended else recovery_title(incident)
 
 
 def _services_are(count: int) -> str:
+    """Return "1 service is" or "N services are"."""
     return "1 service is" if count == 1 else f"{count} services are"
 
 
-def _progress(leading: Sequence[Fault]) -> str:
+def _progress(failing_roots: Sequence[Fault]) -> str:
     """Return what the plane is doing about the root causes that still fail."""
-    if len(leading) == 1:
-        return leading[0].progress
-    if leading and all(fault.handler is Handler.PLANE for fault in leading):
+    if len(failing_roots) == 1:
+        return failing_roots[0].progress
+    if failing_roots and all(fault.handler is Handler.PLANE for fault in failing_roots):
         return "The plane is repairing them"
     return ""
 
 
-def _obstacle(leading: Sequence[Fault]) -> str:
-    """Return what blocks the first root cause's repair. Among several causes, only if a person has to decide on it."""
-    if len(leading) == 1 or (leading and remedies.decision_key(leading[0].steps)):
-        return leading[0].blocked_by
+def _obstacle(failing_roots: Sequence[Fault]) -> str:
+    """Return what blocks the repair of the first root cause, or "".
+
+    If there are several root causes, report the block only if it requires a decision from a person.
+    """
+    if not failing_roots:
+        return ""
+    first = failing_roots[0]
+    if len(failing_roots) == 1 or remedies.decision_key(first.steps):
+        return first.blocked_by
     return ""
 
 
-def _steps(group: Group, leading: Sequence[Fault]) -> tuple[NextStep, ...]:
-    """Return the next steps: those of the only root cause, or else the first step of each."""
+def _steps(group: Group, failing_roots: Sequence[Fault]) -> tuple[NextStep, ...]:
+    """Return the next steps of an incident: all steps of its only root cause, or else the first step of each.
+
+    In a storm, clearing the circuit breaker comes first.
+    """
     if group.storms:
-        firsts = [step for step in _first_steps(leading) if step.action is not Remedy.CLEAR_BREAKER]
+        firsts = [step for step in _first_steps(failing_roots) if step.action is not Remedy.CLEAR_BREAKER]
         return (remedies.clear_breaker(), *_combined(firsts))[:STEPS_MAX]
-    if not leading:
+    if not failing_roots:  # every fault has ended, but one may have left a step, such as reading its logs
         return next((fault.steps for fault in group.faults if fault.steps), ())
-    if len(leading) == 1:
-        return leading[0].steps[:STEPS_MAX]
-    return _combined(_first_steps(leading))[:STEPS_MAX]
+    if len(failing_roots) == 1:
+        return failing_roots[0].steps[:STEPS_MAX]
+    return _combined(_first_steps(failing_roots))[:STEPS_MAX]
 
 
 def _first_steps(faults: Sequence[Fault]) -> list[NextStep]:
+    """Return the first step of each fault that has any steps."""
     return [fault.steps[0] for fault in faults if fault.steps]
 
 
 def _combined(steps: Sequence[NextStep]) -> tuple[NextStep, ...]:
-    """Combine the steps of several services: one for all approvals, one for a shared command, else one for each."""
+    """Shorten a list of steps from several services.
+
+    Several approvals become one step. If all steps have the same command, one step stands for all. Every other step
+    gets its service's name in its label.
+    """
     approvals = {step.ref for step in steps if step.action is Remedy.APPROVE}
     if len(approvals) > 1:
         others = [step for step in steps if step.action is not Remedy.APPROVE]
         return (remedies.approve_all(len(approvals)), *_named(others))
-    if len(steps) > 1 and not approvals and len({step.command for step in steps}) == 1:
+    share_one_command = len(steps) > 1 and len({step.command for step in steps}) == 1
+    if share_one_command and not approvals:
         return (steps[-1],)
     return _named(steps)
 

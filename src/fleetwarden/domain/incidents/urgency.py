@@ -31,7 +31,10 @@ class Urgency(Record):
 
 
 def urgency(transition: Transition, situation: Situation, delays: Delays) -> Urgency:
-    """Return the urgency of a fault after a transition. An overdue shortage is notified now, whatever was found."""
+    """Return when and how a fault is notified after a transition.
+
+    An overdue shortage of replicas is notified at once, whatever the finding. It pages if no replica is ready.
+    """
     fault, overdue = transition.fault, transition.overdue
     found = _of_finding(transition, situation, delays)
     if overdue is None:
@@ -54,19 +57,26 @@ def _of_finding(transition: Transition, situation: Situation, delays: Delays) ->
         case Finding.EXEMPT:
             return Urgency()
         case Finding.STARTING | Finding.STILL_HEALTHY | Finding.NO_NEWS:
-            reason = Reason.OUTAGE if fault.is_overdue else fault.reason  # only `urgency` keeps an outage overdue
+            # The urgency stays, except for the mark as overdue, which `urgency` sets again if it still applies.
+            reason = Reason.OUTAGE if fault.is_overdue else fault.reason
             return Urgency(reason=reason, at=fault.notify_at, critical=fault.critical)
 
 
 def _of_gap(fault: Fault, situation: Situation) -> Urgency:
-    """Notify a lost observation once it opens an incident. An unknown status without a shortage is only an error."""
+    """Return the urgency of a lost observation, which is notified once it opens an incident.
+
+    The notification is a page, unless the substrate reports an unknown status and there is no shortage of replicas.
+    """
     unknown_status = situation.observed is not None and situation.observed.status is ServiceStatus.UNKNOWN
     critical = situation.shortage is not None or not unknown_status
     return Urgency(reason=Reason.UNOBSERVED, at=fault.notify_at or fault.opens_at, critical=critical)
 
 
 def _of_recovery(fault: Fault, situation: Situation) -> Urgency:
-    """Notify a recovered fault only if it was escalated. A failed action other than a release pages."""
+    """Return the urgency of a fault that has recovered, which is notified only if it was escalated.
+
+    The notification is a page if an action has just failed, and the fault was not caused by a release.
+    """
     if fault.escalated_at is None:
         return Urgency()
     action_failed = situation.escalation is not None and situation.escalation.code != RELAPSE
@@ -102,7 +112,11 @@ def _failed_release(_: Fault, situation: Situation) -> Urgency | None:
 
 
 def _is_release_handled(situation: Situation) -> bool:
-    """Whether an action is dealing with the failed release, or its next failure would roll it back."""
+    """Whether the failed release needs no person now.
+
+    That is so if an action is running and no repair awaits approval, or if the release would be rolled back
+    automatically when it fails again.
+    """
     if situation.running is not None and not situation.useful_approvals:
         return True
     release = situation.unresolved_release
@@ -132,7 +146,10 @@ REASONS: tuple[Callable[[Fault, Situation], Urgency | None], ...] = (
 
 
 def _usual(fault: Fault, situation: Situation, delays: Delays) -> Urgency:
-    """Notify after the configured delay for the kind of failure, and page if no replica is ready."""
+    """Return the urgency from the configured delay for this kind of failure.
+
+    The notification is a page if no replica is ready, unless the service is returning from a failed release.
+    """
     ready = situation.seen.ready
     if situation.is_frozen and situation.running is None:
         reason, delay = Reason.FROZEN, delays.other

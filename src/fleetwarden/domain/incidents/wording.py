@@ -28,12 +28,12 @@ def action_phrase(kind: str, params: Mapping[str, JsonValue]) -> str:
 
 
 def impact(incident: Incident) -> str:
-    """Return a line on the services that fail, or on those that failed once none does."""
-    current = [each for each in incident.services if each.failing]
+    """Return a line that names the failing services, or the services that were affected if none fails any more."""
+    failing = [each for each in incident.services if each.failing]
     if not incident.failing:
         affected = listed([each.name for each in incident.services], incident.affected)
         return f"Affected: {affected}" if incident.services else ""
-    if incident.failing == 1 and current:
-        return f"{current[0].name}: {current[0].ready} of {current[0].total} ready"
-    names = listed([each.name for each in current], incident.failing)
+    if incident.failing == 1 and failing:  # `incident.failing` is a count, and may exceed the services that are listed
+        return f"{failing[0].name}: {failing[0].ready} of {failing[0].total} ready"
+    names = listed([each.name for each in failing], incident.failing)
     return f"{incident.failing} services are failing: {names}"
